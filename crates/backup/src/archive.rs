@@ -19,7 +19,8 @@ pub(crate) const SNAPSHOTS: Folder = Folder("snapshots");
 /// The present state of a target.
 #[derive(Default)]
 pub(crate) struct Archive {
-    /// The newest readable catalog, with the batches that follow it, and the harmed timelines that are whole again.
+    /// The newest readable catalog, with the batches that follow it, and the harmed timelines that are whole
+    /// again.
     pub catalog: Catalog,
     /// The numbers after those of all objects.
     pub next_catalog: u64,
@@ -100,7 +101,8 @@ impl Archive {
             }
             Ok(ControlFlow::Break(()))
         })?;
-        // A catalog names each timeline before a batch does. A running writer may have stored it since the listing.
+        // A catalog names each timeline before a batch does.
+        // A running writer may have stored it since the listing.
         if next_timeline > catalog.next_timeline && CATALOGS.list(target, archive.next_catalog)?.is_empty() {
             archive.faults.push(target.missing(&CATALOGS.name(archive.next_catalog)));
         }

@@ -1,7 +1,8 @@
-//! Compares a catalog with the objects of its target. A person, or a lifecycle rule of a bucket, may have deleted some.
+//! Compares a catalog with the objects of its target.
+//! A person, or a lifecycle rule of a bucket, may have deleted some.
 //!
-//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen timelines. The listings of some stores lag, so
-//! an object is missing only if it cannot be read either.
+//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen timelines.
+//! The listings of some stores lag, so an object is missing only if it cannot be read either.
 
 use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{Catalog, Chunk, Harmed, Timeline, TimelineId, union};
@@ -50,7 +51,8 @@ pub(crate) struct Harm {
     pub fault: Error,
     /// The missing or damaged batch.
     pub batch: Option<u64>,
-    /// The last chunk with a point before the missing part, and its batch. Without it, nothing of the timeline can be restored.
+    /// The last chunk with a point before the missing part, and its batch.
+    /// Without it, nothing of the timeline can be restored.
     pub last_whole: Option<(u64, Chunk)>,
 }
 
@@ -213,7 +215,8 @@ impl Audit {
 }
 
 impl Findings {
-    /// Takes from the timelines what cannot be restored, and keeps their earlier form. Returns the faults, each once.
+    /// Takes from the timelines what cannot be restored, and keeps their earlier form.
+    /// Returns the faults, each once.
     pub fn apply(&self, catalog: &mut Catalog, now_ms: u64) -> Vec<Error> {
         let mut faults = Vec::new();
         for Harm { timeline: id, fault, batch, last_whole } in &self.harms {

@@ -1,7 +1,8 @@
 //! Reads batches, and merges them into packs.
 //!
-//! A *pack* has consecutive batches, each unchanged behind its length in four bytes, little endian. Its name has the numbers of the
-//! last and the first one. So no catalog names a pack, and a crash at any step of a merge loses nothing.
+//! A *pack* has consecutive batches, each unchanged behind its length in four bytes, little endian. Its name
+//! has the numbers of the last and the first one. So no catalog names a pack, and a crash at any step of a
+//! merge loses nothing.
 
 use crate::archive::{BATCHES, PACKS};
 use crate::catalog::Batch;
@@ -65,7 +66,8 @@ pub(crate) fn pack_name(numbers: &Range<u64>) -> String {
     format!("{}-{:012}", PACKS.name(numbers.end.saturating_sub(1)), numbers.start)
 }
 
-/// Passes the batches to `take` in their order, until that breaks. It gets an error for each one that is missing or damaged.
+/// Passes the batches to `take` in their order, until that breaks.
+/// It gets an error for each one that is missing or damaged.
 ///
 /// # Errors
 /// The target does not answer, or `take` has failed.

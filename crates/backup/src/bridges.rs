@@ -1,6 +1,8 @@
-//! Replaces a lost snapshot by the earlier timeline of its shard. That timeline has all changes up to a renewed snapshot.
+//! Replaces a lost snapshot by the earlier timeline of its shard.
+//! That timeline has all changes up to a renewed snapshot.
 //!
-//! Only readers do this. A writer takes a new snapshot instead, so `--keep` may then remove the earlier timeline.
+//! Only readers do this. A writer takes a new snapshot instead, so `--keep` may then remove the earlier
+//! timeline.
 
 use crate::Target;
 use crate::audit::Audit;
@@ -19,7 +21,8 @@ pub(crate) fn predecessor<'a>(
         .then_some((earlier_id, earlier))
 }
 
-/// Uses the timelines again that lack only their snapshot, and have a predecessor. Returns whether there was one.
+/// Uses the timelines again that lack only their snapshot, and have a predecessor.
+/// Returns whether there was one.
 pub(crate) fn build(catalog: &mut Catalog) -> bool {
     let mut lost = catalog.harmed.clone();
     lost.retain(|harmed| harmed.batch.is_none());

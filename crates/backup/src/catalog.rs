@@ -1,10 +1,11 @@
 //! The heads of catalogs and batches.
 //!
-//! A *timeline* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of all timelines. A *catalog*
-//! describes all timelines, up to one batch. Offsets are those of replication, and name the last byte that is included.
+//! A *timeline* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of
+//! all timelines. A *catalog* describes all timelines, up to one batch. Offsets are those of replication, and
+//! name the last byte that is included.
 //!
-//! All times are *steady times*. They never decrease, so they give the order of all that is stored. [`crate::labels`] turns them into
-//! the times of the clocks.
+//! All times are *steady times*. They never decrease, so they give the order of all that is stored.
+//! [`crate::labels`] turns them into the times of the clocks.
 
 use crate::save::retention;
 use crate::source::SourceId;
@@ -44,7 +45,8 @@ pub(crate) struct Catalog {
     /// The random number of the process that has written this catalog. It is 0 in version 1.
     #[serde(default)]
     pub writer: u64,
-    /// The timelines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
+    /// The timelines as they were before an audit has cut or removed them.
+    /// Their objects stay, because the missing ones can return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmed: Vec<Harmed>,
     /// The clusters and servers that have timelines here. Earlier catalogs lack them.
@@ -79,7 +81,8 @@ pub(crate) struct Harmed {
     pub since_ms: u64,
     /// The first batch that was missing or damaged.
     pub batch: Option<u64>,
-    /// The batches after the last catalog that a starting writer could not add, because the first one was missing or damaged.
+    /// The batches after the last catalog that a starting writer could not add, because the first one was
+    /// missing or damaged.
     pub unread: Range<u64>,
     /// The snapshot exists, but had wrong bytes. Only reading it shows a repair.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -111,7 +114,8 @@ pub(crate) struct Timeline {
     pub replication_id: String,
     pub first_batch: u64,
     pub last_batch: u64,
-    /// The difference between the clocks of the primaries. The timeline cannot restore this much time at each of its ends.
+    /// The difference between the clocks of the primaries.
+    /// The timeline cannot restore this much time at each of its ends.
     pub margin_ms: u64,
     /// The times of the first and the last point.
     pub times_ms: Option<(u64, u64)>,
@@ -128,18 +132,22 @@ pub(crate) struct Timeline {
     /// The numbers of keys at the snapshot and at the end. Version 1 lacks them.
     #[serde(default)]
     pub keys: Option<(u64, u64)>,
-    /// The snapshot was taken while the stream of the earlier timeline was being read. So that timeline has all changes before it.
+    /// The snapshot was taken while the stream of the earlier timeline was being read.
+    /// So that timeline has all changes before it.
     #[serde(default)]
     pub is_renewal: bool,
     #[serde(default)]
     pub falls: Vec<Fall>,
-    /// The batches that the timeline does not use, in their order. It had no reader then, or it has read their changes again.
+    /// The batches that the timeline does not use, in their order.
+    /// It had no reader then, or it has read their changes again.
     #[serde(default)]
     pub skipped: Vec<Range<u64>>,
-    /// The history of the data before the present stream, as far as earlier timelines need it. Earlier releases have stored none.
+    /// The history of the data before the present stream, as far as earlier timelines need it.
+    /// Earlier releases have stored none.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "lineage_text")]
     pub lineage: Option<Lineage>,
-    /// The snapshot has the right checksum, but justifies no removal. This release cannot parse it, or a copy was filling its server.
+    /// The snapshot has the right checksum, but justifies no removal.
+    /// This release cannot parse it, or a copy was filling its server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unread_snapshot: bool,
     /// The offset of the last change of data. Earlier releases have stored none.
@@ -173,7 +181,8 @@ pub(crate) struct UnknownCommand {
     pub name: String,
 }
 
-/// Slots have left a timeline. A handover includes the whole stream before it, so any one between these offsets has their data.
+/// Slots have left a timeline. A handover includes the whole stream before it, so any one between these
+/// offsets has their data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Departure {
     /// The stream and the offset of [`Timeline::last_gain`] at that time.
@@ -245,8 +254,8 @@ pub(crate) struct Chunk {
     pub keys: Option<u64>,
 }
 
-/// A place between two transactions. The changes before it are older than its time, or than the next step of the marks. The later
-/// ones are not older.
+/// A place between two transactions. The changes before it are older than its time, or than the next step of
+/// the marks. The later ones are not older.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Point {
     pub offset: u64,
@@ -291,8 +300,8 @@ impl Catalog {
         self.timelines.iter().map(|(id, timeline)| (*id, timeline)).chain(harmed)
     }
 
-    /// Uses a harmed timeline again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
-    /// With a `lost_batch`, the timeline also stays among the harmed ones.
+    /// Uses a harmed timeline again, unless its stream was read again meanwhile. Returns whether the catalog
+    /// has changed. With a `lost_batch`, the timeline also stays among the harmed ones.
     pub fn revive(&mut self, harmed: &Harmed, lost_batch: Option<u64>) -> bool {
         let Harmed { id, timeline, .. } = harmed;
         // A restore must not get one shard from two timelines.
@@ -334,8 +343,8 @@ impl Catalog {
         (*settings != Settings::default()).then_some(settings)
     }
 
-    /// The newest timeline that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot
-    /// can leave a gap before it. Then the earlier timeline is the better one.
+    /// The newest timeline that a primary with these replication IDs can continue. A reader that has ended
+    /// just after a new snapshot can leave a gap before it. Then the earlier timeline is the better one.
     pub fn timeline_to_continue(&self, ids: &[String]) -> Option<(TimelineId, &Timeline)> {
         let may_be_own = |timeline: &Timeline| {
             timeline.source == self.source || !self.sources.contains_key(&timeline.source)
@@ -381,7 +390,8 @@ impl Timeline {
             .filter(|(first, last)| first <= last)
     }
 
-    /// The last time that it can restore. A timeline that is too short for its margins has the time of its last point.
+    /// The last time that it can restore. A timeline that is too short for its margins has the time of its
+    /// last point.
     pub fn last_ms(&self) -> u64 {
         self.usable_ms().or(self.times_ms).map_or(0, |(_, last_ms)| last_ms)
     }
@@ -566,8 +576,8 @@ impl UnknownCommand {
 }
 
 impl Chunk {
-    /// Checks that the chunk continues a stream. `ends` has the offsets of its last point and of its last byte, and gets the new
-    /// ones. The error continues a sentence that begins with the name of the batch.
+    /// Checks that the chunk continues a stream. `ends` has the offsets of its last point and of its last
+    /// byte, and gets the new ones. The error continues a sentence that begins with the name of the batch.
     pub fn follow(&self, ends: &mut (u64, u64)) -> Outcome {
         let end = self.start.saturating_add(self.bytes);
         let offsets = [ends.0].into_iter().chain(self.points.iter().map(|point| point.offset)).chain([end]);

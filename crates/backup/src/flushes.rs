@@ -4,7 +4,8 @@ use crate::catalog::{Catalog, Flush};
 
 /// Two timelines of one shard can both have a command, with times that differ by less than this.
 const ECHO_MS: u64 = 1000;
-/// The same command on a further shard continues a series within this time. An operator may type one after another.
+/// The same command on a further shard continues a series within this time.
+/// An operator may type one after another.
 const SERIES_MS: u64 = 60_000;
 
 /// One command on one or more shards.
@@ -31,7 +32,8 @@ pub(crate) fn of(catalog: &Catalog) -> Vec<Series> {
     )
 }
 
-/// Returns the last flush that a restore of this time repeats, if it is recent. The user has probably chosen a wrong time.
+/// Returns the last flush that a restore of this time repeats, if it is recent.
+/// The user has probably chosen a wrong time.
 pub(crate) fn shortly_before(catalog: &Catalog, time_ms: u64, recent_ms: u64) -> Option<Flush> {
     let last = of(catalog).into_iter().rfind(|series| series.first.time_ms < time_ms)?;
     (time_ms.saturating_sub(last.last_ms) <= recent_ms).then_some(last.first)

@@ -1,4 +1,5 @@
-//! `--cluster backup` and `--cluster restore`. Their files stay those of `redis-cli`, but have one moment for all shards.
+//! `--cluster backup` and `--cluster restore`. Their files stay those of `redis-cli`, but have one moment for
+//! all shards.
 
 use crate::archive::Archive;
 use crate::restore::stage::{self, Selection};

@@ -1,8 +1,9 @@
 //! The names that the clocks give to steady times.
 //!
-//! A writer counts the steady time with its monotonic clock. The *clock time* is the one on which most clocks agree: those of the
-//! primaries, and that of the writer. When most of them step, the catalog gets a label, and the steady time just continues. So a
-//! wrong clock can repeat or skip a name, but it cannot change an order or an age.
+//! A writer counts the steady time with its monotonic clock. The *clock time* is the one on which most clocks
+//! agree: those of the primaries, and that of the writer. When most of them step, the catalog gets a label,
+//! and the steady time just continues. So a wrong clock can repeat or skip a name, but it cannot change an
+//! order or an age.
 
 use crate::catalog::{Catalog, Label};
 use crate::periods::Period;
@@ -51,7 +52,8 @@ pub(crate) fn spans(catalog: &Catalog, periods: &[Period]) -> Vec<Span> {
     spans
 }
 
-/// Returns the steady time at which a new writer continues. The other arguments are the present times of the clocks.
+/// Returns the steady time at which a new writer continues.
+/// The other arguments are the present times of the clocks.
 pub(crate) fn begin(catalog: &mut Catalog, own_ms: u64, primaries_ms: &[u64]) -> u64 {
     let shift_ms = shift_ms(catalog, u64::MAX);
     let last_ms = catalog.last_ms().unwrap_or(0);
@@ -62,7 +64,8 @@ pub(crate) fn begin(catalog: &mut Catalog, own_ms: u64, primaries_ms: &[u64]) ->
         let mut sorted = primaries_ms.to_vec();
         sorted.sort_unstable();
         let theirs_ms = sorted.get(sorted.len() / 2).copied().unwrap_or(own_ms);
-        // The primaries decide a tie, unless the earlier writer has seen their error, or their time has passed already.
+        // The primaries decide a tie, unless the earlier writer has seen their error, or their time has
+        // passed already.
         let error_ms = time::lead_ms(theirs_ms, own_ms).saturating_add(shift_ms);
         let was_seen = catalog
             .timelines
@@ -108,8 +111,8 @@ pub(crate) fn round(lead_ms: i64) -> i64 {
     lead_ms.saturating_add(step_ms / 2).div_euclid(step_ms).saturating_mul(step_ms)
 }
 
-/// The time of a clock with which at least one other and more than half of all agree. The own one is preferred, because its reading
-/// has no delay.
+/// The time of a clock with which at least one other and more than half of all agree.
+/// The own one is preferred, because its reading has no delay.
 fn majority(own_ms: u64, primaries_ms: &[u64]) -> Option<u64> {
     let all = || [own_ms].into_iter().chain(primaries_ms.iter().copied());
     let support = |one_ms: &u64| all().filter(|other_ms| one_ms.abs_diff(*other_ms) <= AGREEMENT_MS).count();

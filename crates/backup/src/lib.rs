@@ -1,5 +1,5 @@
-//! Backups with one moment for all shards, and their restore to a time. `docs/development/backup.md` has the format and the
-//! reasons.
+//! Backups with one moment for all shards, and their restore to a time.
+//! `docs/development/backup.md` has the format and the reasons.
 //!
 //! ```text
 //!  primaries ── PSYNC ─▶ save ─▶ snapshots, batches, catalogs ─▶ restore ─▶ RDB files ─▶ the manager ─▶ any cluster

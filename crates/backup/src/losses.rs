@@ -1,7 +1,7 @@
 //! Finds the losses that `list` shows, and about which a restore warns.
 //!
-//! A lineage shows lost writes. It cannot show a flush between two backups, or much about Redis. So a sudden fall of the number of
-//! keys counts too. Such a number never permits a removal.
+//! A lineage shows lost writes. It cannot show a flush between two backups, or much about Redis.
+//! So a sudden fall of the number of keys counts too. Such a number never permits a removal.
 
 use crate::catalog::{Catalog, Fall, Flush, Timeline, TimelineId};
 use crate::periods::{self, HANDOVER_MS, Period};
@@ -22,8 +22,8 @@ pub(crate) struct Loss<'a> {
     /// The numbers of keys before and after. `None` if most keys are still there, but with older values.
     pub keys: Option<(u64, u64)>,
     pub address: &'a str,
-    /// The timeline with the keys, and the one that follows it. Without such a timeline, both are the first. `None` if commands have
-    /// removed the keys.
+    /// The timeline with the keys, and the one that follows it. Without such a timeline, both are the first.
+    /// `None` if commands have removed the keys.
     pub timelines: Option<[TimelineId; 2]>,
     /// The shard has not had half of these keys since then.
     pub is_open: bool,

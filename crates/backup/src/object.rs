@@ -12,7 +12,8 @@ use shoal_source::{ErrorKind, Outcome, fail};
 use std::io::{self, Read as _, Write as _};
 
 const MAGIC: &[u8; 8] = b"SHOALBAK";
-/// Version 2 has added labels, skipped batches and merged ones. A reader of version 1 would restore wrong data without them.
+/// Version 2 has added labels, skipped batches and merged ones.
+/// A reader of version 1 would restore wrong data without them.
 const VERSION: u8 = 2;
 /// The maximum size of an object, before and after its compression.
 pub(crate) const MAX_BYTES: u64 = 256 * 1024 * 1024;

@@ -1,7 +1,8 @@
-//! Finds out whether later timelines contain the data of an earlier one. `--keep` removes a timeline only with such a proof.
+//! Finds out whether later timelines contain the data of an earlier one.
+//! `--keep` removes a timeline only with such a proof.
 //!
-//! A timeline leaves data behind at its end, when slots leave it, and when it abandons an import. Each of these places is a [`DataPoint`], and any
-//! timeline that reaches a later time can contain it.
+//! A timeline leaves data behind at its end, when slots leave it, and when it abandons an import.
+//! Each of these places is a [`DataPoint`], and any timeline that reaches a later time can contain it.
 
 use crate::catalog::{Catalog, Departure, Timeline, TimelineId};
 use crate::periods::{self, HANDOVER_MS, Period};
@@ -114,7 +115,8 @@ impl<'a> Succession<'a> {
         breaks
     }
 
-    /// The streams of the timelines that still need a successor. A new timeline keeps only these of its lineage.
+    /// The streams of the timelines that still need a successor.
+    /// A new timeline keeps only these of its lineage.
     fn open_streams(&self) -> BTreeSet<ReplicationId> {
         let mut streams = BTreeSet::new();
         for (&id, timeline) in &self.catalog.timelines {
@@ -157,7 +159,8 @@ impl<'a> Succession<'a> {
         Fate::Broken(Break { timeline: id, time_ms: last_ms_with(&slots), slots, is_certain })
     }
 
-    /// A later time that can be restored, and that shows what has become of these slots. A handover needs a moment for that.
+    /// A later time that can be restored, and that shows what has become of these slots.
+    /// A handover needs a moment for that.
     fn next_state_ms(&self, id: TimelineId, time_ms: u64, slots: &SlotRanges) -> Option<u64> {
         let first_after = |time_ms: u64| {
             self.periods.iter().find(|period| period.1 > time_ms).map(|period| period.0.max(time_ms + 1))
@@ -202,7 +205,8 @@ impl Heir {
         }
         let (_, last_ms) = timeline.usable_ms()?;
         let mut lineage = timeline.lineage.clone().unwrap_or_default();
-        // Earlier releases have stored no lineage, but they have marked a snapshot that repeats the timeline before it.
+        // Earlier releases have stored no lineage, but they have marked a snapshot that repeats the timeline
+        // before it.
         if timeline.lineage.is_none()
             && timeline.is_renewal
             && let Some(earlier) = timeline.replaces.and_then(|id| catalog.timelines.get(&id))
@@ -235,7 +239,8 @@ pub(crate) mod tests {
         ReplicationId::parse(format!("{number:a>40}").as_bytes()).unwrap()
     }
 
-    /// A timeline of all slots for one second, whose stream ends at the offset 100. It has these streams up to these offsets.
+    /// A timeline of all slots for one second, whose stream ends at the offset 100.
+    /// It has these streams up to these offsets.
     pub fn descendant(first_ms: u64, stream: u64, ancestors: &[(u64, u64)]) -> Timeline {
         let mut lineage = Lineage::of_empty_server();
         ancestors.iter().for_each(|&(stream, last)| lineage.end_stream(stream_id(stream), last));

@@ -1,7 +1,7 @@
 //! `check-aof`, which checks every command of an append-only file and can cut off a damaged end.
 //!
-//! The text, the offsets and the exit codes are those of `redis-check-aof`. The exit code is 0 for valid or repaired files,
-//! and 1 otherwise. `--json` prints the same information for programs.
+//! The text, the offsets and the exit codes are those of `redis-check-aof`. The exit code is 0 for valid or
+//! repaired files, and 1 otherwise. `--json` prints the same information for programs.
 
 mod single;
 

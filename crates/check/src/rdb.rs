@@ -1,8 +1,8 @@
-//! `check-rdb`, which checks every byte of a snapshot as a server does when it loads the file. It reports where the file is
-//! damaged.
+//! `check-rdb`, which checks every byte of a snapshot as a server does when it loads the file.
+//! It reports where the file is damaged.
 //!
-//! The text is that of `redis-check-rdb`. `--json` prints the same information for programs. The exit code is 0 for a valid
-//! file.
+//! The text is that of `redis-check-rdb`. `--json` prints the same information for programs.
+//! The exit code is 0 for a valid file.
 
 use super::say;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
-//! The address that a node announces to clients. It can differ from the address that other nodes use, for example behind NAT
-//! or in containers.
+//! The address that a node announces to clients. It can differ from the address that other nodes use, for
+//! example behind NAT or in containers.
 //!
-//! The directives `cluster-announce-client-*`, the extensions of the bus and the fields of nodes.conf have the names of
-//! Valkey 8 and 9.
+//! The directives `cluster-announce-client-*`, the extensions of the bus and the fields of nodes.conf have
+//! the names of Valkey 8 and 9.
 
 use crate::view::NodeFacts;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ impl NodeFacts {
         announced.unwrap_or(&self.host)
     }
 
-    /// Returns the client port of this node for a client. A client gets a port of its own kind, with or without TLS.
+    /// Returns the client port of this node for a client.
+    /// A client gets a port of its own kind, with or without TLS.
     pub fn port_for(&self, client_network: ClientNetwork, is_tls_cluster: bool) -> u16 {
         let announced = self
             .client

@@ -1,7 +1,8 @@
 //! The CLUSTER commands that change state, and their error texts.
 //!
-//! The node parses the arguments. It answers invalid ones itself, for example with `Invalid or out of range slot`, and uses
-//! the texts below. A command also contains facts that the state machine cannot know, such as the number of keys in a slot.
+//! The node parses the arguments. It answers invalid ones itself, for example with
+//! `Invalid or out of range slot`, and uses the texts below. A command also contains facts that the state
+//! machine cannot know, such as the number of keys in a slot.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -72,20 +73,22 @@ pub enum ClusterCommand {
         slots: crate::SlotRanges,
         /// The source node. It must still own all of these slots.
         from: crate::NodeId,
-        /// The config epoch for the claim. A majority knows this epoch ([`crate::MachineMessage::EpochAgreed`]).
+        /// The config epoch for the claim. A majority knows this epoch
+        /// ([`crate::MachineMessage::EpochAgreed`]).
         epoch: u64,
         /// The greatest epoch with which they may be claimed.
         epoch_max: u64,
     },
-    /// Another node is about to claim these slots of this node. From now on this node does not claim them, whatever its epoch,
-    /// so that any other claim counts. [`crate::NodeMessage::Reclaim`] cancels this. The reply is the config epoch of this
-    /// node, which is the greatest with which it has claimed the slots.
+    /// Another node is about to claim these slots of this node. From now on this node does not claim them,
+    /// whatever its epoch, so that any other claim counts. [`crate::NodeMessage::Reclaim`] cancels this. The
+    /// reply is the config epoch of this node, which is the greatest with which it has claimed the slots.
     GrantSlots {
         /// The slots. This node must own all of them.
         slots: crate::SlotRanges,
     },
     BumpEpoch,
-    /// Takes an epoch above all that the lost members of a durable shard can win, because this node continues without them.
+    /// Takes an epoch above all that the lost members of a durable shard can win, because this node continues
+    /// without them.
     OutrankLostMembers,
     SaveConfig,
     /// DEBUG CLUSTERLINK KILL, which closes links with a node. This node opens its own link again soon.
@@ -96,11 +99,13 @@ pub enum ClusterCommand {
         /// Whether to close the link that the other node opened.
         from: bool,
     },
-    /// Publishes a new view before the reply. CLUSTER NODES, INFO and LINKS need it for exact times and counts.
+    /// Publishes a new view before the reply. CLUSTER NODES, INFO and LINKS need it for exact times and
+    /// counts.
     Refresh,
 }
 
-/// The beginning of the error for a change that is in force, but not in nodes.conf yet. The node saves and announces it later.
+/// The beginning of the error for a change that is in force, but not in nodes.conf yet.
+/// The node saves and announces it later.
 pub const NOT_SAVED: &str = "ERR The change is made, but the cluster node config cannot be saved";
 
 /// A node name as a client gave it, valid or not.
@@ -168,7 +173,8 @@ pub fn range_error(first: u16, last: u16) -> String {
     format!("ERR start slot number {first} is greater than end slot number {last}")
 }
 
-/// Returns the error for a name that no known node has (FORGET, REPLICATE, REPLICAS, COUNT-FAILURE-REPORTS, SETSLOT NODE).
+/// Returns the error for a name that no known node has (FORGET, REPLICATE, REPLICAS, COUNT-FAILURE-REPORTS,
+/// SETSLOT NODE).
 pub fn unknown_node(name: &[u8]) -> Cow<'static, str> {
     Cow::Owned(format!("ERR Unknown node {}", String::from_utf8_lossy(name)))
 }

@@ -60,12 +60,14 @@ pub struct ClusterConfig {
     pub forks: bool,
     /// `cluster-ping-interval` in milliseconds. This is the interval of the regular ping to a random node.
     pub ping_interval_ms: u64,
-    /// `cluster-replica-validity-factor`. With 0, a replica may start an election whatever the age of its data.
+    /// `cluster-replica-validity-factor`. With 0, a replica may start an election whatever the age of its
+    /// data.
     pub replica_validity_factor: u64,
     /// `repl-ping-replica-period` in seconds.
     pub replication_ping_period_s: u64,
     pub migration_barrier: usize,
-    /// The shard has `durability`. Its members keep their data across failovers, whichever of them is promoted.
+    /// The shard has `durability`. Its members keep their data across failovers, whichever of them is
+    /// promoted.
     pub is_durable: bool,
     /// `replica-protect-data` is not `no`.
     pub protects_data: bool,
@@ -78,14 +80,14 @@ pub struct ClusterConfig {
     /// Writes nodes.conf as Redis 7.0 does, without the fields 7.2 added (`rdb-version-compat 10`).
     pub nodes_conf_without_auxiliary: bool,
     pub fast_failure_detection: bool,
-    /// `replica-priority`. If all replicas of a primary run Shoal, the one with the lowest value starts an election first. A
-    /// replica with 0 never starts one by itself.
+    /// `replica-priority`. If all replicas of a primary run Shoal, the one with the lowest value starts an
+    /// election first. A replica with 0 never starts one by itself.
     pub replica_priority: u32,
-    /// Whether the node announces to its peers that it runs Shoal. This enables the additions that only Shoal has. Without it
-    /// the node behaves like Redis. Simulations use this for comparisons.
+    /// Whether the node announces to its peers that it runs Shoal. This enables the additions that only Shoal
+    /// has. Without it the node behaves like Redis. Simulations use this for comparisons.
     pub announces_shoal: bool,
-    /// Whether `loglevel` is low enough to log which node reports which other node as failing. When half of a large cluster
-    /// fails, these are hundreds of thousands of lines.
+    /// Whether `loglevel` is low enough to log which node reports which other node as failing.
+    /// When half of a large cluster fails, these are hundreds of thousands of lines.
     pub logs_reports: bool,
     /// `DEBUG DROP-CLUSTER-PACKET-FILTER`: the type number of messages to ignore, -1 for none, -2 for all.
     pub drop_packet_filter: i32,
@@ -143,8 +145,8 @@ pub struct AnnouncedPorts {
     pub bus_port: u16,
 }
 
-/// The minimum time before the state machine and the executor consider each other stuck. It applies when node-timeout is
-/// very small, because both send at most ten messages per second.
+/// The minimum time before the state machine and the executor consider each other stuck.
+/// It applies when node-timeout is very small, because both send at most ten messages per second.
 const MIN_SILENCE_MS: u64 = 500;
 
 impl ClusterConfig {
@@ -158,15 +160,16 @@ impl ClusterConfig {
         !self.replica_no_failover && self.replica_priority != 0
     }
 
-    /// Returns the time in milliseconds that the executor may make no progress before the node stops sending on the bus. This
-    /// is a quarter of node-timeout. A short silence has no effect, because the other nodes wait for the whole node-timeout.
-    /// They replace a hung node hardly later than a hung Redis, which is silent at once.
+    /// Returns the time in milliseconds that the executor may make no progress before the node stops sending
+    /// on the bus. This is a quarter of node-timeout. A short silence has no effect, because the other nodes
+    /// wait for the whole node-timeout. They replace a hung node hardly later than a hung Redis, which is
+    /// silent at once.
     pub fn silent_after_ms(&self) -> u64 {
         (self.node_timeout_ms / 4).max(MIN_SILENCE_MS)
     }
 
-    /// Returns the time in milliseconds that the state machine may send nothing before the executor considers it stuck. The
-    /// executor then serves no requests. This is half of node-timeout.
+    /// Returns the time in milliseconds that the state machine may send nothing before the executor considers
+    /// it stuck. The executor then serves no requests. This is half of node-timeout.
     pub fn stuck_after_ms(&self) -> u64 {
         (self.node_timeout_ms / 2).max(MIN_SILENCE_MS)
     }

@@ -8,13 +8,14 @@ const AGES: usize = 4;
 
 /// Primaries that report a node as unreachable.
 ///
-/// Most nodes have no reports, and every gossip entry checks this. Therefore the type has the size of one machine word.
+/// Most nodes have no reports, and every gossip entry checks this.
+/// Therefore the type has the size of one machine word.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailureReports(Option<Box<Reports>>);
 
-/// All reports about one node, as one bit per report. When half of a large cluster fails, each node keeps hundreds of
-/// reports about each of hundreds of nodes, and every message refers to all of them. Bits instead of timestamps keep the
-/// reports in the CPU cache.
+/// All reports about one node, as one bit per report. When half of a large cluster fails, each node keeps
+/// hundreds of reports about each of hundreds of nodes, and every message refers to all of them. Bits instead
+/// of timestamps keep the reports in the CPU cache.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Reports {
     /// The blocks in ascending order of their numbers. Neither the list nor any block is empty.
@@ -87,8 +88,8 @@ impl FailureReports {
         was_there
     }
 
-    /// Removes all reports that are older than `validity_ms` at the time `now`. It removes some reports earlier, by up to a
-    /// quarter of that time.
+    /// Removes all reports that are older than `validity_ms` at the time `now`.
+    /// It removes some reports earlier, by up to a quarter of that time.
     pub fn drop_old(&mut self, now: Monotonic, validity_ms: u64) {
         let Some(reports) = &mut self.0 else { return };
         let step_ms = (validity_ms / AGES as u64).max(1);

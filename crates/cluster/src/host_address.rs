@@ -9,8 +9,8 @@ const SHORT_BYTES: usize = 22;
 
 /// An address as text. The text is empty if the address is not known.
 ///
-/// In a large cluster each message describes a hundred nodes, and so a hundred addresses. A short address needs neither its
-/// own allocation nor a reference count.
+/// In a large cluster each message describes a hundred nodes, and so a hundred addresses.
+/// A short address needs neither its own allocation nor a reference count.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HostAddress(Text);
 

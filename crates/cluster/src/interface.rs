@@ -2,21 +2,24 @@
 //!
 //! Two components use this interface:
 //!
-//! **The bus shell** owns sockets and nodes.conf. It opens and accepts links, and decodes bytes with [`crate::wire`]. It
-//! writes the whole file before it answers [`Input::Persisted`].
+//! **The bus shell** owns sockets and nodes.conf. It opens and accepts links, and decodes bytes with
+//! [`crate::wire`]. It writes the whole file before it answers [`Input::Persisted`].
 //!
-//! **The node** (executor) owns keys, clients and replication. It sends [`NodeMessage`]s and receives [`MachineMessage`]s.
-//! Its duties:
-//! - It handles all waiting messages of the state machine before it runs the next batch of commands. It answers every
-//!   [`MachineMessage::View`] with [`NodeMessage::Applied`] once the view and its orders are in force.
-//! - It sends [`NodeMessage::Status`] after a change, but at most every 100 ms. It also sends it at least every
-//!   [`STATUS_INTERVAL_MS`], or every eighth of node-timeout if that is shorter. Every message counts as progress. A long
-//!   command, a script or loading can keep the executor from sending. Then the shell sends [`NodeMessage::Progress`] in its
-//!   place, from its `Interrupt`, or from a watcher that sees the executor marked as *in a command*. `DEBUG SLEEP` is the
-//!   exception. The shell sends nothing, and after a quarter of node-timeout, at least 0.5 s, the state machine sends
-//!   nothing either. So other nodes replace a hung node.
-//! - It answers CLUSTERDOWN when the newest view is older than half of node-timeout ([`crate::ClusterView::is_stale`]). The
-//!   state machine publishes a view at least every quarter of node-timeout.
+//! **The node** (executor) owns keys, clients and replication.
+//! It sends [`NodeMessage`]s and receives [`MachineMessage`]s. Its duties:
+//! - It handles all waiting messages of the state machine before it runs the next batch of commands. It
+//!   answers every [`MachineMessage::View`] with [`NodeMessage::Applied`] once the view and its orders are in
+//!   force.
+//! - It sends [`NodeMessage::Status`] after a change, but at most every 100 ms. It also sends it at least
+//!   every [`STATUS_INTERVAL_MS`], or every eighth of node-timeout if that is shorter. Every message counts
+//!   as progress. A long command, a script or loading can keep the executor from sending. Then the shell
+//!   sends [`NodeMessage::Progress`] in its place, from its `Interrupt`, or from a watcher that sees the
+//!   executor marked as *in a command*. `DEBUG SLEEP` is the exception. The shell sends nothing, and after a
+//!   quarter of node-timeout, at least 0.5 s, the state machine sends nothing either. So other nodes replace
+//!   a hung node.
+//! - It answers CLUSTERDOWN when the newest view is older than half of node-timeout
+//!   ([`crate::ClusterView::is_stale`]). The state machine publishes a view at least every quarter of
+//!   node-timeout.
 
 use crate::messages::{Message, Publication};
 use crate::nodes_conf::NodesConf;
@@ -40,12 +43,13 @@ pub enum Input {
     LinkRefused {
         /// The connection, which no longer exists.
         link: LinkId,
-        /// The operating system of the peer answered that no process listens on the port. This is a sign that the process has
-        /// died.
+        /// The operating system of the peer answered that no process listens on the port.
+        /// This is a sign that the process has died.
         by_peer: bool,
     },
-    /// A connection was closed. It broke, the peer closed it, its bytes were not valid messages, or its send buffer exceeded
-    /// `cluster-link-sendbuf-limit`. Connections that [`Output::Close`] closed do not cause this input.
+    /// A connection was closed. It broke, the peer closed it, its bytes were not valid messages, or its send
+    /// buffer exceeded `cluster-link-sendbuf-limit`. Connections that [`Output::Close`] closed do not cause
+    /// this input.
     LinkClosed {
         /// The connection, which no longer exists.
         link: LinkId,
@@ -61,7 +65,8 @@ pub enum Input {
         /// The address of this node on this connection without port, as text.
         local: Arc<str>,
     },
-    /// A message arrived. The type is [`Arc`], so that the simulator can share one message between many nodes.
+    /// A message arrived. The type is [`Arc`], so that the simulator can share one message between many
+    /// nodes.
     Message {
         /// The connection on which the message arrived.
         link: LinkId,
@@ -110,14 +115,14 @@ pub enum Output {
         /// The message. [`crate::wire::encode`] encodes it.
         message: Arc<Message>,
     },
-    /// Replace nodes.conf atomically, then answer [`Input::Persisted`]. The new file must survive a crash of the process. The
-    /// shell should write it on a separate thread, because the state machine must continue meanwhile. There is at most one
-    /// request at a time.
+    /// Replace nodes.conf atomically, then answer [`Input::Persisted`]. The new file must survive a crash of
+    /// the process. The shell should write it on a separate thread, because the state machine must continue
+    /// meanwhile. There is at most one request at a time.
     Persist {
         /// The ticket, which the answer repeats.
         ticket: u64,
-        /// Whether the file must survive a power failure before the answer. This is necessary for epochs, votes, roles and
-        /// gained slots. Other changes may be synced soon after, as in Redis.
+        /// Whether the file must survive a power failure before the answer. This is necessary for epochs,
+        /// votes, roles and gained slots. Other changes may be synced soon after, as in Redis.
         is_durable: bool,
         /// The contents of the file. The shell calls `contents.to_string()`, possibly on its own thread.
         contents: Arc<NodesConf>,
@@ -152,8 +157,9 @@ pub enum LogLevel {
 #[derive(Clone, Debug)]
 pub enum NodeMessage {
     Status(NodeStatus),
-    /// The dataset is loaded, and these slots hold keys. The node takes over slots without an owner. Slots of other nodes
-    /// become importing, so that the operator sees them. A status that describes this dataset comes first.
+    /// The dataset is loaded, and these slots hold keys. The node takes over slots without an owner. Slots of
+    /// other nodes become importing, so that the operator sees them. A status that describes this dataset
+    /// comes first.
     Loaded {
         slots_with_keys: Box<SlotSet>,
     },
@@ -193,8 +199,8 @@ pub enum NodeMessage {
     Unfit(Vec<NodeId>),
     /// Whether the members of a durable shard include this node. Only nodes with `cluster-join` send it.
     Membership(bool),
-    /// The executor has stopped writes, as [`MachineMessage::PauseWrites`] requested. The replication stream ends here until
-    /// writes resume. It does not even contain a PING.
+    /// The executor has stopped writes, as [`MachineMessage::PauseWrites`] requested.
+    /// The replication stream ends here until writes resume. It does not even contain a PING.
     Paused {
         ticket: u64,
         /// The offset of the replication stream.
@@ -207,26 +213,29 @@ pub enum NodeMessage {
     },
     /// The executor is alive, or it is busy with a long command, a script or loading.
     Progress,
-    /// A grant ([`crate::ClusterCommand::GrantSlots`]) has ended. This node claims those of the slots again that it still owns.
+    /// A grant ([`crate::ClusterCommand::GrantSlots`]) has ended.
+    /// This node claims those of the slots again that it still owns.
     Reclaim {
         slots: SlotRanges,
-        /// The greatest epoch of a possible claim by a node that has failed. Such a claim must not count unless other nodes
-        /// know about it. A majority of the primaries votes on that, without a time limit. Until then the node must not serve
-        /// these slots. `None` if no such claim is possible.
+        /// The greatest epoch of a possible claim by a node that has failed. Such a claim must not count
+        /// unless other nodes know about it. A majority of the primaries votes on that, without a time limit.
+        /// Until then the node must not serve these slots. `None` if no such claim is possible.
         above_epoch: Option<u64>,
     },
-    /// Ask the primaries to vote for an epoch with which this node may claim slots of another node. The answer is
-    /// [`MachineMessage::EpochAgreed`]. It may never come.
+    /// Ask the primaries to vote for an epoch with which this node may claim slots of another node.
+    /// The answer is [`MachineMessage::EpochAgreed`]. It may never come.
     AgreeOnEpoch {
         /// The ticket, which the answer repeats.
         ticket: u64,
         /// The new epoch must be greater than this one.
         above: u64,
-        /// The owner of the slots. If that is this node, the primaries only confirm its claim, and the epoch stays unused.
+        /// The owner of the slots. If that is this node, the primaries only confirm its claim, and the epoch
+        /// stays unused.
         source: NodeId,
         slots: SlotRanges,
     },
-    /// This node has the keys of slots that the primary which it has replaced still owns, and that primary is down.
+    /// This node has the keys of slots that the primary which it has replaced still owns, and that primary is
+    /// down.
     InheritSlots,
     /// The members have elected this replica as their provisional primary, and have saved its new epoch.
     Elected(Box<SafeSlots>),
@@ -248,8 +257,8 @@ pub struct NodeStatus {
     /// Bytes of the replication stream written (primary) or applied (replica).
     pub replication_offset: u64,
     pub primary_link: PrimaryLink,
-    /// Whether the link of a replica has been up since the replica began to follow this primary. If so, the replica has the
-    /// data of this primary.
+    /// Whether the link of a replica has been up since the replica began to follow this primary.
+    /// If so, the replica has the data of this primary.
     pub has_caught_up: bool,
     /// Whether the node has neither keys nor a position in a replication stream, or is loading them.
     pub is_without_data: bool,
@@ -285,7 +294,8 @@ pub enum PrimaryLink {
     },
     /// Down for this many milliseconds.
     Down {
-        /// The time in milliseconds since the link was up. If it was never up, the time since the start of the process.
+        /// The time in milliseconds since the link was up.
+        /// If it was never up, the time since the start of the process.
         since_ms: u64,
     },
 }
@@ -303,7 +313,8 @@ pub enum MachineMessage {
     View {
         /// The view that routes requests from now on.
         view: Arc<ClusterView>,
-        /// The orders. The executor carries them out together with the view, in this order, before any further command.
+        /// The orders. The executor carries them out together with the view, in this order, before any
+        /// further command.
         orders: Vec<NodeOrder>,
     },
     /// Stop writes (and expiry and eviction), then answer [`NodeMessage::Paused`].
@@ -315,10 +326,11 @@ pub enum MachineMessage {
     },
     /// The pause ends now.
     Unpause,
-    /// A majority of the primaries has saved this epoch. The node may claim slots with it ([`ClusterCommand::TakeSlots`]).
+    /// A majority of the primaries has saved this epoch.
+    /// The node may claim slots with it ([`ClusterCommand::TakeSlots`]).
     EpochAgreed { ticket: u64, epoch: u64 },
-    /// The state machine has processed [`NodeMessage::Reclaim`]. This node claims the granted slots that it still owns, and may
-    /// serve them.
+    /// The state machine has processed [`NodeMessage::Reclaim`].
+    /// This node claims the granted slots that it still owns, and may serve them.
     Reclaimed { slots: SlotRanges },
     /// Hand a message of another node to the local subscribers.
     DeliverPublish {
@@ -326,7 +338,8 @@ pub enum MachineMessage {
         /// Whether the message comes from SPUBLISH.
         sharded: bool,
     },
-    /// A message of [`crate::sharing`]. The state machine itself answers with an empty one for a node that cannot.
+    /// A message of [`crate::sharing`]. The state machine itself answers with an empty one for a node that
+    /// cannot.
     Sealed { from: NodeId, bytes: Arc<[u8]> },
     /// A message of [`crate::coordination`].
     Coordination { from: NodeId, bytes: Arc<[u8]> },
@@ -357,9 +370,9 @@ pub enum NodeOrder {
     },
     /// Become a primary and keep the data.
     BecomePrimary,
-    /// Hide the keys of slots that now belong to other nodes, but keep them until [`NodeOrder::DropSlots`]. A replica that does
-    /// not know the new owner may win an election, and then needs the keys. If such slots come back to this node earlier, their
-    /// keys are outdated, and the executor deletes them at once.
+    /// Hide the keys of slots that now belong to other nodes, but keep them until [`NodeOrder::DropSlots`]. A
+    /// replica that does not know the new owner may win an election, and then needs the keys. If such slots
+    /// come back to this node earlier, their keys are outdated, and the executor deletes them at once.
     HideSlots { slots: SlotRanges },
     /// Delete the keys of slots that now belong to other nodes.
     DropSlots { slots: SlotRanges },

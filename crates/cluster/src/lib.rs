@@ -9,13 +9,14 @@
 //!                                  nodes.conf
 //! ```
 //!
-//! [`ClusterMachine`] is the cluster state machine. It runs on its own thread, beside the executor that holds the keys. The
-//! two exchange the messages of [`interface`]. The node routes requests with an immutable [`ClusterView`], which is always
-//! replaced as a whole. [`wire`] converts between bytes and [`messages`]. [`nodes_conf`] reads and writes the file that
-//! survives a crash.
+//! [`ClusterMachine`] is the cluster state machine. It runs on its own thread, beside the executor that holds
+//! the keys. The two exchange the messages of [`interface`]. The node routes requests with an immutable
+//! [`ClusterView`], which is always replaced as a whole. [`wire`] converts between bytes and [`messages`].
+//! [`nodes_conf`] reads and writes the file that survives a crash.
 //!
 //! The state machine keeps these invariants, and the simulator checks them:
-//! - A node saves a change of its own state, and its executor knows the change, before the node announces it on the bus.
+//! - A node saves a change of its own state, and its executor knows the change, before the node announces it
+//!   on the bus.
 //! - One vote per epoch, saved before it is sent.
 //! - Epochs only grow.
 //! - A primary that loses its role or slots informs its executor before any other node.

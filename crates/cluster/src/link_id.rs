@@ -1,6 +1,7 @@
 //! Identifiers of bus connections.
 
-/// One connection of the bus. The state machine numbers the connections that it opens. The shell numbers the accepted ones.
+/// One connection of the bus. The state machine numbers the connections that it opens.
+/// The shell numbers the accepted ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(u64);
 

@@ -10,12 +10,13 @@
 //!                                                         5 actions that waited for 3 and 4
 //! ```
 //!
-//! Each part owns its fields, and receives the shared [`State`]. Parts do not call each other; [`effects`] describes how they
-//! ask for work. This file only fixes the order of the parts, and collects their facts for messages, views and nodes.conf.
+//! Each part owns its fields, and receives the shared [`State`]. Parts do not call each other; [`effects`]
+//! describes how they ask for work. This file only fixes the order of the parts, and collects their facts for
+//! messages, views and nodes.conf.
 //!
-//! A node announces a change of its own state only after the change is saved and in force. Message headers follow the tables
-//! only after nodes.conf is on disk and the executor has confirmed the view. Votes, requests for votes and the announcement of
-//! a promotion wait for the same two events, as [`Action`]s.
+//! A node announces a change of its own state only after the change is saved and in force. Message headers
+//! follow the tables only after nodes.conf is on disk and the executor has confirmed the view. Votes,
+//! requests for votes and the announcement of a promotion wait for the same two events, as [`Action`]s.
 
 mod announce;
 mod commands;
@@ -147,8 +148,9 @@ impl Machine for ClusterMachine {
 }
 
 impl ClusterMachine {
-    /// Creates a state machine that continues from nodes.conf, or starts as a new node without it. The first view and the first
-    /// nodes.conf are outputs of the first call of [`Machine::handle`] or [`Machine::handle_timers`]. That call is due at once.
+    /// Creates a state machine that continues from nodes.conf, or starts as a new node without it. The first
+    /// view and the first nodes.conf are outputs of the first call of [`Machine::handle`] or
+    /// [`Machine::handle_timers`]. That call is due at once.
     pub fn new(now: Now, mut rng: Rng, config: Arc<ClusterConfig>, saved: Option<&NodesConf>) -> Self {
         let mut state = State::new(now, &mut rng, config.clone(), saved);
         let found =
@@ -185,7 +187,8 @@ impl ClusterMachine {
         self.state.current_epoch()
     }
 
-    /// Does the work that can follow any input, in an order that keeps the invariants. See the module's comment.
+    /// Does the work that can follow any input, in an order that keeps the invariants.
+    /// See the module's comment.
     fn settle(&mut self, outputs: &mut Vec<Output>) {
         let pongs = self.failure_detector.spread_suspicions(&mut self.state, &mut self.rng);
         self.carry_out(pongs);
@@ -294,8 +297,8 @@ impl ClusterMachine {
                 let request = self.election.request_votes(&mut self.state, epoch);
                 self.carry_out(request);
             }
-            // A vote carries the epoch in which it was given, even if this node knows a newer one now. A later election of the
-            // same replica must not count it.
+            // A vote carries the epoch in which it was given, even if this node knows a newer one now.
+            // A later election of the same replica must not count it.
             Action::Vote { replica, epoch } => {
                 let header = Header { current_epoch: epoch, ..self.header() };
                 self.send(self.state.link_to(replica), header, Body::AuthAck);
@@ -354,7 +357,8 @@ impl ClusterMachine {
             return self.state.output(Output::Send { link, message });
         }
         let node = self.links.node(link).and_then(|key| self.state.node(key));
-        // A handshake sends one message on each link. So it needs another link, if this node may not send now.
+        // A handshake sends one message on each link.
+        // So it needs another link, if this node may not send now.
         if self.state.is_silent() && node.is_some_and(Node::is_in_handshake) {
             return self.links.close(&mut self.state, link);
         }
@@ -522,7 +526,8 @@ impl ClusterMachine {
         self.election.record_paused_primary(state, sender, header);
     }
 
-    /// Answers PING and MEET, and continues a handshake. Returns the sender, if it is another node of this cluster.
+    /// Answers PING and MEET, and continues a handshake.
+    /// Returns the sender, if it is another node of this cluster.
     fn greet(&mut self, link: LinkId, sender: Option<NodeKey>, message: &Message) -> Option<NodeKey> {
         let state = &mut self.state;
         let header = &message.header;
@@ -662,8 +667,8 @@ impl ClusterMachine {
         }
     }
 
-    /// Replaces the primary of this node. The caller has obtained the votes and set the config epoch. Other nodes learn about
-    /// it once it is saved and the executor serves the slots.
+    /// Replaces the primary of this node. The caller has obtained the votes and set the config epoch.
+    /// Other nodes learn about it once it is saved and the executor serves the slots.
     fn replace_primary(&mut self) {
         let state = &mut self.state;
         let Some(old) = state.my_primary() else { return };
@@ -728,7 +733,8 @@ impl ClusterMachine {
             extensions.copy =
                 self.health.own_copy().filter(|_| node.is_shoal() && target == state.my_primary());
         }
-        // Redis 7.2 sends its own extensions only to nodes that set this flag. Redis 7.0 understands the flag correctly.
+        // Redis 7.2 sends its own extensions only to nodes that set this flag.
+        // Redis 7.0 understands the flag correctly.
         let mut header = Header { extensions_understood: true, ..self.header() };
         if extensions.copy.is_some() {
             header.replication_offset = self.health.offset_of_copy();

@@ -1,7 +1,7 @@
 //! The messages of the bus, typed.
 //!
-//! [`crate::wire`] creates these messages from bytes. The state machine and the simulator use only the messages. Large parts
-//! are shared, so that one message to many nodes is built only once.
+//! [`crate::wire`] creates these messages from bytes. The state machine and the simulator use only the
+//! messages. Large parts are shared, so that one message to many nodes is built only once.
 
 use crate::{ClientAddress, HostAddress, NodeFlags, NodeId, SlotSet};
 use std::sync::Arc;
@@ -64,7 +64,8 @@ pub struct Header {
     pub extensions_understood: bool,
     /// The version of Shoal's own additions that the sender supports. 0 for other programs.
     pub shoal_version: u8,
-    /// A random number that tells two processes with the same ID apart. 0 for other programs and older releases.
+    /// A random number that tells two processes with the same ID apart.
+    /// 0 for other programs and older releases.
     pub process: u64,
 }
 
@@ -98,7 +99,8 @@ pub enum Body {
     ManualFailoverStart,
     /// A message between modules. The receiver ignores it.
     Module,
-    /// A message of [`crate::sharing`], in the form of a message between modules. It is empty if the sender shares no settings.
+    /// A message of [`crate::sharing`], in the form of a message between modules.
+    /// It is empty if the sender shares no settings.
     Sealed(Arc<[u8]>),
     /// A message of [`crate::coordination`], in the same form.
     Coordination(Arc<[u8]>),
@@ -147,7 +149,8 @@ pub struct Extensions {
     pub forgotten: Vec<(NodeId, u64)>,
     /// The shard of the sender (Redis 7.2).
     pub shard_id: Option<NodeId>,
-    /// The address of the sender for clients. Valkey 8 has the extension for addresses. The one for ports comes from Shoal.
+    /// The address of the sender for clients. Valkey 8 has the extension for addresses.
+    /// The one for ports comes from Shoal.
     pub client: Option<Arc<ClientAddress>>,
     /// The ID of the sender's cluster, if that has a goal (Shoal).
     pub cluster_id: Option<u64>,
@@ -157,7 +160,8 @@ pub struct Extensions {
     pub join_digest: Option<u64>,
     /// See [`crate::nodes_conf::NodesConf::fork_id`] (Shoal).
     pub fork_id: Option<u64>,
-    /// The address of another running process with the ID of the receiver. The sender refuses the receiver (Shoal).
+    /// The address of another running process with the ID of the receiver.
+    /// The sender refuses the receiver (Shoal).
     pub original: Option<Arc<str>>,
     /// The sender's `replica-priority`, if it is not the default (Shoal).
     pub replica_priority: Option<u32>,
@@ -175,13 +179,15 @@ pub struct Extensions {
     pub take_over: bool,
     /// The sender is a primary, and pauses writes for this long so that the receiver can take over (Shoal).
     pub pause_ms: Option<u64>,
-    /// The sender is a replica that misses its primary, and asks when the receiver has last heard from it (Shoal).
+    /// The sender is a replica that misses its primary, and asks when the receiver has last heard from it
+    /// (Shoal).
     pub asks_for_sighting: bool,
     /// The answer to `asks_for_sighting` (Shoal).
     pub sighting: Option<PrimarySighting>,
     /// The data of the sender, which is a replica of the receiver (Shoal).
     pub copy: Option<ReplicaCopy>,
-    /// The claims for which the sender asks for votes. It is about to take these slots after a migration (Shoal).
+    /// The claims for which the sender asks for votes.
+    /// It is about to take these slots after a migration (Shoal).
     pub claims: Vec<ClaimRequest>,
     /// The moves by keys of the sender that concern the shard of the receiver, which is a replica (Shoal).
     pub key_moves: Vec<crate::KeyMove>,

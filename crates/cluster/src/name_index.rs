@@ -1,7 +1,8 @@
-//! An index from node names to keys. Gossip needs it, because a message in a large cluster names a hundred nodes.
+//! An index from node names to keys. Gossip needs it, because a message in a large cluster names a hundred
+//! nodes.
 //!
-//! The table contains hashes and keys, but no names. A search reads one place here, and then compares the name in the node.
-//! The order of the entries has no effect, because no code iterates over the table.
+//! The table contains hashes and keys, but no names. A search reads one place here, and then compares the
+//! name in the node. The order of the entries has no effect, because no code iterates over the table.
 
 use crate::NodeId;
 use crate::view::NodeKey;
@@ -12,7 +13,8 @@ use siphasher::sip::SipHasher13;
 #[derive(Clone, Debug)]
 pub(crate) struct NameIndex {
     keys: HashTable<(u64, NodeKey)>,
-    /// The hasher has a secret key. Peers choose their names, and without the key they cannot choose names with equal hashes.
+    /// The hasher has a secret key. Peers choose their names, and without the key they cannot choose names
+    /// with equal hashes.
     hasher: SipHasher13,
 }
 

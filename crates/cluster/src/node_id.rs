@@ -5,13 +5,14 @@ use std::fmt;
 
 pub const NODE_ID_LENGTH: usize = 40;
 
-/// The name of a node or of a shard. It has 40 characters `a`–`z`, `0`–`9`. Redis creates only hexadecimal names, but
-/// accepts these.
+/// The name of a node or of a shard. It has 40 characters `a`–`z`, `0`–`9`.
+/// Redis creates only hexadecimal names, but accepts these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId([u8; NODE_ID_LENGTH]);
 
 impl NodeId {
-    /// The sender of a ping that only asks which node has an address. No node has this name, so the ping changes nothing.
+    /// The sender of a ping that only asks which node has an address.
+    /// No node has this name, so the ping changes nothing.
     pub const PROBE: Self = Self([b'0'; NODE_ID_LENGTH]);
 
     pub fn random(rng: &mut Rng) -> Self {

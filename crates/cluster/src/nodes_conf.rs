@@ -1,10 +1,11 @@
 //! The file nodes.conf, which keeps the cluster state of a node across restarts.
 //!
-//! The file has one line per node, as CLUSTER NODES prints it, and then `vars currentEpoch N lastVoteEpoch N`. The parser
-//! reads the files of Redis 3.0 (no `@bus-port`) to 8.2 and of Valkey 8 and 9. Since Redis 7.2 the lines have auxiliary fields
-//! after the host name. Each program refuses a file with fields that it does not know, so the node writes only `shard-id=` and
-//! `nodename=`, which all of them know. Redis 7.0 would read even these as a part of the host name, so they can be omitted.
-//! Further facts are variables, because all programs skip unknown variables.
+//! The file has one line per node, as CLUSTER NODES prints it, and then
+//! `vars currentEpoch N lastVoteEpoch N`. The parser reads the files of Redis 3.0 (no `@bus-port`) to 8.2 and
+//! of Valkey 8 and 9. Since Redis 7.2 the lines have auxiliary fields after the host name. Each program
+//! refuses a file with fields that it does not know, so the node writes only `shard-id=` and `nodename=`,
+//! which all of them know. Redis 7.0 would read even these as a part of the host name, so they can be
+//! omitted. Further facts are variables, because all programs skip unknown variables.
 
 use crate::config::BUS_PORT_OFFSET;
 use crate::{ClientAddress, HostAddress, NodeFlags, NodeId, SlotSet};
@@ -22,8 +23,8 @@ const GIVEN_SLOTS: &str = "givenSlots";
 /// Shoal's own variable for slots that are assigned to another node, which does not claim them.
 const UNCLAIMED_SLOTS: &str = "unclaimedSlots";
 
-/// Shoal's own variable for votes for replicas that may have won their election. The format is `primary:replica`, separated
-/// by commas.
+/// Shoal's own variable for votes for replicas that may have won their election.
+/// The format is `primary:replica`, separated by commas.
 const VOTED_AGAINST: &str = "votedAgainst";
 
 /// Shoal's own variable, which is 1 if this replica has never had the data of its primary.
@@ -37,8 +38,8 @@ const PROVISIONAL: &str = "provisional";
 /// The variable for [`NodesConf::last_ratification`].
 const LAST_RATIFICATION: &str = "lastRatification";
 
-/// Shoal's own variable for the addresses of nodes for clients. The format is `NODE,client-ipv4=ADDRESS,…`, separated by
-/// semicolons. The fields are those of Valkey 9.
+/// Shoal's own variable for the addresses of nodes for clients.
+/// The format is `NODE,client-ipv4=ADDRESS,…`, separated by semicolons. The fields are those of Valkey 9.
 const CLIENT_ADDRESSES: &str = "clientAddresses";
 /// The variable for [`NodesConf::cluster_id`].
 const CLUSTER_ID: &str = "clusterMark";
@@ -62,29 +63,33 @@ pub struct NodesConf {
     pub migrating: Vec<(u16, NodeId)>,
     /// Slots that come to this node.
     pub importing: Vec<(u16, NodeId)>,
-    /// Slots that moved from this node to other nodes. If an old file contains keys of these slots, they are outdated.
+    /// Slots that moved from this node to other nodes.
+    /// If an old file contains keys of these slots, they are outdated.
     pub stale_keys: SlotSet,
-    /// Slots that their owner does not claim any more, while no other owner is known. Without this set, a restarted node would
-    /// consider them claimed with the current epoch of the old owner, and would inform the new owner so.
+    /// Slots that their owner does not claim any more, while no other owner is known. Without this set, a
+    /// restarted node would consider them claimed with the current epoch of the old owner, and would inform
+    /// the new owner so.
     pub unclaimed: SlotSet,
     /// Whether this node is a replica that has received no data since it began to follow its primary.
     pub never_synced: bool,
     /// Whether this node has had keys in its shard. After a start without them, it waits for its replicas.
     pub had_keys: bool,
-    /// An offset that this primary had soon after its promotion. Its predecessor has nothing of its stream beyond this offset.
+    /// An offset that this primary had soon after its promotion.
+    /// Its predecessor has nothing of its stream beyond this offset.
     pub promoted_at: Option<u64>,
     /// Only the members of its shard have elected this primary.
     pub is_provisional: bool,
     /// See [`crate::messages::Extensions::last_ratification`].
     pub last_ratification: u64,
-    /// This node's votes, as pairs of the primary to replace and the replica. Contains only votes for elections whose result is
-    /// not known.
+    /// This node's votes, as pairs of the primary to replace and the replica.
+    /// Contains only votes for elections whose result is not known.
     pub voted_against: Vec<(NodeId, NodeId)>,
     /// The number by which the nodes of a cluster with a goal recognise each other.
     pub cluster_id: Option<u64>,
     /// The `cluster-name` of this node, or of another node of its cluster.
     pub name: Option<Arc<str>>,
-    /// The [`crate::join_digest`] of the last `cluster-join` with which this node has taken part in its cluster.
+    /// The [`crate::join_digest`] of the last `cluster-join` with which this node has taken part in its
+    /// cluster.
     pub join_digest: Option<u64>,
     /// A random number from the moment in which `cluster-fork` has acted on this directory.
     pub fork_id: Option<u64>,
@@ -385,8 +390,8 @@ fn parse_slot(text: &str) -> Result<u16, &'static str> {
 }
 
 impl SavedNode {
-    /// Returns the line of nodes.conf and CLUSTER NODES, up to the open slots. `auxiliary` follows the host name, and begins with a
-    /// comma. A replica shows the config epoch of its primary.
+    /// Returns the line of nodes.conf and CLUSTER NODES, up to the open slots. `auxiliary` follows the host
+    /// name, and begins with a comma. A replica shows the config epoch of its primary.
     pub(crate) fn line(&self, auxiliary: &str, config_epoch: u64) -> String {
         let mut text = format!("{} {}:{}@{}", self.id, self.host, self.port, self.bus_port);
         if self.hostname.is_some() || !auxiliary.is_empty() {
@@ -435,7 +440,8 @@ impl SavedNode {
     }
 }
 
-/// Returns the end of this node's own line: the slots that move away with their targets, and those that arrive with their sources.
+/// Returns the end of this node's own line: the slots that move away with their targets, and those that
+/// arrive with their sources.
 pub(crate) fn open_slots_text(migrating: &[(u16, NodeId)], importing: &[(u16, NodeId)]) -> String {
     let mut open: Vec<_> = migrating.iter().map(|&(slot, node)| (slot, "->-", node)).collect();
     let importing = importing.iter().filter(|(slot, _)| migrating.iter().all(|(other, _)| other != slot));

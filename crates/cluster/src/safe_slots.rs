@@ -21,7 +21,8 @@ pub struct SafeSlots {
     pub slots: SlotSet,
     /// The shard has claimed all of the slots with this config epoch.
     pub claimed_in: u64,
-    /// The config epoch of the last provisional primary or ratification, which may not be announced yet. 0 without one.
+    /// The config epoch of the last provisional primary or ratification, which may not be announced yet.
+    /// 0 without one.
     pub reserved_epoch: u64,
 }
 
@@ -46,8 +47,8 @@ impl SafeSlots {
         if Rule::ReserveEpoch.applies() { config_epoch.max(self.reserved_epoch) } else { config_epoch }
     }
 
-    /// Chooses the config epoch of a provisional primary. Its shard has this `rank` among all `shards`, so provisional primaries of
-    /// other shards choose other epochs.
+    /// Chooses the config epoch of a provisional primary. Its shard has this `rank` among all `shards`, so
+    /// provisional primaries of other shards choose other epochs.
     #[must_use]
     pub fn with_new_epoch(&self, current_epoch: u64, rank: u64, shards: u64) -> Self {
         let known = self.epoch_to_exceed(current_epoch.max(self.claimed_in));

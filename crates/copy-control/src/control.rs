@@ -6,11 +6,13 @@
 //!                   └──────────────────────────────▶ [set aside] ─▶ scan ────┘
 //! ```
 //!
-//! Each failure leads back to the admission, which reads the destination again. So a new process loses nothing by starting there.
+//! Each failure leads back to the admission, which reads the destination again.
+//! So a new process loses nothing by starting there.
 
 use crate::judge::{Basis, Held, Permit, Primary, Ruling, judge};
 
-/// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy. It ends after a calm time.
+/// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy.
+/// It ends after a calm time.
 const PAUSE_MIN_MS: u64 = 1000;
 const PAUSE_MAX_MS: u64 = 300_000;
 const CALM_MS: u64 = 600_000;
@@ -152,7 +154,8 @@ impl Control {
         action
     }
 
-    /// Whether a refusal of PSYNC may lead to SCAN. A source that has offered PSYNC must not lose it through a mistake in its users.
+    /// Whether a refusal of PSYNC may lead to SCAN.
+    /// A source that has offered PSYNC must not lose it through a mistake in its users.
     pub fn accepts_refusal(&self) -> bool {
         matches!(&self.phase, Phase::Beginning(admission, _) if !admission.can_resume)
     }
@@ -165,7 +168,8 @@ impl Control {
         }
     }
 
-    /// A loss ends the copy at once. The snapshots are judged again, because the source can change until they begin.
+    /// A loss ends the copy at once. The snapshots are judged again, because the source can change until they
+    /// begin.
     fn after_look(&self, now_ms: u64, admission: Admission, primaries: &[Primary]) -> (Phase, Action) {
         let ruling = self.judge(&admission.held, primaries);
         let left_ms = self.pause.map_or(0, |pause| pause.end_ms.saturating_sub(now_ms));

@@ -49,7 +49,8 @@ pub enum Ruling {
     Replace(Permit),
     /// The data must be saved first. The text has sentences with the reason.
     SetAside(String),
-    /// The source has lost data, and the destination may be the only one to have them. The text describes the loss.
+    /// The source has lost data, and the destination may be the only one to have them.
+    /// The text describes the loss.
     Keep(String),
 }
 

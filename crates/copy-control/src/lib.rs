@@ -1,7 +1,8 @@
-//! The decisions of `shoal copy` that could lose data. `docs/development/copy.md` has the reasons behind them.
+//! The decisions of `shoal copy` that could lose data.
+//! `docs/development/copy.md` has the reasons behind them.
 //!
-//! The machines take observations and return actions. `shoal-copy` carries these out with sockets, and the simulator does so with
-//! whole nodes.
+//! The machines take observations and return actions.
+//! `shoal-copy` carries these out with sockets, and the simulator does so with whole nodes.
 
 mod control;
 mod judge;

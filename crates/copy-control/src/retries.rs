@@ -25,8 +25,8 @@ pub struct Retries {
 }
 
 impl Retries {
-    /// Returns whether the work must be repeated, after [`RETRY_PAUSE_MS`]. `limit_ms` is the time for which a
-    /// passing fault may last, and `None` has no end.
+    /// Returns whether the work must be repeated, after [`RETRY_PAUSE_MS`].
+    /// `limit_ms` is the time for which a passing fault may last, and `None` has no end.
     pub fn see_failure(&mut self, now_ms: u64, fault: Fault, limit_ms: Option<u64>) -> bool {
         let limit_ms = match fault {
             Fault::Passing => limit_ms,

@@ -1,7 +1,8 @@
 //! The order of the steps that move the clients' writes from the source to the destination.
 //!
-//! At most one side takes writes, wherever the process ends. The source is closed only while the destination has a note of that,
-//! and one batch both removes the note and opens the destination. So a new process that finds the note can reopen the source.
+//! At most one side takes writes, wherever the process ends. The source is closed only while the destination
+//! has a note of that, and one batch both removes the note and opens the destination. So a new process that
+//! finds the note can reopen the source.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SwitchStep {
@@ -80,7 +81,8 @@ impl Switch {
 
     /// The present step has failed, but may have had its effect.
     pub fn fail(&mut self) {
-        // Only the destination knows whether it has opened. So the source stays closed until the record is read again.
+        // Only the destination knows whether it has opened.
+        // So the source stays closed until the record is read again.
         if self.is_noted && self.step() != Some(SwitchStep::Open) {
             *self = Self::interrupted();
         } else {

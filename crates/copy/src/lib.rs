@@ -1,4 +1,5 @@
-//! Work on two sets of servers at once. Each of them is a *side*: one server, a Sentinel group, a cluster, or the pool of a proxy.
+//! Work on two sets of servers at once. Each of them is a *side*: one server, a Sentinel group, a cluster, or
+//! the pool of a proxy.
 //!
 //! | modules | concern |
 //! |---|---|

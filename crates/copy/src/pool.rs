@@ -36,7 +36,8 @@ impl PoolFile {
 }
 
 impl Topology {
-    /// The pool with this name, which a file with one pool does not need. A password in `access` replaces those of the file.
+    /// The pool with this name, which a file with one pool does not need.
+    /// A password in `access` replaces those of the file.
     ///
     /// # Errors
     /// The file is invalid, or its pool puts keys on random servers.

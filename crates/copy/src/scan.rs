@@ -1,4 +1,5 @@
-//! Lists all keys of a side with SCAN. A cursor belongs to one process, and slots can move to a shard that is done.
+//! Lists all keys of a side with SCAN. A cursor belongs to one process, and slots can move to a shard that is
+//! done.
 
 use crate::choice::Choice;
 use crate::links::Link;

@@ -268,7 +268,8 @@ impl Side {
     }
 }
 
-/// Sends the requests for some keys to one server, and takes their answers. Returns the keys that its ASK has sent further.
+/// Sends the requests for some keys to one server, and takes their answers.
+/// Returns the keys that its ASK has sent further.
 fn exchange<Q: Question>(
     link: &mut Link,
     address: &Address,

@@ -1,4 +1,5 @@
-//! The parts of a side. A part finds its own primaries. Only a pool has several parts, which do not know each other.
+//! The parts of a side. A part finds its own primaries.
+//! Only a pool has several parts, which do not know each other.
 
 use crate::pool::PoolFile;
 use shoal_client::Timeouts;
@@ -63,7 +64,8 @@ impl Topology {
         }
     }
 
-    /// Keeps this password away from the parts that have none. They would refuse it, and it may belong to the other side.
+    /// Keeps this password away from the parts that have none.
+    /// They would refuse it, and it may belong to the other side.
     pub fn withhold_password(&mut self, password: &[u8]) {
         for part in &mut self.parts {
             let login = &part.access.login;
@@ -93,7 +95,8 @@ impl Topology {
         crc64(&text)
     }
 
-    /// The warning about keys that are in another part than [`Self::part_of`] names. `None` if there are none.
+    /// The warning about keys that are in another part than [`Self::part_of`] names.
+    /// `None` if there are none.
     pub(crate) fn misplaced_warning(&self, count: u64) -> Option<String> {
         (count > 0).then(|| {
             format!(

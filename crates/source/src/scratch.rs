@@ -1,5 +1,5 @@
-//! A private directory for large temporary files. It is removed at its end, also if a signal ends the process.
-//! After a crash, the next one in the same place removes it.
+//! A private directory for large temporary files. It is removed at its end, also if a signal ends the
+//! process. After a crash, the next one in the same place removes it.
 
 use crate::{Error, Outcome};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -36,7 +36,8 @@ impl Scratch {
                 builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
             let path = directory.path().to_owned();
             let signal = Arc::new(AtomicUsize::new(0));
-            // The file gets its name after its lock, so no other process takes a new directory for an abandoned one.
+            // The file gets its name after its lock, so no other process takes a new directory for an
+            // abandoned one.
             let owner = File::create(path.join("new"))?;
             if owner.try_lock().is_ok() {
                 fs::rename(path.join("new"), path.join(OWNER_FILE))?;

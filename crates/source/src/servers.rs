@@ -1,4 +1,5 @@
-//! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one server.
+//! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one
+//! server.
 
 use crate::view::{Answer, Primary, Sender, Settings, SourceView, ViewFilter, tcp_address};
 use crate::{Error, ErrorKind, Fingerprint, Outcome, fail};
@@ -206,7 +207,8 @@ impl Surveyor {
         let mut fingerprint = Fingerprint::default();
         fingerprint.add_server(&address.to_string());
         fingerprint.add_stream(answer.as_deref().unwrap_or(info));
-        // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that wakes up.
+        // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that
+        // wakes up.
         if is_silent
             && let Some(last) = self.filter.fingerprint()
             && last.matches(&fingerprint)

@@ -28,7 +28,8 @@ pub struct Greeting<'a> {
     pub name: &'a str,
     /// The time for which the primary writes marks after the end of the connection.
     pub lease_s: u64,
-    /// The primary writes the snapshot to its disk at once, instead of waiting for further replicas. This suits an empty one.
+    /// The primary writes the snapshot to its disk at once, instead of waiting for further replicas.
+    /// This suits an empty one.
     pub is_urgent: bool,
 }
 
@@ -178,10 +179,12 @@ impl Tap {
 }
 
 impl Download<'_> {
-    /// Writes the snapshot. `see` gets each piece first. Only a snapshot that `is_parsed` can justify a deletion.
+    /// Writes the snapshot. `see` gets each piece first.
+    /// Only a snapshot that `is_parsed` can justify a deletion.
     ///
     /// # Errors
-    /// The connection, the file or `see` has failed. Or the snapshot is damaged, so that it must replace no older data.
+    /// The connection, the file or `see` has failed.
+    /// Or the snapshot is damaged, so that it must replace no older data.
     pub fn save(
         self,
         file: &mut File,

@@ -13,7 +13,8 @@ const FIRST_MS: u64 = 100_000_000_000;
 const FORMS: &str = "write it as 2026-12-29T14:05:00Z, as \"2026-12-29 14:05:00\" in local time, as \"10m ago\", or as seconds \
     since 1970";
 
-/// The forms without their zones. The third is that of a snapshot's name, and the last two are those of a server's log and of `date`.
+/// The forms without their zones. The third is that of a snapshot's name, and the last two are those of a
+/// server's log and of `date`.
 const LAYOUTS: [&str; 9] = [
     "%Y-%m-%dT%H:%M:%S%.f",
     "%Y-%m-%d %H:%M:%S%.f",
@@ -52,8 +53,8 @@ pub fn show(time_ms: u64) -> String {
 }
 
 /// # Errors
-/// The text has none of the known forms, or names a local time that a change of the clocks has repeated or skipped. A local
-/// time also needs the rules of its zone.
+/// The text has none of the known forms, or names a local time that a change of the clocks has repeated or
+/// skipped. A local time also needs the rules of its zone.
 pub fn parse(text: &str, now_ms: u64) -> Outcome<u64> {
     let text = text.trim();
     if let Some(duration) = text.strip_suffix("ago") {
@@ -107,7 +108,8 @@ fn local_ms(local: &NaiveDateTime) -> Outcome<i64> {
     }
 }
 
-/// Whether the value of `TZ` is UTC, a whole rule of POSIX, or the name of a file. `chrono` replaces any other one silently.
+/// Whether the value of `TZ` is UTC, a whole rule of POSIX, or the name of a file.
+/// `chrono` replaces any other one silently.
 fn is_known_zone(zone: &str) -> bool {
     let name = zone.trim_start_matches(':');
     let is_rule =

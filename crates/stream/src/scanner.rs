@@ -1,4 +1,5 @@
-//! Finds the commands in a replication stream. It keeps only their names and the marks, so a large value needs no memory.
+//! Finds the commands in a replication stream. It keeps only their names and the marks, so a large value
+//! needs no memory.
 
 use crate::events::{StreamEvent, has_text};
 

@@ -1,4 +1,5 @@
-//! The number of keys and a digest for each slot of a snapshot. Equal keys give equal results, whatever their order and encoding.
+//! The number of keys and a digest for each slot of a snapshot.
+//! Equal keys give equal results, whatever their order and encoding.
 
 use super::copy;
 use shoal_formats::rdb::{RdbCopier, RdbWriter};
@@ -33,7 +34,8 @@ impl Census {
         Self { slots: vec![Count::default(); usize::from(SLOT_COUNT)], now_ms }
     }
 
-    /// Adds the keys of a snapshot. `route` returns the database in which a key counts, or `None` to leave it out.
+    /// Adds the keys of a snapshot. `route` returns the database in which a key counts, or `None` to leave it
+    /// out.
     pub fn add(
         &mut self,
         operator: &Operator,
@@ -96,7 +98,8 @@ impl Census {
             return;
         }
         let value = entry.value();
-        // A replay can give these other bytes than the server has, for example through random choices or its own limits.
+        // A replay can give these other bytes than the server has, for example through random choices or its
+        // own limits.
         let content = match value {
             Value::Module(_) => Digest::default(),
             Value::String(Text::Bytes(bytes)) if bytes.starts_with(SKETCH_PREFIX) => Digest::default(),

@@ -1,4 +1,5 @@
-//! Turns the wish of the user into the steady time to restore. It refuses a wish that is unclear or probably a mistake.
+//! Turns the wish of the user into the steady time to restore.
+//! It refuses a wish that is unclear or probably a mistake.
 
 use crate::catalog::Catalog;
 use crate::labels::{self, Span};

@@ -13,7 +13,8 @@ use std::path::Path;
 /// An RDB file that is being written.
 pub(super) type Output<'a> = RdbCopier<'a, Error>;
 
-/// `route` gets the database and the name of each key. It returns the index of an output and the database there.
+/// `route` gets the database and the name of each key.
+/// It returns the index of an output and the database there.
 pub(super) fn keys(
     operator: &Operator,
     path: &Path,

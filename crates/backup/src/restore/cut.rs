@@ -1,7 +1,7 @@
 //! Chooses the offset at which each timeline ends, and the timeline from which each slot is restored.
 //!
-//! The timelines first end at the wanted time. Their clocks can differ, so a timeline then advances until it has the causes of all that
-//! the others have.
+//! The timelines first end at the wanted time. Their clocks can differ, so a timeline then advances until it
+//! has the causes of all that the others have.
 
 use crate::catalog::Point;
 use shoal_protocol::SlotRanges;
@@ -123,8 +123,9 @@ fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
     needs
 }
 
-/// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one that another timeline has
-/// got. The new owner has all that the old one did, so the old one must reach that place.
+/// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one
+/// that another timeline has got. The new owner has all that the old one did, so the old one must reach that
+/// place.
 fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
     let own = owners(timelines, offsets);
     let missing = SlotRanges::all().minus(&union(&own));

@@ -23,7 +23,8 @@ pub(super) struct LocalTimeline {
     /// The points near the wanted time, and all that have slots. Their times do not decrease.
     pub points: Vec<Point>,
     pub renamed: Vec<RenamedCommand>,
-    /// The replication ID that the next chunk must have, because it continues the stream of an earlier timeline.
+    /// The replication ID that the next chunk must have, because it continues the stream of an earlier
+    /// timeline.
     history: Option<String>,
     /// See [`crate::catalog::Chunk::follow`].
     ends: (u64, u64),
@@ -75,7 +76,8 @@ pub(super) fn timelines(
     Ok(local)
 }
 
-/// Gets the snapshot of a timeline, and its stream up to the snapshot of `next`. Also returns the file of that snapshot.
+/// Gets the snapshot of a timeline, and its stream up to the snapshot of `next`.
+/// Also returns the file of that snapshot.
 pub(super) fn up_to_next(
     target: &Target,
     (id, timeline): (TimelineId, &Timeline),
@@ -215,7 +217,8 @@ impl LocalTimeline {
         self.points.last().is_some_and(|last| last.time_ms > time_ms.saturating_add(HANDOVER_MS))
     }
 
-    /// Version 1 has stored the times of the marks unchanged. After a step back, they do not tell which changes a time has.
+    /// Version 1 has stored the times of the marks unchanged.
+    /// After a step back, they do not tell which changes a time has.
     fn check_order(&mut self, point: &Point, time_ms: u64) -> Outcome {
         if (1..time_ms).contains(&self.last_ms)
             && point.time_ms > time_ms.max(self.last_ms.saturating_add(HANDOVER_MS))

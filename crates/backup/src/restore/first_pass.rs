@@ -1,4 +1,5 @@
-//! The first pass over a timeline. It finds the events that tie it to other timelines, and the keys that its stream uses.
+//! The first pass over a timeline. It finds the events that tie it to other timelines, and the keys that its
+//! stream uses.
 
 use super::commands;
 use super::cut::Event;

@@ -303,7 +303,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Redis and Valkey delete whole slots. A search for their keys is slow, so it waits until a slot is used again.
+    /// Redis and Valkey delete whole slots. A search for their keys is slow, so it waits until a slot is used
+    /// again.
     fn delete_dropped(&mut self) -> Outcome {
         let dropped = std::mem::take(&mut self.dropped);
         let selected = self.database;

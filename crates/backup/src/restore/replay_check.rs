@@ -1,6 +1,7 @@
 //! Replays the changes between two snapshots of a shard, and compares the result with the later snapshot.
 //!
-//! Checksums show that the parts are unchanged. Only this comparison shows that a restore between the snapshots is right.
+//! Checksums show that the parts are unchanged. Only this comparison shows that a restore between the
+//! snapshots is right.
 
 use super::census::Census;
 use super::replay::Replay;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// Checks that the `maxmemory` of the settings has room for the data of each primary. `primaries` has their addresses, each with the
-/// bytes that it is about to get.
+/// Checks that the `maxmemory` of the settings has room for the data of each primary.
+/// `primaries` has their addresses, each with the bytes that it is about to get.
 pub(super) fn require_room<'a>(
     servers: &Servers,
     settings: &Settings,

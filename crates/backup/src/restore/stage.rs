@@ -180,8 +180,8 @@ struct Shard<'a> {
 }
 
 impl Shard<'_> {
-    /// Returns a second file if the shard has keys of importing slots. `known` has the libraries of the earlier shards.
-    /// `strays` gets keys of the slots of other shards.
+    /// Returns a second file if the shard has keys of importing slots.
+    /// `known` has the libraries of the earlier shards. `strays` gets keys of the slots of other shards.
     fn write(
         &self,
         operator: &Operator,
@@ -270,7 +270,8 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
     Ok(())
 }
 
-/// A move of slots leaves copies for a while. But after a cancelled move by keys, the wrong node has the only ones.
+/// A move of slots leaves copies for a while. But after a cancelled move by keys, the wrong node has the only
+/// ones.
 fn warn_of_strays(operator: &Operator, staged: &[Staged], mut strays: BTreeSet<Vec<u8>>) -> Outcome {
     for shard in staged {
         if !strays.is_empty() {

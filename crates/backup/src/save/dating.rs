@@ -1,5 +1,5 @@
-//! Gives a stream its points. Shoal puts marks into its stream. The stream of another server gets the times of its arrival.
-//! While that stream lags, it gets the times of the probes whose offsets it reaches.
+//! Gives a stream its points. Shoal puts marks into its stream. The stream of another server gets the times
+//! of its arrival. While that stream lags, it gets the times of the probes whose offsets it reaches.
 
 use super::lag::{LAG_MAX_MS, Lag};
 use super::placing::{Placing, Probe};
@@ -15,7 +15,8 @@ use std::collections::VecDeque;
 const UNCONFIRMED_MAX: usize = 10_000;
 /// The maximum number of flushes that one point lists.
 const FLUSHES_MAX: usize = 4;
-/// The maximum number of records of the lineage between two points. A move of all slots, one by one, has about half as many.
+/// The maximum number of records of the lineage between two points.
+/// A move of all slots, one by one, has about half as many.
 const LINEAGE_RECORDS_MAX: usize = 65_536;
 /// The time between two points of a stream without marks and without changes.
 const IDLE_MS: u64 = 500;
@@ -104,12 +105,14 @@ impl Dating {
         }
     }
 
-    /// Tells the steady time before the next bytes, and the slots that the cluster names for the server. Marks make both needless.
+    /// Tells the steady time before the next bytes, and the slots that the cluster names for the server.
+    /// Marks make both needless.
     pub fn see_clock(&mut self, now_ms: u64, slots: Option<&SlotRanges>) {
         self.pass_time(now_ms, slots, if self.has_changes { STEP_MS } else { IDLE_MS });
     }
 
-    /// As [`Dating::see_clock`], before bytes that have just arrived. They must not get the time of an old point.
+    /// As [`Dating::see_clock`], before bytes that have just arrived.
+    /// They must not get the time of an old point.
     pub fn see_arrival(&mut self, now_ms: u64, slots: Option<&SlotRanges>) {
         self.pass_time(now_ms, slots, STEP_MS);
     }
@@ -239,7 +242,8 @@ impl Dating {
         self.unconfirmed.partition_point(|point| point.offset <= self.confirmed)
     }
 
-    /// With `is_first`, the changes since the last point have no times. The first point of a timeline needs slots.
+    /// With `is_first`, the changes since the last point have no times.
+    /// The first point of a timeline needs slots.
     fn next_point(&mut self, time_ms: u64, is_first: bool) -> Option<Point> {
         self.has_begun |= self.holding.is_some();
         let point = Point {

@@ -1,4 +1,5 @@
-//! Notices that a target has got the history of another writer. No lock prevents that: a volume can be mounted over the directory.
+//! Notices that a target has got the history of another writer.
+//! No lock prevents that: a volume can be mounted over the directory.
 
 use crate::Target;
 use crate::archive::{self, CATALOGS};

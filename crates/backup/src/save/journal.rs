@@ -1,6 +1,8 @@
-//! The catalog of a running backup, and the batch that is being filled. It decides all that is written, merged and deleted.
+//! The catalog of a running backup, and the batch that is being filled.
+//! It decides all that is written, merged and deleted.
 //!
-//! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as [`Job`]s.
+//! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as
+//! [`Job`]s.
 
 use super::counts::Counts;
 use super::retention::{self, Keep, Plan};
@@ -22,7 +24,8 @@ use std::ops::Range;
 
 /// The size at which a batch is complete.
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// The minimum time between two batches after the streams have had only marks for this time. Each batch is a request that S3 charges for.
+/// The minimum time between two batches after the streams have had only marks for this time.
+/// Each batch is a request that S3 charges for.
 const IDLE_MS: u64 = 5000;
 /// A reader of the target needs the batches after the last catalog, so their number has this bound.
 const BATCHES_PER_CATALOG: u64 = 300;
@@ -34,7 +37,8 @@ const PACK_MS: u64 = 60_000;
 const PACK_BATCHES: (u64, u64) = (60, 1200);
 /// The least and the greatest time between two audits. The second is also the pause after a failed merge.
 const AUDIT_MS: (u64, u64) = (1000, 20_000);
-/// A timeline that was read this recently counts as whole when others are deleted. The shards drop their timelines in turn.
+/// A timeline that was read this recently counts as whole when others are deleted.
+/// The shards drop their timelines in turn.
 const READ_VALID_MS: u64 = 3_600_000;
 /// A longer time without a point is a gap. The clocks may have stepped while no writer was running.
 const SILENCE_MAX_MS: u64 = 600_000;
@@ -52,7 +56,8 @@ pub(super) struct Rules {
 }
 
 pub(super) enum Job {
-    /// A batch or a catalog with its name. These must be stored in their order, each followed by [`Journal::see_stored`].
+    /// A batch or a catalog with its name. These must be stored in their order, each followed by
+    /// [`Journal::see_stored`].
     Store(String, Vec<u8>),
     /// Its result goes to [`Journal::see_upkept`].
     Upkeep(Upkeep),
@@ -260,7 +265,8 @@ impl Journal {
         self.catalog.timeline_to_continue(ids).filter(|(_, timeline)| timeline.skipped.len() < SKIPS_MAX)
     }
 
-    /// A reader continues the timeline after this offset. Returns false if the timeline does not end there any more.
+    /// A reader continues the timeline after this offset.
+    /// Returns false if the timeline does not end there any more.
     pub fn continue_timeline(&mut self, id: TimelineId, offset: u64) -> Outcome<bool> {
         self.seal()?;
         let Some(timeline) = self.catalog.timelines.get_mut(&id).filter(|timeline| timeline.end == offset)
@@ -298,7 +304,8 @@ impl Journal {
         self.is_changed = true;
     }
 
-    /// The snapshot of a timeline has arrived, before any of its stream. `contents` is `None` if it cannot be parsed.
+    /// The snapshot of a timeline has arrived, before any of its stream.
+    /// `contents` is `None` if it cannot be parsed.
     pub fn see_contents(&mut self, id: TimelineId, contents: Option<Contents>) {
         succession::record_contents(&mut self.catalog, id, contents);
     }
@@ -344,7 +351,8 @@ impl Journal {
         }
     }
 
-    /// Takes the times by which the clocks are ahead of the steady time. Returns the size of a step that most have made.
+    /// Takes the times by which the clocks are ahead of the steady time.
+    /// Returns the size of a step that most have made.
     pub fn see_clocks(&mut self, own_lead_ms: i64, leads_ms: impl Iterator<Item = i64>) -> Option<i64> {
         let now_ms = self.now_ms;
         let primaries_ms: Vec<u64> = leads_ms.map(|lead_ms| now_ms.saturating_add_signed(lead_ms)).collect();
@@ -538,7 +546,8 @@ impl Journal {
         }
     }
 
-    /// No timeline is dropped before an audit has found all that stays. Other audits look only at the timelines that have a reader.
+    /// No timeline is dropped before an audit has found all that stays.
+    /// Other audits look only at the timelines that have a reader.
     fn begin_audit(&mut self, obsolete: BTreeSet<TimelineId>) {
         if self.auditing.is_some() {
             return;

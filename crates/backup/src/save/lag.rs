@@ -23,7 +23,8 @@ impl Lag {
         }
     }
 
-    /// Takes the offset of the stream. Returns the times of the probes that have found the server exactly there.
+    /// Takes the offset of the stream. Returns the times of the probes that have found the server exactly
+    /// there.
     pub fn reach(&mut self, offset: u64) -> Vec<u64> {
         let mut times_ms = Vec::new();
         while let Some(probe) = self.waiting.pop_front_if(|probe| probe.offset <= offset) {

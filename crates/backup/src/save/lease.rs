@@ -1,10 +1,12 @@
 //! Keeps a target without locks to one writer. It needs no conditional writes, and no agreement of clocks.
 //!
-//! Each writer first writes a *claim* under a name of its own, and then lists all claims. So of two writers, at least one sees the
-//! other. A writer holds the lease once it sees no other living claim. It then changes its claim regularly. A claim is dead after it
-//! has not changed for [`DEATH_MS`], and its writer stops writing earlier than that.
+//! Each writer first writes a *claim* under a name of its own, and then lists all claims. So of two writers,
+//! at least one sees the other. A writer holds the lease once it sees no other living claim. It then changes
+//! its claim regularly. A claim is dead after it has not changed for [`DEATH_MS`], and its writer stops
+//! writing earlier than that.
 //!
-//! A holder that could not renew in time must win the lease again. It loses if another writer has stored a catalog meanwhile.
+//! A holder that could not renew in time must win the lease again.
+//! It loses if another writer has stored a catalog meanwhile.
 
 use crate::Target;
 use crate::archive::{self, CATALOGS};

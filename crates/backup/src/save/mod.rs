@@ -75,7 +75,8 @@ pub struct SaveOptions {
     pub snapshot_age: Duration,
     /// The time into the past that must stay restorable. `None` removes nothing.
     pub keep: Option<Duration>,
-    /// The number of older states that stay after certain losses, and the number of those whose successor is unknown.
+    /// The number of older states that stay after certain losses, and the number of those whose successor is
+    /// unknown.
     pub set_aside_max: usize,
 }
 
@@ -130,18 +131,20 @@ pub struct Status {
 }
 
 impl Status {
-    /// The age of the newest time that the target can restore. Without one, it counts from the start. No clock can falsify it.
+    /// The age of the newest time that the target can restore. Without one, it counts from the start.
+    /// No clock can falsify it.
     pub fn age_ms(&self) -> u64 {
         time::uptime_ms()
             .saturating_add_signed(self.newest_uptime_ms.load(Ordering::Relaxed).saturating_neg())
     }
 }
 
-/// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`]. Returns the newest time.
+/// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`].
+/// Returns the newest time.
 ///
 /// # Errors
-/// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target, or if
-/// its credentials are refused and it must end then.
+/// The servers or the target cannot be used at the start. Later, a follower ends only if another process
+/// writes to its target, or if its credentials are refused and it must end then.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.first_survey(Duration::from_millis(FAULT_LIMIT_MS))?;

@@ -91,7 +91,8 @@ impl Notices {
         faults.min_by_key(|notice| notice.since_ms).map(|notice| &notice.last)
     }
 
-    /// A refusal of the credentials that has lasted this long, and stops the saving. A missing right to delete does not.
+    /// A refusal of the credentials that has lasted this long, and stops the saving.
+    /// A missing right to delete does not.
     pub fn lasting_refusal(&self, limit_ms: u64) -> Option<&Error> {
         let vital = self
             .open

@@ -1,7 +1,8 @@
 //! Turns the times of a primary's marks into steady times.
 //!
-//! The *lead* is the time by which the clock of the primary is ahead. It holds while each mark continues the one before it. After a
-//! break, the marks wait for the next *probe* of the clock. A break can be a pause, a failover, or a step of the clock:
+//! The *lead* is the time by which the clock of the primary is ahead. It holds while each mark continues the
+//! one before it. After a break, the marks wait for the next *probe* of the clock. A break can be a pause, a
+//! failover, or a step of the clock:
 //!
 //! ```text
 //!  ──────┤  ├────┤  ├─────┤  ├──────▶ probe      with the same lead and no step back, all these marks keep their times
@@ -53,7 +54,8 @@ pub(super) struct Placing {
 }
 
 impl Placing {
-    /// `probe` is from before the stream was requested. `earlier` has the last time and the lead of a timeline that continues.
+    /// `probe` is from before the stream was requested.
+    /// `earlier` has the last time and the lead of a timeline that continues.
     pub fn new(probe: Probe, usual_lead_ms: i64, earlier: Option<(u64, i64)>) -> Self {
         let (last_ms, lead_ms) = earlier.unwrap_or((probe.at_ms, probe.lead_near(usual_lead_ms)));
         Self {
@@ -73,7 +75,8 @@ impl Placing {
         self.probe.get_or_insert(probe);
     }
 
-    /// Takes the point of the next mark, which arrives at the steady time `now_ms`. Returns the points that have their times now.
+    /// Takes the point of the next mark, which arrives at the steady time `now_ms`.
+    /// Returns the points that have their times now.
     pub fn add(&mut self, point: Point, now_ms: u64) -> Vec<Point> {
         let mark_ms = point.time_ms;
         // The clock may have stepped again since the probe.
@@ -185,7 +188,8 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    /// A timeline has ended at 1000. These marks follow, and a probe at 9000 is before the last one. `~` is an undated time.
+    /// A timeline has ended at 1000. These marks follow, and a probe at 9000 is before the last one.
+    /// `~` is an undated time.
     fn placed(marks_ms: &[u64], clock_ms: u64) -> String {
         let probe = Probe::new((9000, 9000), clock_ms, marks_ms.len() as u64 - 1);
         let mut placing = Placing::new(probe, 0, Some((1000, 0)));

@@ -94,7 +94,8 @@ pub(super) struct Recorder {
 enum Phase {
     Recording,
     Stopping(Stop),
-    /// The readers have ended, and the last jobs are open. The value is the error with which the process ends.
+    /// The readers have ended, and the last jobs are open.
+    /// The value is the error with which the process ends.
     Closing(Option<Error>),
 }
 

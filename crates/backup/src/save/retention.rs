@@ -1,7 +1,8 @@
-//! Decides which timelines `--keep` removes. It reads no clock: ages count back from the newest time that can be restored.
+//! Decides which timelines `--keep` removes. It reads no clock: ages count back from the newest time that can
+//! be restored.
 //!
-//! An old timeline is removed only if a later one provably contains its data. Otherwise its last state is *set aside*: it stays
-//! beyond the kept time, until larger states of its kind displace it.
+//! An old timeline is removed only if a later one provably contains its data. Otherwise its last state is
+//! *set aside*: it stays beyond the kept time, until larger states of its kind displace it.
 
 use crate::catalog::{Catalog, SetAside, Timeline, TimelineId};
 use crate::periods::{self, Period};
@@ -11,14 +12,16 @@ use shoal_replication::Proof;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A gap counts for at most this part of the kept time. So neither an outage nor a wrong clock at a start removes all before it.
+/// A gap counts for at most this part of the kept time.
+/// So neither an outage nor a wrong clock at a start removes all before it.
 const GAP_DIVISOR: u64 = 4;
 
 /// The options `--keep` and `--set-aside`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Keep {
     pub time_ms: u64,
-    /// The number of states that stay after a certain loss, and the number of those whose successor is unknown.
+    /// The number of states that stay after a certain loss, and the number of those whose successor is
+    /// unknown.
     pub states_max: usize,
 }
 
@@ -50,7 +53,8 @@ struct State {
     timelines: BTreeSet<TimelineId>,
 }
 
-/// Finds the timelines that only serve times before the kept ones. The timelines of other sources always stay.
+/// Finds the timelines that only serve times before the kept ones.
+/// The timelines of other sources always stay.
 pub(crate) fn plan(catalog: &Catalog, keep: Keep, is_in_use: impl Fn(TimelineId) -> bool) -> Plan {
     let own = of_present_source(catalog);
     let periods = periods::of(&own);
@@ -83,7 +87,8 @@ pub(crate) fn plan(catalog: &Catalog, keep: Keep, is_in_use: impl Fn(TimelineId)
     Plan { obsolete, set_aside: set_aside.collect(), given_up: given_up.collect() }
 }
 
-/// The timelines that must be readable before others are deleted: those of the newest state, and of certain losses that are set aside.
+/// The timelines that must be readable before others are deleted: those of the newest state, and of certain
+/// losses that are set aside.
 pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<TimelineId> {
     let catalog = &of_present_source(catalog);
     let after_losses = catalog.set_aside.iter().filter(|state| state.is_certain).map(|state| state.time_ms);
@@ -136,7 +141,8 @@ fn last_removed_ms(catalog: &Catalog, ids: &BTreeSet<TimelineId>) -> u64 {
     ids.iter().filter_map(|id| catalog.timelines.get(id)).map(Timeline::last_ms).max().unwrap_or(0)
 }
 
-/// Returns the states that stay, and those that are given up. Of the states before `oldest_ms`, the largest of each kind stay.
+/// Returns the states that stay, and those that are given up.
+/// Of the states before `oldest_ms`, the largest of each kind stay.
 fn choose_states(catalog: &Catalog, oldest_ms: u64, states_max: usize) -> (Vec<State>, Vec<State>) {
     let mut states = states(catalog);
     states.sort_by_key(|state| Reverse((state.facts.keys, state.facts.time_ms)));
@@ -214,7 +220,8 @@ mod tests {
 
     const DAY: u64 = 86_400_000;
 
-    /// Single backups on these days, with these numbers of keys. Each one contains the one before it, unless it has no keys.
+    /// Single backups on these days, with these numbers of keys.
+    /// Each one contains the one before it, unless it has no keys.
     fn catalog_of(backups: &[(u64, u64)]) -> Catalog {
         let timeline = |(stream, &(day, keys)): (u64, &(u64, u64))| {
             let ancestors = Vec::from_iter((keys > 0).then_some((stream - 1, 100)));

@@ -21,7 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A longer report without a whole change has a part of a large one, or comes from a reader that is behind.
 const HEARTBEATS_MAX_BYTES: usize = 512;
-/// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is not kept busy.
+/// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is
+/// not kept busy.
 const RETRY_RULES: RetryRules = RetryRules { pause_ms: 200, pause_max_ms: 300_000, memory_ms: None };
 /// The leases of the marks. A follower gets the time for a restart.
 const FOLLOWING_LEASE_S: u64 = 3600;
@@ -118,7 +119,8 @@ impl Streams {
         &self.clock_leads_ms
     }
 
-    /// Whether a reader without a fault waits for its snapshot to begin. The primary may be writing another one.
+    /// Whether a reader without a fault waits for its snapshot to begin.
+    /// The primary may be writing another one.
     pub fn is_waiting(&self, notices: &Notices) -> bool {
         self.streams
             .values()
@@ -338,7 +340,8 @@ impl Streams {
         self.streams.insert(id, stream);
     }
 
-    /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the previous primary.
+    /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the
+    /// previous primary.
     fn claim(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
         let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
         let address = stream.primary.address.to_string();

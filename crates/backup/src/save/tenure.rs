@@ -1,4 +1,5 @@
-//! The right of this process to write to its target: the lock of a directory, or a lease with a thread that renews it.
+//! The right of this process to write to its target: the lock of a directory, or a lease with a thread that
+//! renews it.
 
 use super::lease::{DEATH_MS, Lease, Process, RENEWAL_MS};
 use crate::Target;

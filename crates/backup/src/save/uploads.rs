@@ -1,5 +1,5 @@
-//! Two threads that do the jobs of the journal. One keeps the order of batches and catalogs, and repeats what fails. The other has the
-//! slow work: snapshots and upkeep.
+//! Two threads that do the jobs of the journal. One keeps the order of batches and catalogs, and repeats what
+//! fails. The other has the slow work: snapshots and upkeep.
 
 use super::history::History;
 use super::journal::Job;
@@ -41,7 +41,8 @@ pub(super) struct Uploads {
     spool_bytes: u64,
     has_full_disk: bool,
     waiting: usize,
-    /// The number of open tasks of the slow thread. Each has a timeline or a catalog, or is the one audit or merge.
+    /// The number of open tasks of the slow thread.
+    /// Each has a timeline or a catalog, or is the one audit or merge.
     slow_tasks: usize,
     queue: Sender<(String, Content)>,
     slow_queue: Sender<SlowWork>,

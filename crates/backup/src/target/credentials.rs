@@ -1,10 +1,12 @@
-//! Checks the variables that choose the credentials for S3. With an incomplete set, `object_store` would ask the EC2 instance.
+//! Checks the variables that choose the credentials for S3.
+//! With an incomplete set, `object_store` would ask the EC2 instance.
 
 use shoal_source::{Outcome, fail};
 
 const TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
 
-/// Returns the token of a container's role, if the library needs it in a file. `variable` reads the environment.
+/// Returns the token of a container's role, if the library needs it in a file.
+/// `variable` reads the environment.
 ///
 /// # Errors
 /// The variables name no whole source, and the role of the instance is not wanted.

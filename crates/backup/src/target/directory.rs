@@ -55,7 +55,8 @@ impl Directory {
         sync_folder(folder)
     }
 
-    /// Gives a file of root to the user who has the earlier backups. Otherwise that user could not continue them.
+    /// Gives a file of root to the user who has the earlier backups.
+    /// Otherwise that user could not continue them.
     fn give_to_owner(&self, file: &File) {
         if geteuid().is_root()
             && let Ok(catalogs) = fs::metadata(self.root.join(CATALOGS.0))

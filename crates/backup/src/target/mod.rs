@@ -1,4 +1,5 @@
-//! The place of a backup: a directory, or a prefix in a bucket of S3. Objects are written once, whole or not at all.
+//! The place of a backup: a directory, or a prefix in a bucket of S3.
+//! Objects are written once, whole or not at all.
 
 mod credentials;
 mod directory;

@@ -322,7 +322,8 @@ fn check_preamble(report: &mut Report, target: &Target<'_>, file: &File) -> Resu
     Ok(checked.bytes)
 }
 
-/// Parses the number at the beginning of the text, as `strtol` of C does. Returns the number and the rest of the text.
+/// Parses the number at the beginning of the text, as `strtol` of C does.
+/// Returns the number and the rest of the text.
 fn leading_number(text: &[u8]) -> (i64, &[u8]) {
     let trimmed = text.trim_ascii_start();
     let unsigned = trimmed.strip_prefix(b"-").or(trimmed.strip_prefix(b"+")).unwrap_or(trimmed);
@@ -364,8 +365,8 @@ impl<'a> Source<'a> {
         Ok(line)
     }
 
-    /// Reads an argument of this length and the two bytes after it. Returns the beginning of the argument, the two bytes, and
-    /// the number of bytes read.
+    /// Reads an argument of this length and the two bytes after it.
+    /// Returns the beginning of the argument, the two bytes, and the number of bytes read.
     fn word(&mut self, length: u64) -> io::Result<(Vec<u8>, Vec<u8>, u64)> {
         let mut word = Vec::new();
         let kept =

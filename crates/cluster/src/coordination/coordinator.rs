@@ -13,8 +13,8 @@ use shoal_state_machine::{Monotonic, record_situation};
 
 /// A shorter silence of a node is the usual delay of its reports.
 const SILENCE_MS: u64 = 3000;
-/// Nodes and primaries spread only this long after a loss or a return, so that a rolling restart does not meet
-/// further failovers.
+/// Nodes and primaries spread only this long after a loss or a return, so that a rolling restart does not
+/// meet further failovers.
 const CALM_MS: u64 = 3000;
 /// The delays before a step is repeated.
 const FIRST_RETRY_MS: u64 = 1000;
@@ -107,7 +107,8 @@ impl Coordinator {
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);
         }
-        // An unfit node can stay for long. The shards then have their slots, unless it should succeed a leaving primary.
+        // An unfit node can stay for long. The shards then have their slots, unless it should succeed a
+        // leaving primary.
         let has_size = match next {
             Next::Wait(Obstacle::Unfit(_, unfitness)) => !unfitness.is_brief(),
             _ => next == Next::Reached,
@@ -274,8 +275,8 @@ fn goal_of(turn: &Turn<'_>, shared_goal: Option<&SharedGoal>) -> Goal {
     }
 }
 
-/// Returns the node that a step concerns, its ID and its task. A lost node has none. The coordinator forgets it, or
-/// else its primary, if only that one knows it.
+/// Returns the node that a step concerns, its ID and its task. A lost node has none.
+/// The coordinator forgets it, or else its primary, if only that one knows it.
 fn task_of<'a>(turn: &Turn<'_>, step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
     let id_of = |node: &Node| NodeId::parse(node.id.as_bytes());
     let (node, task) = match *step {

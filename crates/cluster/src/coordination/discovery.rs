@@ -1,7 +1,7 @@
 //! Meets the nodes at the addresses of `cluster-join`. Gossip introduces all others.
 //!
-//! A node searches until the cluster is founded, and later only if it has lost its coordinator. The coordinator also
-//! searches while shards lack members. So a cluster at its goal asks no name server.
+//! A node searches until the cluster is founded, and later only if it has lost its coordinator.
+//! The coordinator also searches while shards lack members. So a cluster at its goal asks no name server.
 
 use super::{Output, STATUS_VALID_MS, Turn, is_founded, is_running, running_nodes};
 use crate::{ClusterView, Contact, NodeId};
@@ -34,7 +34,8 @@ pub(super) struct Discovery {
     is_searching: bool,
     /// A node that has just started gets time to find its coordinator.
     next_round_at: Option<Monotonic>,
-    /// The time of the last call from a cluster that had another node at this address, and a sentence about it.
+    /// The time of the last call from a cluster that had another node at this address, and a sentence about
+    /// it.
     visit: Option<(Monotonic, String)>,
 }
 
@@ -111,7 +112,8 @@ impl Discovery {
         }
     }
 
-    /// Names an entry of `cluster-join` that does not lead to a running node. That node could belong to a cluster.
+    /// Names an entry of `cluster-join` that does not lead to a running node.
+    /// That node could belong to a cluster.
     pub fn gap(&self, view: &ClusterView) -> Option<String> {
         if let Some((_, text)) = &self.visit {
             return Some(text.clone());

@@ -1,8 +1,9 @@
 //! Makes sure that a cluster is founded only once.
 //!
-//! The founder asks all nodes that it knows, and these must be at least the expected number. A node pledges itself only
-//! if it is empty, has never seen an owner of slots, and has met all addresses of `cluster-join`. It saves the pledge
-//! first, and gives no second one until the attempt is over. With all pledges, the founder takes all slots at once.
+//! The founder asks all nodes that it knows, and these must be at least the expected number. A node pledges
+//! itself only if it is empty, has never seen an owner of slots, and has met all addresses of `cluster-join`.
+//! It saves the pledge first, and gives no second one until the attempt is over. With all pledges, the
+//! founder takes all slots at once.
 
 use super::message::{FoundingMessage, Message};
 use super::record::{Pledge, Record};

@@ -10,11 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     since: BTreeMap<NodeId, Monotonic>,
-    /// The nodes without slots that only this node suspects. Gossip does not repeat the failure of such a node.
+    /// The nodes without slots that only this node suspects.
+    /// Gossip does not repeat the failure of such a node.
     suspected_since: BTreeMap<NodeId, Monotonic>,
     /// The last time at which a node was lost or has returned.
     changed_at: Monotonic,
-    /// The lost nodes whose loss this node has seen beside most primaries. Otherwise it may be cut off itself.
+    /// The lost nodes whose loss this node has seen beside most primaries.
+    /// Otherwise it may be cut off itself.
     certain: BTreeSet<NodeId>,
     setbacks: Setbacks,
 }

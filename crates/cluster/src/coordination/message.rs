@@ -47,7 +47,8 @@ pub enum Standing {
     Settled,
     /// The node is not caught up, or the members change.
     Changing,
-    /// The node is a primary, and lacks its only other member. It has all confirmed writes, but takes no more.
+    /// The node is a primary, and lacks its only other member.
+    /// It has all confirmed writes, but takes no more.
     LacksPartner,
     /// The node is a primary, and absent members may have writes that it lacks.
     NeedsMembers,
@@ -62,7 +63,8 @@ pub(super) struct Report {
     pub work: Work,
     /// Older releases send none.
     pub checkup: Option<Checkup>,
-    /// The lost nodes of a shard that lacks its partner. A coordinator that has joined later does not know them.
+    /// The lost nodes of a shard that lacks its partner.
+    /// A coordinator that has joined later does not know them.
     pub lost_members: Vec<NodeId>,
     pub line: Size,
     /// No command has changed the size since the start of the sender.

@@ -6,10 +6,10 @@
 //!   one node  ◀─── Order ───────────┘
 //! ```
 //!
-//! The coordinator is the running owner of the lowest slot, or the node with the lowest ID before the cluster is
-//! founded. It needs no election and saves nothing, because each step is safe by itself. Its node checks an order
-//! against its own state, and refuses an old one. Messages can get lost, so all of them are repeated.
-//! `docs/development/coordination.md` has the reasons and the formats.
+//! The coordinator is the running owner of the lowest slot, or the node with the lowest ID before the cluster
+//! is founded. It needs no election and saves nothing, because each step is safe by itself. Its node checks
+//! an order against its own state, and refuses an old one. Messages can get lost, so all of them are
+//! repeated. `docs/development/coordination.md` has the reasons and the formats.
 
 mod coordinator;
 mod discovery;
@@ -317,7 +317,8 @@ impl Coordination {
             let has_role = turn.view.role != ViewRole::Primary || !turn.me.slots.is_empty();
             self.is_placed |= has_role || !status.lacks_members;
         }
-        // The members of a shard without a primary are not judged, so the last verdict counts in its election.
+        // The members of a shard without a primary are not judged, so the last verdict counts in its
+        // election.
         let has_primary = turn.me.primary.and_then(|key| turn.view.node(key)).is_none_or(is_running);
         let unfit: Vec<NodeId> = status.unfit.iter().map(|(node, _)| *node).collect();
         if has_primary && unfit != self.unfit {

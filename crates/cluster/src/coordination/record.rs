@@ -53,7 +53,8 @@ impl Record {
         self.pledge.as_ref()
     }
 
-    /// Keeps the shared goal through `cluster-fork`, drops that of another cluster, and repeats a failed save.
+    /// Keeps the shared goal through `cluster-fork`, drops that of another cluster, and repeats a failed
+    /// save.
     pub fn review(&mut self, turn: &mut Turn<'_>) {
         let IdentityFacts { cluster_id, name, .. } = &turn.view.identity;
         if let (Some(shared_goal), Some(cluster_id), Some(name)) = (&mut self.shared_goal, *cluster_id, name)
@@ -69,7 +70,8 @@ impl Record {
         }
     }
 
-    /// Takes the shared goal of another node if it is newer. A full disk does not keep this node on an old goal.
+    /// Takes the shared goal of another node if it is newer.
+    /// A full disk does not keep this node on an old goal.
     pub fn learn(&mut self, turn: &mut Turn<'_>, shared_goal: Option<&SharedGoal>) {
         // A shared goal without a cluster stays on its node, so that CLUSTER RESET of that node removes it.
         let shared_goal = shared_goal.filter(|new| is_founded(turn.view) && !is_foreign(turn.view, new));
@@ -127,8 +129,9 @@ impl Record {
 
 /// Whether the founder of a pledge can answer, or may confirm writes with the members of its shard.
 ///
-/// Otherwise half of these members run or were replaced. They take part in the next founding, which they refuse if they
-/// have keys or know an owner of slots. The founder returns to that cluster with an older epoch.
+/// Otherwise half of these members run or were replaced. They take part in the next founding, which they
+/// refuse if they have keys or know an owner of slots. The founder returns to that cluster with an older
+/// epoch.
 fn may_have_served(view: &ClusterView, pledge: &Pledge) -> bool {
     let find = |id: &NodeId| view.node_by_name(id.as_bytes());
     let is_replaced = |id: &NodeId| {

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A report counts for this time. It is shorter than the validity of an order.
 const REPORT_VALID_MS: u64 = 1500;
-/// Repairs wait this long for a silent node. It is longer than the validity of an order of another coordinator.
+/// Repairs wait this long for a silent node. It is longer than the validity of an order of another
+/// coordinator.
 const STAYS_SILENT_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
@@ -57,7 +58,8 @@ impl Reports {
         self.entries.iter().map(|(id, entry)| (*id, &entry.report))
     }
 
-    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the shared goal.
+    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the shared
+    /// goal.
     pub fn layout(&mut self, turn: &Turn<'_>, losses: &Losses, shared_goal: Option<&SharedGoal>) -> Layout {
         let is_founded = super::is_founded(turn.view);
         // Until all nodes of an existing cluster take part, nothing may overtake a silent one.
@@ -109,8 +111,8 @@ impl Reports {
         Layout { nodes, ..Layout::default() }
     }
 
-    /// Gossip does not describe a failed node without slots. So a node that has joined after the loss knows it only from
-    /// the report of its primary.
+    /// Gossip does not describe a failed node without slots.
+    /// So a node that has joined after the loss knows it only from the report of its primary.
     fn unknown_members(&mut self, now: Monotonic, known: &BTreeSet<NodeId>) -> Vec<Node> {
         let reported = self
             .reports()

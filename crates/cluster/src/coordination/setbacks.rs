@@ -1,6 +1,8 @@
-//! The nodes that have failed or were promoted several times. Each node keeps them, because each can become the coordinator.
+//! The nodes that have failed or were promoted several times.
+//! Each node keeps them, because each can become the coordinator.
 //!
-//! One loss or one promotion is normal. After each further one, the node rests twice as long before its next promotion.
+//! One loss or one promotion is normal. After each further one, the node rests twice as long before its next
+//! promotion.
 
 use crate::NodeId;
 use shoal_state_machine::Monotonic;

@@ -7,7 +7,8 @@
 //!          \-> Persist to the shell --> Persisted -+--> SelfImage in message headers, waiting actions
 //! ```
 //!
-//! Changes of the address, name or flags, and CLUSTER FORGET, are announced without waiting for the next ping.
+//! Changes of the address, name or flags, and CLUSTER FORGET, are announced without waiting for the next
+//! ping.
 
 use super::effects::{Action, Check, Effect, Save};
 use super::state::State;
@@ -27,8 +28,9 @@ struct SelfImage {
     id: NodeId,
     flags: NodeFlags,
     primary: Option<NodeId>,
-    /// The shard changes together with `primary`. Valkey takes a primary that follows a member of its own shard for the loser of a
-    /// failover. If its epoch was the higher one, Valkey ignores all its later messages.
+    /// The shard changes together with `primary`. Valkey takes a primary that follows a member of its own
+    /// shard for the loser of a failover. If its epoch was the higher one, Valkey ignores all its later
+    /// messages.
     shard_id: NodeId,
     /// The slots of this node, or of its primary.
     slots: Arc<SlotSet>,
@@ -36,13 +38,13 @@ struct SelfImage {
     config_epoch: u64,
 }
 
-/// The maximum number of waiting actions. The limit is reached only if nodes.conf could not be written for a very long time.
-/// Further votes and announcements are then dropped, but commands still get their reply.
+/// The maximum number of waiting actions. The limit is reached only if nodes.conf could not be written for a
+/// very long time. Further votes and announcements are then dropped, but commands still get their reply.
 const MAX_WAITING: usize = 1024;
 
-/// The minimum interval between two saves is one millisecond per this number of nodes. In a large cluster, changes of many
-/// nodes arrive at the same time. The interval does not apply if an action waits for the save, or if the save must survive a
-/// power failure.
+/// The minimum interval between two saves is one millisecond per this number of nodes. In a large cluster,
+/// changes of many nodes arrive at the same time. The interval does not apply if an action waits for the
+/// save, or if the save must survive a power failure.
 const SAVED_NODES_PER_MS: u64 = 20;
 
 /// The delay before a failed save is repeated.
@@ -162,8 +164,8 @@ impl Announcements {
         self.image.shard_id
     }
 
-    /// Returns an UPDATE with the slots that `about` claims. About this node itself, it contains only what is safe to announce.
-    /// Otherwise a crash could undo a promotion, and the slots would have no owner.
+    /// Returns an UPDATE with the slots that `about` claims. About this node itself, it contains only what is
+    /// safe to announce. Otherwise a crash could undo a promotion, and the slots would have no owner.
     pub fn update(&self, state: &State, about: NodeKey, granted: &[u16]) -> Option<Body> {
         let is_me = about == state.myself();
         let node = state.node(about).filter(|_| !is_me || self.image == self_image(state))?;
@@ -172,8 +174,8 @@ impl Announcements {
         Some(Body::Update { node: node.id, config_epoch: node.config_epoch, slots })
     }
 
-    /// Starts a save of `contents` if one is due, and updates the announced facts. Returns the actions whose state is saved and
-    /// in force.
+    /// Starts a save of `contents` if one is due, and updates the announced facts.
+    /// Returns the actions whose state is saved and in force.
     pub fn settle(&mut self, state: &mut State, contents: impl FnOnce(&State) -> NodesConf) -> Vec<Action> {
         let image = self_image(state);
         let fence = self.views.fence();
@@ -217,8 +219,9 @@ impl Announcements {
         }
     }
 
-    /// Handles a failed save. Clients get an error. Votes and announcements wait until a later save succeeds, so the node breaks
-    /// no promise if it restarts with the old file. A new node must not start without its file.
+    /// Handles a failed save. Clients get an error. Votes and announcements wait until a later save succeeds,
+    /// so the node breaks no promise if it restarts with the old file. A new node must not start without its
+    /// file.
     pub fn on_persist_failed(&mut self, state: &mut State, ticket: u64, reason: &str) -> Vec<Effect> {
         if self.in_flight.take_if(|save| save.0 == ticket).is_none() {
             return Vec::new();
@@ -236,8 +239,8 @@ impl Announcements {
             state.log(LogLevel::Warning, text);
         }
         self.failures += 1;
-        // This node cannot vote, so the others must be a majority. It asks only once, because each attempt pauses the writes.
-        // Without a suitable replica, the node continues to serve.
+        // This node cannot vote, so the others must be a majority. It asks only once, because each attempt
+        // pauses the writes. Without a suitable replica, the node continues to serve.
         let hands_over =
             self.failures == HAND_OVER_AFTER_FAILURES && state.nodes().voter_count() > state.nodes().quorum();
         let mut effects = Vec::from_iter(hands_over.then_some(Effect::HandOver));

@@ -6,8 +6,10 @@
 //! - A replica without data, or with those of another node (`neverInStep`), starts none unless
 //!   `cluster-replica-validity-factor` is 0, as in Redis. A former primary that has paused its writes for its
 //!   successor has the data of that successor.
-//! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts none.
-//! - A replica with `replica-priority 0` has the flag `nofailover` and starts none. CLUSTER FAILOVER still promotes it.
+//! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts
+//!   none.
+//! - A replica with `replica-priority 0` has the flag `nofailover` and starts none.
+//!   CLUSTER FAILOVER still promotes it.
 //!
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
@@ -32,23 +34,25 @@ const ELECTION_DELAY_MS: u64 = 500;
 const ELECTION_JITTER_MS: u64 = 500;
 /// The additional delay for each replica of the same primary that comes first.
 const ELECTION_RANK_DELAY_MS: u64 = 1000;
-/// The delay of the first replica if all replicas run Shoal, because they agree on the order. In this time the voters learn
-/// about the failure, and the other replicas report how much data they have.
+/// The delay of the first replica if all replicas run Shoal, because they agree on the order.
+/// In this time the voters learn about the failure, and the other replicas report how much data they have.
 const FIRST_ELECTION_DELAY_MS: u64 = 100;
-/// The additional delay per failed primary, in the order of the primaries' names. An epoch has only one winner, so replicas
-/// that ask in the same epoch delay each other. In this time a node can save an epoch and announce it.
+/// The additional delay per failed primary, in the order of the primaries' names. An epoch has only one
+/// winner, so replicas that ask in the same epoch delay each other. In this time a node can save an epoch and
+/// announce it.
 const SHARD_DELAY_MS: u64 = 20;
 /// The time to win an election. After it, the replica asks again in a new epoch, with a random delay of up to
 /// `QUICK_RETRY_JITTER_MS`. After `QUICK_RETRIES` retries, the next attempt has the same delay as in Redis.
 const QUICK_ELECTION_MS: u64 = 300;
 const QUICK_RETRY_JITTER_MS: u64 = 400;
 const QUICK_RETRIES: u32 = 5;
-/// The time until a replica asks the voters again that have not answered. It doubles each time. A voter may have missed the
-/// request, or refused it because it did not know about the replica or about the failure yet.
+/// The time until a replica asks the voters again that have not answered. It doubles each time. A voter may
+/// have missed the request, or refused it because it did not know about the replica or about the failure yet.
 const ASK_AGAIN_MS: u64 = 100;
 /// The minimum timeout of an election. Otherwise the timeout is two node-timeouts.
 const MIN_ELECTION_TIMEOUT_MS: u64 = 2000;
-/// A replica has the last writes of a crashed primary if its link broke at most this long before the failure was agreed.
+/// A replica has the last writes of a crashed primary if its link broke at most this long before the failure
+/// was agreed.
 const CURRENT_WITHIN_MS: u64 = 1500;
 /// The interval at which the log repeats the reason for a missing failover.
 const RELOG_AFTER_MS: u64 = 300_000;
@@ -59,13 +63,16 @@ pub(super) struct Election {
     phase: Phase,
     manual: Option<Manual>,
     quick_retries: u32,
-    /// The reasons why this replica does not replace its failed primary, and the time of the last log line about each.
+    /// The reasons why this replica does not replace its failed primary, and the time of the last log line
+    /// about each.
     cannot_failover: BTreeMap<&'static str, Monotonic>,
     /// The reason why this replica does not begin the election that is due.
     pub obstacle: Option<&'static str>,
-    /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
+    /// Whether this replica does not have the data of its primary.
+    /// It has received none since it began to follow this primary.
     never_synced: bool,
-    /// The time at which this node has handed its slots over to its present primary. Both had the same data then.
+    /// The time at which this node has handed its slots over to its present primary.
+    /// Both had the same data then.
     handed_over_at: Option<Monotonic>,
     /// Whether the executor has said that this node is not a member of a durable shard.
     is_outsider: bool,
@@ -82,7 +89,8 @@ pub(super) struct Election {
 #[derive(Clone, Copy, Debug)]
 struct Manual {
     began_at: Monotonic,
-    /// The length of the primary's pause, once it is known. A later victory would lose the writes after the pause.
+    /// The length of the primary's pause, once it is known.
+    /// A later victory would lose the writes after the pause.
     pause_ms: Option<u64>,
     /// The last offset of the primary, once it is known.
     primary_offset: Option<u64>,
@@ -252,8 +260,9 @@ impl Election {
         }
     }
 
-    /// Allows this replica to replace its primary once it has the data of the primary. A status can be older than a change of
-    /// the primary. It counts only if the executor has confirmed the view with this change (`is_in_force`).
+    /// Allows this replica to replace its primary once it has the data of the primary. A status can be older
+    /// than a change of the primary. It counts only if the executor has confirmed the view with this change
+    /// (`is_in_force`).
     pub fn record_status(&mut self, state: &mut State, status: &NodeStatus, is_in_force: bool) {
         if self.never_synced && status.has_caught_up && is_in_force {
             self.never_synced = false;
@@ -267,8 +276,8 @@ impl Election {
         self.is_outsider = !is_member;
     }
 
-    /// Records that this node is about to follow `primary`. With `has_handed_over`, it has paused its writes for
-    /// that node, which got all its data.
+    /// Records that this node is about to follow `primary`.
+    /// With `has_handed_over`, it has paused its writes for that node, which got all its data.
     pub fn record_follow(&mut self, state: &State, primary: NodeKey, has_handed_over: bool) {
         if state.my_primary() != Some(primary) {
             let is_member = state.config().is_durable && state.is_of_my_shard(primary);
@@ -296,11 +305,11 @@ impl Election {
         self.replaced
     }
 
-    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node has their
-    /// keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
+    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node
+    /// has their keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
     ///
-    /// The two can have the same epoch, because SETSLOT NODE takes one without votes. The replaced primary then gives way, and
-    /// its slots would be left without an owner.
+    /// The two can have the same epoch, because SETSLOT NODE takes one without votes.
+    /// The replaced primary then gives way, and its slots would be left without an owner.
     pub fn inherit_late(&mut self, state: &mut State, has_keys: bool) {
         self.replaced.take_if(|key| state.node(*key).is_none_or(Node::is_replica));
         // A ratification in progress may give these slots to another shard.
@@ -396,7 +405,8 @@ impl Election {
         if extensions.take_over { self.on_hand_over(state, sender) } else { None }
     }
 
-    /// Handles the request of the primary to take over. The primary is about to shut down, or has lost its disk or its data.
+    /// Handles the request of the primary to take over.
+    /// The primary is about to shut down, or has lost its disk or its data.
     fn on_hand_over(&mut self, state: &mut State, sender: NodeKey) -> Option<Effect> {
         if state.my_primary() != Some(sender) || self.is_manual() || !state.config().stands_by_itself() {
             return None;
@@ -406,8 +416,8 @@ impl Election {
         Some(Effect::Send(sender, Body::ManualFailoverStart))
     }
 
-    /// Records the offset that this replica must reach, from a message of its paused primary. The pause ends with the process
-    /// of the primary. The next process takes writes again, which a late victory would lose.
+    /// Records the offset that this replica must reach, from a message of its paused primary. The pause ends
+    /// with the process of the primary. The next process takes writes again, which a late victory would lose.
     pub fn record_paused_primary(&mut self, state: &mut State, sender: NodeKey, header: &Header) {
         let Some(manual) = &mut self.manual else { return };
         if state.my_primary() != Some(sender) {
@@ -503,7 +513,8 @@ impl Election {
         // The data do not age while the primary takes no writes.
         let age_ms =
             self.link_silence_ms(state, status).saturating_sub(self.sightings.proven_silence_ms(state));
-        // Every replica loses contact for the time that it takes to detect the failure. This time does not count.
+        // Every replica loses contact for the time that it takes to detect the failure.
+        // This time does not count.
         let age_ms = if age_ms > config.node_timeout_ms { age_ms - config.node_timeout_ms } else { age_ms };
         let allowed_ms = config.replication_ping_period_s * 1000
             + config.node_timeout_ms.saturating_mul(config.replica_validity_factor);
@@ -550,13 +561,14 @@ impl Election {
         }
     }
 
-    /// Plans another attempt soon. Votes of this epoch went to replicas of other primaries that failed at the same time.
+    /// Plans another attempt soon. Votes of this epoch went to replicas of other primaries that failed at the
+    /// same time.
     fn retry(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) {
         self.quick_retries += 1;
         let rank = ranking::rank(state, status);
         let shards_before = u64::MAX;
-        // Start after all replicas that still wait for their first attempt. An attempt between two of them would take the epoch
-        // of one. Replicas that try again keep their order.
+        // Start after all replicas that still wait for their first attempt. An attempt between two of them
+        // would take the epoch of one. Replicas that try again keep their order.
         let turns = ranking::failed_shards(state, |_| true) + ranking::failed_shards_before(state);
         let jitter_ms =
             if ranking::is_first_in_line(state, status) { 0 } else { rng.below(QUICK_RETRY_JITTER_MS) };
@@ -581,7 +593,8 @@ impl Election {
         let now = state.now();
         if !is_manual {
             if is_first && !ranking::is_first_in_line(state, status) {
-                // Another replica has reported at least as much data. This one now waits for the delay that it has skipped.
+                // Another replica has reported at least as much data.
+                // This one now waits for the delay that it has skipped.
                 is_first = false;
                 let jitter_ms = rng.below(ELECTION_JITTER_MS);
                 at = at.plus_ms(ELECTION_DELAY_MS - FIRST_ELECTION_DELAY_MS + jitter_ms);
@@ -613,7 +626,8 @@ impl Election {
         None
     }
 
-    /// Asks the voters again that have not voted for this node. The epoch stays the same, so each of them still has one vote.
+    /// Asks the voters again that have not voted for this node.
+    /// The epoch stays the same, so each of them still has one vote.
     fn ask_missing_voters(&mut self, state: &mut State) -> Vec<Effect> {
         let now = state.now();
         let Phase::Voting { asked_at, epoch, votes, ask_again_at, .. } = &mut self.phase else {
@@ -630,7 +644,8 @@ impl Election {
         pings.chain([Effect::RequestVotes { epoch, voters: Some(missing) }]).collect()
     }
 
-    /// Logs why this replica does not replace its primary. Repeats the same reason only after `RELOG_AFTER_MS`.
+    /// Logs why this replica does not replace its primary.
+    /// Repeats the same reason only after `RELOG_AFTER_MS`.
     fn log_cannot_failover(&mut self, state: &State, reason: &'static str) -> Option<Effect> {
         let now = state.now();
         if self.cannot_failover.get(reason).is_some_and(|&at| now.ms_since(at) < RELOG_AFTER_MS) {
@@ -746,7 +761,8 @@ mod tests {
         }
     }
 
-    /// A failed primary does not delay other elections if no replica can replace it, or if it failed long ago.
+    /// A failed primary does not delay other elections if no replica can replace it, or if it failed long
+    /// ago.
     #[test]
     fn elections_of_failed_shards_start_one_after_the_other() {
         for (failed, ago_ms, delay_ms) in

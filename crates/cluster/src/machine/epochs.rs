@@ -5,13 +5,13 @@ use crate::interface::LogLevel;
 use crate::messages::Header;
 use crate::view::NodeKey;
 
-/// The lead of a shard that an operator has forced. Its lost members may still be a majority, and can return behind a partition.
-/// This is enough for thousands of their elections and ratifications.
+/// The lead of a shard that an operator has forced. Its lost members may still be a majority, and can return
+/// behind a partition. This is enough for thousands of their elections and ratifications.
 const FORCED_LEAD: u64 = 1_000_000;
 
-/// Gives this node the greatest config epoch, without a vote, for example after the import of a slot or for TAKEOVER. If
-/// two nodes do this at the same time, [`resolve_collision`] gives them different epochs. Returns whether the
-/// epoch has changed.
+/// Gives this node the greatest config epoch, without a vote, for example after the import of a slot or for
+/// TAKEOVER. If two nodes do this at the same time, [`resolve_collision`] gives them different epochs.
+/// Returns whether the epoch has changed.
 pub(super) fn bump_config_epoch(state: &mut State) -> bool {
     let greatest = state.nodes().greatest_config_epoch().max(state.current_epoch());
     let mine = state.me().config_epoch;
@@ -31,12 +31,12 @@ pub(super) fn outrank_lost_members(state: &mut State) {
     }
 }
 
-/// Resolves a collision of two primaries with the same config epoch. The one with the smaller name takes a new epoch, so
-/// that finally all epochs differ. A node waits with this until its grants have ended. After a restart it would forget a
-/// grant, and its greater epoch would win against the new owner.
+/// Resolves a collision of two primaries with the same config epoch. The one with the smaller name takes a
+/// new epoch, so that finally all epochs differ. A node waits with this until its grants have ended. After a
+/// restart it would forget a grant, and its greater epoch would win against the new owner.
 ///
-/// Between Shoal nodes, a primary without slots always gives way to an owner. The owner may return from a long absence, and
-/// with a new epoch it would take its slots back from its successor.
+/// Between Shoal nodes, a primary without slots always gives way to an owner. The owner may return from a
+/// long absence, and with a new epoch it would take its slots back from its successor.
 pub(super) fn resolve_collision(state: &mut State, sender: NodeKey, header: &Header) {
     let Some(node) = state.node(sender) else { return };
     let me = state.me();

@@ -1,11 +1,11 @@
 //! Failure detection: suspicion (PFAIL), agreement (FAIL) and recovery.
 //!
-//! The timeout of a peer starts when its link breaks. A report is valid for 1.5 to 2 node-timeouts, in Redis for 2. A primary
-//! whose crash was detected early (`process_death.rs`) loses the flag `fail` after 2 s if it answers again. Other primaries lose
-//! it after two node-timeouts.
+//! The timeout of a peer starts when its link breaks. A report is valid for 1.5 to 2 node-timeouts, in Redis
+//! for 2. A primary whose crash was detected early (`process_death.rs`) loses the flag `fail` after 2 s if it
+//! answers again. Other primaries lose it after two node-timeouts.
 //!
-//! Any message from a Shoal node counts as a pong, so only one node of a pair pings. Each node still tests its own link once per
-//! node-timeout.
+//! Any message from a Shoal node counts as a pong, so only one node of a pair pings.
+//! Each node still tests its own link once per node-timeout.
 
 use super::effects::{Check, Effect, Timer};
 use super::health::WRITABLE_DELAY_MS;
@@ -19,21 +19,21 @@ use std::collections::BTreeSet;
 
 /// A report counts for this many node-timeouts.
 const REPORT_VALIDITY: u64 = 2;
-/// The maximum number of reports about a node that has failed. Further reports are ignored, because only CLUSTER
-/// COUNT-FAILURE-REPORTS still counts them. After the failure of half of a large cluster, every message contains hundreds of
-/// reports.
+/// The maximum number of reports about a node that has failed. Further reports are ignored, because only
+/// CLUSTER COUNT-FAILURE-REPORTS still counts them. After the failure of half of a large cluster, every
+/// message contains hundreds of reports.
 const REPORTS_OF_FAILED_MAX: usize = 16;
-/// The number of node-timeouts until a failed primary that answers again counts as working. This applies if no replica has
-/// replaced it.
+/// The number of node-timeouts until a failed primary that answers again counts as working.
+/// This applies if no replica has replaced it.
 const UNDO_AFTER: u64 = 2;
 /// The maximum number of nodes that receive new suspicions at once. Gossip informs the other nodes.
 const TOLD_AT_ONCE: usize = 32;
-/// The delay between two messages with new suspicions is one millisecond per this number of suspected nodes. Each message
-/// lists all suspected nodes. When hundreds of nodes fail together, a node detects them one by one. The delay makes the
-/// amount of sent data grow with their number, and not with its square.
+/// The delay between two messages with new suspicions is one millisecond per this number of suspected nodes.
+/// Each message lists all suspected nodes. When hundreds of nodes fail together, a node detects them one by
+/// one. The delay makes the amount of sent data grow with their number, and not with its square.
 const SUSPECTED_PER_MS: usize = 5;
-/// The number of receivers of new suspicions that are the same for all senders. So in a large cluster, some node soon has
-/// the reports of a majority.
+/// The number of receivers of new suspicions that are the same for all senders.
+/// So in a large cluster, some node soon has the reports of a majority.
 const TOLD_BY_ALL: usize = 16;
 /// A link with unanswered pings is renewed after this many node-timeouts, even if other data arrives.
 const DEAD_LINK_TIMEOUTS: u64 = 2;
@@ -106,8 +106,8 @@ impl FailureDetector {
         mark_failed_if_agreed(state, key)
     }
 
-    /// Sends new suspicions to the other primaries at once, all of them in one message. So the agreement does not wait for the
-    /// next pings.
+    /// Sends new suspicions to the other primaries at once, all of them in one message.
+    /// So the agreement does not wait for the next pings.
     pub fn spread_suspicions(&mut self, state: &mut State, rng: &mut Rng) -> Vec<Effect> {
         if self.suspicions.is_empty() {
             return Vec::new();
@@ -137,7 +137,8 @@ impl FailureDetector {
     }
 }
 
-/// Renews a link that seems dead. Pings a node that was silent for a long time. Suspects a node that does not answer.
+/// Renews a link that seems dead. Pings a node that was silent for a long time.
+/// Suspects a node that does not answer.
 pub(super) fn check_node(state: &mut State, key: NodeKey) -> Vec<Effect> {
     let mut effects = Vec::new();
     let Some(node) = state.node(key).filter(|node| node.is_peer()) else { return effects };
@@ -160,8 +161,8 @@ pub(super) fn check_node(state: &mut State, key: NodeKey) -> Vec<Effect> {
         is_link_open = false;
     }
     let Some(ping_age_ms) = ping_age_ms else {
-        // Shoal nodes also ping this node. Data from them counts like a pong, as long as this node sometimes pings over its
-        // own link.
+        // Shoal nodes also ping this node. Data from them counts like a pong, as long as this node sometimes
+        // pings over its own link.
         let is_proof_enough = is_shoal && pong_age_ms <= timeout_ms && data_age_ms <= timeout_ms / 2;
         if is_link_open && pong_age_ms > timeout_ms / 2 && !is_proof_enough {
             effects.push(Effect::Ping(key));
@@ -232,8 +233,8 @@ pub(super) fn on_pong(state: &mut State, key: NodeKey) {
     }
 }
 
-/// Restarts the timeouts of all pings, after a time in which this node could not send or did not run. The other nodes did
-/// not cause that delay.
+/// Restarts the timeouts of all pings, after a time in which this node could not send or did not run.
+/// The other nodes did not cause that delay.
 fn restart_ping_clocks(state: &mut State) {
     let now = state.now();
     for (_, node) in state.nodes_mut().iter_mut() {
@@ -298,8 +299,8 @@ fn flag_failed(state: &mut State, key: NodeKey) -> Option<NodeId> {
     Some(id)
 }
 
-/// Clears the failed state of a node that answers again. For a replica or an empty primary this happens at once. For a
-/// primary with slots it happens only after some time in which no replica has replaced it.
+/// Clears the failed state of a node that answers again. For a replica or an empty primary this happens at
+/// once. For a primary with slots it happens only after some time in which no replica has replaced it.
 fn clear_failure_if_allowed(state: &mut State, key: NodeKey) {
     let now = state.now();
     let undo_ms = state.config().node_timeout_ms * UNDO_AFTER;
@@ -321,13 +322,15 @@ fn clear_failure_if_allowed(state: &mut State, key: NodeKey) {
     state.health_changed();
 }
 
-/// Whether a node needs to receive suspicions. Voters count them, and replicas of suspected nodes want to replace these.
+/// Whether a node needs to receive suspicions. Voters count them, and replicas of suspected nodes want to
+/// replace these.
 fn is_worth_telling(node: &Node, suspected: &BTreeSet<NodeKey>) -> bool {
     node.votes() || node.primary.is_some_and(|primary| suspected.contains(&primary))
 }
 
-/// Whether to renew a link with an unanswered ping. This is due at half of node-timeout if no other data arrives from the
-/// node. It is due after `DEAD_LINK_TIMEOUTS` in any case, even if the node's own link to this one still works.
+/// Whether to renew a link with an unanswered ping. This is due at half of node-timeout if no other data
+/// arrives from the node. It is due after `DEAD_LINK_TIMEOUTS` in any case, even if the node's own link to
+/// this one still works.
 fn is_link_dead(ping_age_ms: u64, data_age_ms: u64, timeout_ms: u64) -> bool {
     (ping_age_ms > timeout_ms / 2 && data_age_ms > timeout_ms / 2)
         || ping_age_ms > timeout_ms.saturating_mul(DEAD_LINK_TIMEOUTS)

@@ -1,4 +1,5 @@
-//! The cluster of the tests. It has three primaries with the config epochs 1 to 3. Node n+3 is a replica of node n.
+//! The cluster of the tests. It has three primaries with the config epochs 1 to 3.
+//! Node n+3 is a replica of node n.
 
 use super::state::State;
 use crate::messages::{GossipEntry, Header};
@@ -80,7 +81,8 @@ pub fn just_cut_off(replication_offset: u64) -> NodeStatus {
     }
 }
 
-/// The state of the node `me` for the test of a part. All nodes run Shoal, and the link to node n is open and has the number n.
+/// The state of the node `me` for the test of a part.
+/// All nodes run Shoal, and the link to node n is open and has the number n.
 pub fn state(me: u32) -> State {
     let mut state = State::new(START, &mut Rng::new(1), Arc::new(config()), Some(&saved(me)));
     for (key, node) in state.nodes_mut().iter_mut().filter(|(key, _)| key.0 != me) {

@@ -1,7 +1,7 @@
 //! Gossip, the exchange of information about other nodes.
 //!
-//! Messages to Redis always describe a tenth of the nodes. A new node receives many more with the first PONG that it accepts. So
-//! it can follow any primary one second after `redis-cli --cluster add-node`.
+//! Messages to Redis always describe a tenth of the nodes. A new node receives many more with the first PONG
+//! that it accepts. So it can follow any primary one second after `redis-cli --cluster add-node`.
 
 use super::effects::Effect;
 use super::links::is_better_than;
@@ -18,13 +18,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A message describes a tenth of the nodes, but at least this many.
 const MIN_ENTRIES: usize = 3;
-/// The time after the last new node in which messages to a Shoal peer describe a tenth of the nodes. After that they
-/// describe only `MIN_ENTRIES` and the suspected nodes, because an entry costs more than the ping that it may save.
+/// The time after the last new node in which messages to a Shoal peer describe a tenth of the nodes. After
+/// that they describe only `MIN_ENTRIES` and the suspected nodes, because an entry costs more than the ping
+/// that it may save.
 const GROWTH_MS: u64 = 10_000;
-/// The maximum number of nodes in a message to a node that has just joined. The next command of the operator may name any
-/// node. With a tenth per message, the new node would learn about some nodes only after seconds.
+/// The maximum number of nodes in a message to a node that has just joined. The next command of the operator
+/// may name any node. With a tenth per message, the new node would learn about some nodes only after seconds.
 const MAX_TOLD_TO_NEWCOMER: usize = 1000;
-/// The minimum interval between two messages that introduce new nodes. When many nodes join, a message describes several.
+/// The minimum interval between two messages that introduce new nodes.
+/// When many nodes join, a message describes several.
 const INTRODUCTION_INTERVAL_MS: u64 = 100;
 /// The number of nodes to examine per wanted entry. Nodes that a message cannot describe are skipped.
 const TRIES_PER_ENTRY: usize = 3;
@@ -49,8 +51,8 @@ fn can_be_told(node: &Node) -> bool {
     node.is_peer() && (!node.flags.has(NodeFlags::NO_ADDRESS) || node.flags.has(FAILING))
 }
 
-/// Whether a message describes a node when it is selected. Suspected nodes are not selected, because every message describes
-/// them. Nodes without an open link and without slots are not worth an entry.
+/// Whether a message describes a node when it is selected. Suspected nodes are not selected, because every
+/// message describes them. Nodes without an open link and without slots are not worth an entry.
 fn has_turn(node: &Node) -> bool {
     can_be_told(node) && !node.is_suspected() && (node.is_link_open || node.has_slots())
 }
@@ -64,7 +66,8 @@ pub(super) struct Gossip {
     forgotten: BTreeMap<NodeId, Monotonic>,
     /// The time when the last new node was added.
     grown_at: Option<Monotonic>,
-    /// Nodes that have completed the handshake with this node, and that it has not described to the others yet.
+    /// Nodes that have completed the handshake with this node, and that it has not described to the others
+    /// yet.
     newcomers: Vec<NodeKey>,
     /// The earliest time to describe these nodes.
     newcomers_due: Monotonic,
@@ -75,8 +78,9 @@ pub(super) struct Gossip {
 impl Gossip {
     /// Returns the entries of a message to `target`.
     ///
-    /// The described nodes are neighbours in the table, beginning at a random position. So each node has the same chance as in
-    /// a random selection. The sender and the receiver both read memory in order ([`NodeTable::find_after`]).
+    /// The described nodes are neighbours in the table, beginning at a random position. So each node has the
+    /// same chance as in a random selection. The sender and the receiver both read memory in order
+    /// ([`NodeTable::find_after`]).
     ///
     /// [`NodeTable::find_after`]: crate::tables::NodeTable::find_after
     pub fn entries(
@@ -101,8 +105,9 @@ impl Gossip {
         entries
     }
 
-    /// Describes nodes that have just joined to all others at once. The others ignore a node that they do not know. So it could
-    /// not be elected if this node, which met it, failed before the usual gossip. Returns the entries and the links for them.
+    /// Describes nodes that have just joined to all others at once. The others ignore a node that they do not
+    /// know. So it could not be elected if this node, which met it, failed before the usual gossip. Returns
+    /// the entries and the links for them.
     pub fn introduce_newcomers(&mut self, state: &State) -> (Vec<GossipEntry>, Vec<LinkId>) {
         let now = state.now();
         if self.newcomers.is_empty() || now < self.newcomers_due {
@@ -129,8 +134,9 @@ impl Gossip {
         self.uninformed.remove(&key);
     }
 
-    /// Returns how many nodes the answer to a ping describes. It describes all nodes if the peer sends MEET, or if it sends its
-    /// first ping after this node has met it. In both cases the peer already accepts information from this node.
+    /// Returns how many nodes the answer to a ping describes. It describes all nodes if the peer sends MEET,
+    /// or if it sends its first ping after this node has met it. In both cases the peer already accepts
+    /// information from this node.
     pub fn extent_for(&mut self, state: &State, sender: Option<NodeKey>, is_meet: bool) -> Extent {
         let is_newcomer = sender.is_some_and(|key| self.uninformed.remove(&key));
         if state.config().announces_shoal && (is_newcomer || is_meet) { Extent::All } else { Extent::Some }
@@ -170,8 +176,8 @@ impl Gossip {
         extensions
     }
 
-    /// Adds a node that a known node describes for the first time, under the name in the entry. A handshake with the process at
-    /// that address could lead into another cluster.
+    /// Adds a node that a known node describes for the first time, under the name in the entry.
+    /// A handshake with the process at that address could lead into another cluster.
     pub fn learn_new_node(&mut self, state: &mut State, rng: &mut Rng, entry: &GossipEntry) {
         if entry.flags.has(NodeFlags::NO_ADDRESS | NodeFlags::HANDSHAKE)
             || entry.host.is_empty()
@@ -216,8 +222,8 @@ impl Gossip {
 
     /// Returns the number of nodes in a message to `target`, without the suspected ones.
     fn usual_count(&self, state: &State, target: Option<NodeKey>) -> usize {
-        // A peer that has sent nothing yet may run Shoal or Redis. If it runs Redis, the next message to it contains more
-        // nodes.
+        // A peer that has sent nothing yet may run Shoal or Redis.
+        // If it runs Redis, the next message to it contains more nodes.
         let may_be_shoal = |node: &Node| node.is_shoal() || node.data_received.is_none();
         let is_shoal = target.and_then(|key| state.node(key)).is_some_and(may_be_shoal);
         let is_growing = self.grown_at.is_some_and(|at| state.ms_since(at) <= GROWTH_MS);
@@ -226,7 +232,8 @@ impl Gossip {
     }
 }
 
-/// Returns an entry with the address of its sender instead of a loopback address, which means the sender's machine.
+/// Returns an entry with the address of its sender instead of a loopback address, which means the sender's
+/// machine.
 pub(super) fn seen_from_here<'a>(
     state: &State,
     sender: NodeKey,
@@ -245,8 +252,8 @@ pub(super) fn learn_entry(state: &mut State, key: NodeKey, entry: &GossipEntry) 
     let myself = state.myself();
     let unix_now_ms = state.unix_ms(Some(now));
     let node = state.node_mut(key)?;
-    // Without an unanswered ping and without failure reports, pongs that other nodes received make pings of this node
-    // unnecessary.
+    // Without an unanswered ping and without failure reports, pongs that other nodes received make pings of
+    // this node unnecessary.
     if !is_failing && node.ping_sent.is_none() && node.failure_reports.is_empty() {
         let pong_ms = u64::from(entry.pong_received_s) * 1000;
         if pong_ms != 0 && pong_ms <= unix_now_ms + CLOCK_TOLERANCE_MS {
@@ -275,8 +282,8 @@ pub(super) fn learn_entry(state: &mut State, key: NodeKey, entry: &GossipEntry) 
 
 /// Records the facts that a known node sends about itself in extensions.
 pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, extensions: &Extensions) {
-    // Redis 7.0 sets the flag only together with a host name. Redis 7.2 always sets it. Every message decides again,
-    // because a node can restart with another program.
+    // Redis 7.0 sets the flag only together with a host name. Redis 7.2 always sets it.
+    // Every message decides again, because a node can restart with another program.
     let takes_extensions = header.shoal_version > 0
         || extensions.shard_id.is_some()
         || (header.extensions_understood && extensions.hostname.is_none());
@@ -304,8 +311,8 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
         || node.capabilities.lacks(Capability::Spans) != before.lacks(Capability::Spans);
     node.has_named_shard |= extensions.shard_id.is_some();
     node.hostname = extensions.hostname.clone();
-    // A node that has just started does not know yet which extensions this node understands. It then omits the shard and the
-    // facts below.
+    // A node that has just started does not know yet which extensions this node understands.
+    // It then omits the shard and the facts below.
     let is_told = !takes_extensions || extensions.shard_id.is_some();
     let is_same = node.client == extensions.client
         && node.human_name == extensions.human_name

@@ -8,7 +8,8 @@
 //!   has reached that offset: election at once, with votes that need no failed primary
 //! ```
 //!
-//! The offset is announced only after the executor has confirmed the pause. So no write can follow after that offset.
+//! The offset is announced only after the executor has confirmed the pause.
+//! So no write can follow after that offset.
 
 use super::effects::{Check, Effect};
 use super::state::State;
@@ -21,7 +22,8 @@ use shoal_state_machine::Monotonic;
 pub(super) const TIMED_OUT: &str = "Manual failover timed out.";
 /// The timeout of a node that names no other one. Redis has only this one.
 pub(super) const USUAL_TIMEOUT_MS: u64 = 5000;
-/// The maximum duration of the write pause, in multiples of that timeout. It applies if nothing ends the pause earlier.
+/// The maximum duration of the write pause, in multiples of that timeout.
+/// It applies if nothing ends the pause earlier.
 const PAUSE_TIMEOUTS: u64 = 2;
 
 /// See the module's comment.
@@ -48,8 +50,8 @@ struct Pause {
 }
 
 impl HandOver {
-    /// Asks the fit replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER. Returns
-    /// `None` if no replica is suitable.
+    /// Asks the fit replica with the most data to take over. The replica starts a manual failover, as with
+    /// CLUSTER FAILOVER. Returns `None` if no replica is suitable.
     pub fn ask_best(&mut self, state: &mut State) -> Option<Effect> {
         let replicas = || state.nodes().replicas_of(state.myself());
         // A replica without `durability` would end the promise to the other members.
@@ -63,8 +65,8 @@ impl HandOver {
         Some(self.ask(state, replica))
     }
 
-    /// Begins to wait for the primary that this node has just replaced, to ask it as soon as it is a replica. It lacks the
-    /// writes since the election. Returns false if that node cannot take over.
+    /// Begins to wait for the primary that this node has just replaced, to ask it as soon as it is a replica.
+    /// It lacks the writes since the election. Returns false if that node cannot take over.
     pub fn await_replaced(&mut self, state: &State, replaced: Option<NodeKey>) -> bool {
         let is_coming = replaced.and_then(|key| state.node(key)).is_some_and(can_take_over);
         self.awaits_replica_until =
@@ -108,7 +110,8 @@ impl HandOver {
         state.log(LogLevel::Warning, format!("Manual failover requested by replica {id}."));
     }
 
-    /// Handles the confirmation of the executor that writes have stopped. Returns `None` if that pause is over.
+    /// Handles the confirmation of the executor that writes have stopped.
+    /// Returns `None` if that pause is over.
     pub fn on_paused(&mut self, ticket: u64, offset: u64) -> Option<Effect> {
         let pause = self.pause.as_mut().filter(|_| ticket == self.ticket)?;
         pause.offset = Some(offset);
@@ -129,14 +132,14 @@ impl HandOver {
         self.pause.is_some()
     }
 
-    /// Whether messages say that writes are paused. While slots are granted to other nodes, the replica must not start, because
-    /// it would claim these slots.
+    /// Whether messages say that writes are paused. While slots are granted to other nodes, the replica must
+    /// not start, because it would claim these slots.
     pub fn shows_pause(&self, state: &State) -> bool {
         self.pause.is_some_and(|pause| pause.offset.is_some()) && !state.slots().has_grants()
     }
 
-    /// Asks an awaited replica, and gives up a manual failover after its timeout. Until then, the primary regularly sends the
-    /// offset.
+    /// Asks an awaited replica, and gives up a manual failover after its timeout.
+    /// Until then, the primary regularly sends the offset.
     pub fn cron(&mut self, state: &mut State) -> Option<Effect> {
         if self.awaits_replica_until.is_some_and(|until| state.now() < until)
             && let Some(ping) = self.ask_best(state)
@@ -150,7 +153,8 @@ impl HandOver {
         self.pause.filter(|pause| pause.offset.is_some()).map(|pause| Effect::Ping(pause.replica))
     }
 
-    /// Ends the handover. A request that stayed would give the slots away again if this node is soon promoted.
+    /// Ends the handover. A request that stayed would give the slots away again if this node is soon
+    /// promoted.
     pub fn record_follow(&mut self, state: &mut State) {
         self.asked = None;
         self.end_pause(state);

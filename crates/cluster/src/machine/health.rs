@@ -11,10 +11,11 @@ use crate::view::{NodeKey, RestartStage};
 use crate::{LogLevel, MachineMessage, NodeStatus};
 use shoal_state_machine::Monotonic;
 
-/// The limits of the delay after which a primary that returns from a minority serves again. Within them the delay is
-/// node-timeout.
+/// The limits of the delay after which a primary that returns from a minority serves again.
+/// Within them the delay is node-timeout.
 const REJOIN_DELAY_MS: std::ops::RangeInclusive<u64> = 500..=5000;
-/// The minimum time from the start of a primary until it serves. In this time it receives news from other nodes.
+/// The minimum time from the start of a primary until it serves.
+/// In this time it receives news from other nodes.
 pub(super) const WRITABLE_DELAY_MS: u64 = 2000;
 
 /// The state of the cluster, as far as this node knows it.
@@ -140,7 +141,8 @@ impl Health {
         self.restart_check.record_loaded();
     }
 
-    /// Records that this node follows another primary. After a handover to that primary, it has the offset of the pause.
+    /// Records that this node follows another primary.
+    /// After a handover to that primary, it has the offset of the pause.
     pub fn record_follow(&mut self, state: &State, primary: NodeKey, handed_over_at: Option<u64>) {
         self.restart_check.record_follow(state, primary, &self.status, handed_over_at);
     }

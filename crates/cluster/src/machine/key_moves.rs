@@ -37,7 +37,8 @@ struct Description {
 }
 
 impl Description {
-    /// Leaves out the ended moves whose slot now belongs to a third shard. A successor of `replaced` would import it for ever.
+    /// Leaves out the ended moves whose slot now belongs to a third shard.
+    /// A successor of `replaced` would import it for ever.
     fn into_current(mut self, state: &State, sender: NodeKey, replaced: NodeKey) -> Vec<KeyMove> {
         self.moves.retain(|&KeyMove { slot, side, other }| {
             let has_ended =
@@ -105,8 +106,9 @@ impl KeyMoves {
         self.own.iter().filter(|own| [state.me().id, own.other].contains(&primary.id)).copied().collect()
     }
 
-    /// Records a description. Only those on one link of the sender count, because they keep their order. The first one of the
-    /// own primary counts on any link, because a planned failover can end before that link is open.
+    /// Records a description. Only those on one link of the sender count, because they keep their order. The
+    /// first one of the own primary counts on any link, because a planned failover can end before that link
+    /// is open.
     pub fn record_heard(
         &mut self,
         state: &State,

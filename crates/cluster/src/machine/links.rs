@@ -1,8 +1,8 @@
 //! The connections of the bus, the nodes to which they belong, and the addresses of these nodes.
 //!
-//! If a stranger answers on the link to a known node, that node gets the flag `noaddr` and fails like a silent one. Its last
-//! address is tried once a second. PONG announces the address of its sender as PING does. A handshake gets at least five
-//! seconds, where Redis allows one.
+//! If a stranger answers on the link to a known node, that node gets the flag `noaddr` and fails like a
+//! silent one. Its last address is tried once a second. PONG announces the address of its sender as PING
+//! does. A handshake gets at least five seconds, where Redis allows one.
 
 use super::effects::{Action, Effect};
 use super::gossip::Extent;
@@ -18,13 +18,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The maximum number of accepted connections. Further ones are closed at once. Every node opens one connection.
+/// The maximum number of accepted connections. Further ones are closed at once.
+/// Every node opens one connection.
 const MAX_ACCEPTED_LINKS: usize = 20_000;
-/// The minimum timeout of a handshake, if node-timeout is shorter. Both nodes save what they learn before they answer, and a
-/// busy disk is slow. If only one of them gives up, the two never meet.
+/// The minimum timeout of a handshake, if node-timeout is shorter. Both nodes save what they learn before
+/// they answer, and a busy disk is slow. If only one of them gives up, the two never meet.
 const MIN_HANDSHAKE_TIMEOUT_MS: u64 = 5000;
-/// The minimum interval between two attempts to connect to a failed node. Without it, each of many failed nodes would cost
-/// ten attempts per second.
+/// The minimum interval between two attempts to connect to a failed node.
+/// Without it, each of many failed nodes would cost ten attempts per second.
 const FAILED_RECONNECT_MS: u64 = 1000;
 /// A probe without an answer is replaced after this time.
 const PROBE_TIMEOUT_MS: u64 = 4000;
@@ -42,7 +43,8 @@ pub(super) struct Links {
     /// The host and the bus port of each probe, and its start.
     probes: BTreeMap<LinkId, (Arc<str>, u16, Monotonic)>,
     death_signs: DeathSigns,
-    /// Where an operator has reached this node. A new node connects from there, if it can, until others have told it its address.
+    /// Where an operator has reached this node. A new node connects from there, if it can, until others have
+    /// told it its address.
     reached_at: Arc<str>,
     /// Open links with pings that arrived while the executor was stuck. The PONG follows later.
     owed_pongs: BTreeMap<LinkId, Extent>,
@@ -95,7 +97,8 @@ struct Link {
     node: Option<NodeKey>,
     /// Whether the link is open. An outgoing link is not open until the peer has accepted it.
     is_open: bool,
-    /// The creation time in milliseconds since 1970, for users. It is stored separately because the two clocks can drift apart.
+    /// The creation time in milliseconds since 1970, for users.
+    /// It is stored separately because the two clocks can drift apart.
     created_ms: u64,
     /// The address of the peer, for an accepted link.
     peer: Option<Arc<str>>,
@@ -153,7 +156,8 @@ impl Links {
         node.link = Some(link);
         node.is_link_open = false;
         node.connected_at = Some(now);
-        // The node sends the ping when the link opens. The timeout starts now, so that it also covers an unreachable peer.
+        // The node sends the ping when the link opens.
+        // The timeout starts now, so that it also covers an unreachable peer.
         node.ping_sent.get_or_insert(now);
     }
 
@@ -210,7 +214,8 @@ impl Links {
         true
     }
 
-    /// Handles the refusal of an outgoing link. `by_peer` means that the operating system of the peer refused it.
+    /// Handles the refusal of an outgoing link. `by_peer` means that the operating system of the peer refused
+    /// it.
     pub fn on_refused(&mut self, state: &mut State, id: LinkId, by_peer: bool) -> Option<Effect> {
         let key = self.on_link_lost(state, id)?.node.filter(|_| by_peer)?;
         self.death_signs.record_refusal(state, key)
@@ -238,7 +243,8 @@ impl Links {
         if node.is_in_handshake() && state.ms_since(node.created) > handshake_timeout_ms {
             return Some(Effect::Remove(key));
         }
-        // The node connects less often to a failed peer, unless the peer has sent data since the last attempt.
+        // The node connects less often to a failed peer, unless the peer has sent data since the last
+        // attempt.
         let is_tried = node.is_failed()
             && node.connected_at.is_some_and(|at| state.ms_since(at) < FAILED_RECONNECT_MS)
             && node.data_received < node.connected_at;
@@ -268,9 +274,10 @@ impl Links {
         !is_dropped
     }
 
-    /// Returns the sender of a message. This is the node of the link, or else the node with the name in the message. If both
-    /// are known and differ, it returns `None`. Then another node uses that address now, perhaps in another cluster, and its
-    /// messages do not concern this cluster. Records that the sender is alive.
+    /// Returns the sender of a message. This is the node of the link, or else the node with the name in the
+    /// message. If both are known and differ, it returns `None`. Then another node uses that address now,
+    /// perhaps in another cluster, and its messages do not concern this cluster. Records that the sender is
+    /// alive.
     pub fn identify(&mut self, state: &mut State, id: LinkId, header: &Header) -> Option<NodeKey> {
         let bound = self.links.get(&id)?.node;
         let sender = match bound.and_then(|key| state.node(key)).filter(|node| !node.is_in_handshake()) {
@@ -342,9 +349,9 @@ impl Links {
         Peer::Expected
     }
 
-    /// Records the address of this node, which is the one that other nodes use. MEET comes from an operator, so it always
-    /// corrects the address. Otherwise the address changes only when no link uses it any more, and a node of this cluster uses
-    /// another one.
+    /// Records the address of this node, which is the one that other nodes use. MEET comes from an operator,
+    /// so it always corrects the address. Otherwise the address changes only when no link uses it any more,
+    /// and a node of this cluster uses another one.
     pub fn record_own_address(&self, state: &mut State, link: LinkId, is_known: bool, is_meet: bool) {
         if state.config().announce_host.is_some() {
             return;
@@ -393,8 +400,9 @@ impl Links {
         may_send
     }
 
-    /// Returns whether this node may send a PONG. While the executor is stuck, the PONG is delayed, not dropped. The peer pings
-    /// again only after half of node-timeout, and could otherwise mark a node as failed that works again.
+    /// Returns whether this node may send a PONG. While the executor is stuck, the PONG is delayed, not
+    /// dropped. The peer pings again only after half of node-timeout, and could otherwise mark a node as
+    /// failed that works again.
     pub fn begin_pong(&mut self, state: &State, link: LinkId, extent: Extent) -> bool {
         let is_stuck = state.is_executor_stuck();
         if is_stuck {
@@ -419,16 +427,16 @@ impl Links {
         }
     }
 
-    /// Sends the messages that had to wait for the first nodes.conf. Without them a handshake would fail, because peers do not
-    /// ask twice.
+    /// Sends the messages that had to wait for the first nodes.conf.
+    /// Without them a handshake would fail, because peers do not ask twice.
     pub fn send_early(&mut self, state: &mut State) {
         for (link, message) in std::mem::take(&mut self.early) {
             self.send(state, link, message);
         }
     }
 
-    /// Adds the links to the nodes in one pass over all links. Two lookups per node would take longer than the rest of a large
-    /// view.
+    /// Adds the links to the nodes in one pass over all links.
+    /// Two lookups per node would take longer than the rest of a large view.
     pub fn add_to(&self, state: &State, nodes: &mut [NodeFacts]) {
         for (&id, link) in self.links.iter().filter(|(_, link)| link.is_open) {
             let found = |key| Some((state.node(key)?, state.nodes().position(key)?));
@@ -545,8 +553,9 @@ impl Links {
     }
 }
 
-/// Whether `host` should replace `other`, which is a loopback address of the same machine. Debian resolves the name of a
-/// machine to such an address, so `cluster-join` can lead to it. Clients on other machines cannot use it.
+/// Whether `host` should replace `other`, which is a loopback address of the same machine. Debian resolves
+/// the name of a machine to such an address, so `cluster-join` can lead to it. Clients on other machines
+/// cannot use it.
 pub(super) fn is_better_than(state: &State, host: &str, other: &str) -> bool {
     let is_loopback = |text: &str| text.parse::<IpAddr>().ok().map(|address| address.is_loopback());
     state.config().joins() && is_loopback(other) == Some(true) && is_loopback(host) == Some(false)
@@ -573,8 +582,8 @@ pub(super) fn to_siblings(state: &State) -> Vec<LinkId> {
     siblings.filter_map(|(key, _)| state.link_to(key)).collect()
 }
 
-/// Returns both links to each node. An answer to a ping may just have left over the other link, with the old state of this
-/// node. A peer that reads this answer last would use the old state until the next ping.
+/// Returns both links to each node. An answer to a ping may just have left over the other link, with the old
+/// state of this node. A peer that reads this answer last would use the old state until the next ping.
 pub(super) fn for_announcement(state: &State) -> Vec<LinkId> {
     let both = |(key, node): (NodeKey, &Node)| {
         [state.open_link(key), node.accepted_link.filter(|_| state.config().announces_shoal)]

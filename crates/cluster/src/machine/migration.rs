@@ -1,4 +1,5 @@
-//! Replica migration. A replica moves from a primary with enough replicas to a primary that has lost all of its own.
+//! Replica migration. A replica moves from a primary with enough replicas to a primary that has lost all of
+//! its own.
 
 use super::effects::Effect;
 use super::slots::{SUB_REPLICA, decide_to_follow};
@@ -9,7 +10,8 @@ use crate::view::NodeKey;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 
-/// The time that a primary must be without replicas before one migrates. After a failover its replicas return by themselves.
+/// The time that a primary must be without replicas before one migrates.
+/// After a failover its replicas return by themselves.
 const MIGRATION_DELAY_MS: u64 = 5000;
 
 /// See the module's comment.
@@ -22,8 +24,9 @@ pub(super) struct ReplicaMigration {
 }
 
 impl ReplicaMigration {
-    /// Moves this replica to the primary of its primary, if its own primary has become a replica. This is necessary when a
-    /// message was lost, and this node has not seen the slots move. It happens after half of node-timeout.
+    /// Moves this replica to the primary of its primary, if its own primary has become a replica. This is
+    /// necessary when a message was lost, and this node has not seen the slots move. It happens after half of
+    /// node-timeout.
     pub fn leave_replica_of_replica(&mut self, state: &mut State) -> Option<Effect> {
         let grand_primary = state
             .my_primary_node()
@@ -63,7 +66,8 @@ impl ReplicaMigration {
         decide_to_follow(state, "Migrating to orphaned master", target)
     }
 
-    /// Records since when each primary has no replicas. Returns the first one for which this has lasted long enough.
+    /// Records since when each primary has no replicas.
+    /// Returns the first one for which this has lasted long enough.
     fn find_orphan(&mut self, state: &State, working: &BTreeMap<NodeKey, usize>) -> Option<NodeKey> {
         let is_target =
             |key: NodeKey| state.node(key).is_some_and(|node| node.flags.has(NodeFlags::MIGRATE_TO));

@@ -1,9 +1,9 @@
 //! Fast detection of a crashed process.
 //!
-//! When a process dies, the operating system closes its links and refuses new connections. A node that is slow, stopped or
-//! disconnected behaves differently. Its links stay open, or its system does not answer at all. Such a node gets the whole
-//! node-timeout. This module only makes the suspicion earlier. A majority of the primaries must still agree on the failure,
-//! each by its own connections.
+//! When a process dies, the operating system closes its links and refuses new connections. A node that is
+//! slow, stopped or disconnected behaves differently. Its links stay open, or its system does not answer at
+//! all. Such a node gets the whole node-timeout. This module only makes the suspicion earlier. A majority of
+//! the primaries must still agree on the failure, each by its own connections.
 
 use super::effects::Effect;
 use super::state::State;
@@ -15,10 +15,12 @@ use std::collections::BTreeMap;
 
 /// The number of consecutive connections that must be refused after the link broke.
 const REFUSALS: u32 = 2;
-/// The time limit for the refused connections, in milliseconds after the link broke. After it, node-timeout applies.
+/// The time limit for the refused connections, in milliseconds after the link broke.
+/// After it, node-timeout applies.
 const WINDOW_MS: u64 = 1000;
 
-/// For each node, the time when the working link to it broke, and the number of refused connections since then.
+/// For each node, the time when the working link to it broke, and the number of refused connections since
+/// then.
 #[derive(Debug, Default)]
 pub(super) struct DeathSigns(BTreeMap<NodeKey, (Monotonic, u32)>);
 
@@ -49,8 +51,8 @@ pub(super) fn record_stranger(state: &mut State, key: NodeKey) -> Option<Effect>
     suspect_at_once(state, key, "its links broke, and another node has its address")
 }
 
-/// Suspects a node if a fast detection helps. A primary without a replica that can replace it should return by itself, without
-/// being marked as failed.
+/// Suspects a node if a fast detection helps. A primary without a replica that can replace it should return
+/// by itself, without being marked as failed.
 fn suspect_at_once(state: &mut State, key: NodeKey, sign: &str) -> Option<Effect> {
     let node = state.node(key).filter(|node| node.is_up() && !node.is_in_handshake() && node.has_slots())?;
     let can_replace = |(_, replica): (_, &Node)| replica.may_take_over() && !replica.is_suspected();

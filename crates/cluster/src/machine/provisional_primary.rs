@@ -5,8 +5,8 @@
 //! ```
 //!
 //! Until the election, only the executors change their roles. The tables and the messages stay those of
-//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected provisional primary
-//! claims the [safe slots](crate::safe_slots) with the epoch that its members have saved.
+//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected
+//! provisional primary claims the [safe slots](crate::safe_slots) with the epoch that its members have saved.
 //! [`super::ratification`] follows.
 
 use super::effects::Effect;
@@ -21,8 +21,8 @@ use std::cmp::Reverse;
 
 /// The delay for each replica that comes first. That replica may be unable to stand.
 const RANK_DELAY_MS: u64 = 1000;
-/// An attempt ends after this time without members, or as a leader without safe slots. The provisional primary then rests
-/// as long.
+/// An attempt ends after this time without members, or as a leader without safe slots.
+/// The provisional primary then rests as long.
 const ATTEMPT_MS: u64 = 2000;
 
 /// See the module's comment.
@@ -76,7 +76,8 @@ impl ProvisionalPrimary {
     }
 
     fn begins(&mut self, state: &State, status: &NodeStatus, wish: Wish) -> bool {
-        // A founder may have taken all slots a moment ago. A provisional primary without slots would leave it without members.
+        // A founder may have taken all slots a moment ago.
+        // A provisional primary without slots would leave it without members.
         let is_founded =
             state.nodes().voters().next().is_some() || status.safe_slots.is_some_and(|safe| !safe.is_empty);
         record_situation("replicas miss a founder before they know of the founding", || {
@@ -119,7 +120,8 @@ pub(super) fn replaces_primaries(state: &State) -> bool {
         && voters().all(|node| !node.capabilities.lacks(Capability::SafeSlots))
 }
 
-/// Returns the slots that the elected provisional primary claims. `None` if the attempt is over, or its epoch is too old.
+/// Returns the slots that the elected provisional primary claims.
+/// `None` if the attempt is over, or its epoch is too old.
 pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<SlotSet> {
     let primary = state.my_primary_node().filter(|_| state.provisional_primary() == Some(state.myself()))?;
     if safe.reserved_epoch <= primary.config_epoch.max(state.me().config_epoch) {
@@ -134,8 +136,8 @@ pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<Slot
     Some(safe.for_provisional_primary(primary.slots()).iter().filter(|&slot| !is_lost(slot)).collect())
 }
 
-/// Returns a newer primary of this shard that no loss of slots leads to. A provisional primary can leave slots with the
-/// old primary, and can have none itself.
+/// Returns a newer primary of this shard that no loss of slots leads to.
+/// A provisional primary can leave slots with the old primary, and can have none itself.
 fn successor(state: &State) -> Option<NodeKey> {
     let head = state.node(state.nodes().my_shard()).filter(|_| !state.me().has_slots())?;
     let is_newer = |(_, node): &(NodeKey, &Node)| {

@@ -1,10 +1,11 @@
-//! The order in which replicas start elections. It covers the replicas of one primary, and those of several primaries that
-//! failed together.
+//! The order in which replicas start elections. It covers the replicas of one primary, and those of several
+//! primaries that failed together.
 //!
-//! Redis ranks replicas only by their data. If all replicas run Shoal, they know each other's `replica-priority` and agree
-//! on one order. Replicas without data come last. Then the lower priority comes first, then more data, then a fit replica,
-//! and then the smaller name. With `durability`, the elected member gets the newest data in any case. So fitness counts first
-//! there, and more data come before the priority.
+//! Redis ranks replicas only by their data. If all replicas run Shoal, they know each other's
+//! `replica-priority` and agree on one order. Replicas without data come last. Then the lower priority comes
+//! first, then more data, then a fit replica, and then the smaller name. With `durability`, the elected
+//! member gets the newest data in any case. So fitness counts first there, and more data come before the
+//! priority.
 
 use super::state::State;
 use crate::tables::Node;
@@ -13,7 +14,8 @@ use crate::{NodeFlags, NodeId, NodeStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// The number of node-timeouts after which a failed primary no longer delays the elections for other primaries.
+/// The number of node-timeouts after which a failed primary no longer delays the elections for other
+/// primaries.
 const RECENT_TIMEOUTS: u64 = 4;
 
 /// The sort key of a replica. The smallest key comes first.
@@ -24,8 +26,8 @@ pub(super) fn record_unfit(state: &mut State, unfit: &[NodeId]) {
     state.nodes_mut().iter_mut().for_each(|(_, node)| node.is_unfit = unfit.contains(&node.id));
 }
 
-/// Returns the number of replicas of the same primary that come before this one. Only those that may start an election
-/// count.
+/// Returns the number of replicas of the same primary that come before this one.
+/// Only those that may start an election count.
 pub(super) fn rank(state: &State, status: &NodeStatus) -> u64 {
     let Some(primary) = state.my_primary() else { return 0 };
     let by_priority = are_siblings_shoal(state);
@@ -39,8 +41,8 @@ pub(super) fn rank(state: &State, status: &NodeStatus) -> u64 {
     before.count() as u64
 }
 
-/// Whether all replicas of the primary agree that this one starts the first election. Redis does not know this rule, so all
-/// of them must run Shoal.
+/// Whether all replicas of the primary agree that this one starts the first election.
+/// Redis does not know this rule, so all of them must run Shoal.
 pub(super) fn is_first_in_line(state: &State, status: &NodeStatus) -> bool {
     let Some(primary) = state.my_primary() else { return false };
     let mine = (own_standing(state, status), state.me().id);
@@ -53,15 +55,15 @@ pub(super) fn working_replicas(state: &State) -> usize {
     1 + state.my_primary().map_or(0, |primary| siblings(state, primary).filter(|node| node.is_up()).count())
 }
 
-/// Returns the number of failed primaries that come before the primary of this node, because their names are smaller. See
-/// `failed_shards`.
+/// Returns the number of failed primaries that come before the primary of this node, because their names are
+/// smaller. See `failed_shards`.
 pub(super) fn failed_shards_before(state: &State) -> u64 {
     let Some(own) = state.my_primary_node() else { return 0 };
     failed_shards(state, |node| node.id < own.id)
 }
 
-/// Returns the number of primaries with slots that failed recently and that a replica can replace. `is_meant` selects the
-/// primaries to count.
+/// Returns the number of primaries with slots that failed recently and that a replica can replace.
+/// `is_meant` selects the primaries to count.
 pub(super) fn failed_shards(state: &State, is_meant: impl Fn(&Node) -> bool) -> u64 {
     let recent_ms = state.config().node_timeout_ms * RECENT_TIMEOUTS;
     let is_counted = |key: &NodeKey| {
@@ -75,15 +77,15 @@ pub(super) fn failed_shards(state: &State, is_meant: impl Fn(&Node) -> bool) -> 
     shards.len() as u64
 }
 
-/// Whether all nodes that take part in an election run Shoal, both replicas and voters. Redis does not vote again for a
-/// replica, so a quick retry would fail.
+/// Whether all nodes that take part in an election run Shoal, both replicas and voters.
+/// Redis does not vote again for a replica, so a quick retry would fail.
 pub(super) fn is_among_shoal(state: &State) -> bool {
     let is_shoal = |node: &Node| node.is_shoal() || node.is_failed() || node.flags.has(NodeFlags::MYSELF);
     are_siblings_shoal(state) && state.nodes().voters().all(|(_, node)| is_shoal(node))
 }
 
-/// Whether all other replicas of the primary that may start an election run Shoal, and this node announces that it runs
-/// Shoal, too.
+/// Whether all other replicas of the primary that may start an election run Shoal, and this node announces
+/// that it runs Shoal, too.
 fn are_siblings_shoal(state: &State) -> bool {
     let Some(primary) = state.my_primary() else { return false };
     let may_differ = |node: &Node| node.is_shoal() || !node.may_take_over();

@@ -1,10 +1,10 @@
 //! A vote of all shards on a new config epoch.
 //!
 //! Votes of a majority of the primaries are safe because two majorities share a node. A
-//! [provisional primary](super::provisional primary) lacks the knowledge of its predecessor, so it is *provisional*: it gives no votes,
-//! and moves no slots. It asks the leader of every other shard instead. Each leader announces all safe slots
-//! of its shard. So after this vote, the provisional primary knows each slot that another shard has served, and can take
-//! the *leftovers* of its predecessor.
+//! [provisional primary](super::provisional primary) lacks the knowledge of its predecessor, so it is
+//! *provisional*: it gives no votes, and moves no slots. It asks the leader of every other shard instead.
+//! Each leader announces all safe slots of its shard. So after this vote, the provisional primary knows each
+//! slot that another shard has served, and can take the *leftovers* of its predecessor.
 //!
 //! Lost primaries may also have voted for claims that no node has seen. The new epoch is far above these. All
 //! unconfirmed claims from before a ratification or an election need one too. The members of each shard save
@@ -136,8 +136,8 @@ impl Ratification {
         }
     }
 
-    /// Lets a provisional primary finish first. Its request outdates the unconfirmed claims of this node. A new attempt for
-    /// them would defeat it, and these claims need its vote.
+    /// Lets a provisional primary finish first. Its request outdates the unconfirmed claims of this node.
+    /// A new attempt for them would defeat it, and these claims need its vote.
     fn give_way(&mut self, state: &State) {
         let last = state.last_ratification();
         if std::mem::replace(&mut self.seen, last) < last && !state.me().is_provisional {
@@ -203,8 +203,8 @@ pub(super) fn on_request(
         let is_given_up = owner != state.myself() && state.slots().unclaimed().contains(slot);
         (state.node(owner)?.shard_id != shard && !is_given_up).then_some(owner)
     };
-    // A node that has joined after the death of the predecessor never learns its shard. It describes such an owner before it
-    // votes, so the claimant can check that itself.
+    // A node that has joined after the death of the predecessor never learns its shard.
+    // It describes such an owner before it votes, so the claimant can check that itself.
     let may_be_predecessor =
         |&key: &NodeKey| state.node(key).is_some_and(|node| !node.has_named_shard && !node.is_up());
     let (doubtful, takers): (BTreeSet<NodeKey>, _) =
@@ -223,8 +223,8 @@ pub(super) fn on_request(
     doubtful.into_iter().map(update).collect()
 }
 
-/// Must precede the demotion of another node. A predecessor that returns with old files does not know its last slots, and
-/// follows this provisional primary too early. These slots stay leftovers.
+/// Must precede the demotion of another node. A predecessor that returns with old files does not know its
+/// last slots, and follows this provisional primary too early. These slots stay leftovers.
 pub(super) fn see_demotion(state: &mut State, key: NodeKey) {
     let slots = predecessors(state)
         .find(|(other, _)| *other == key)

@@ -1,8 +1,8 @@
 //! Replaces a durable primary that is up, but cannot serve: it lacks its disk, or the links to its members.
 //!
-//! Other nodes see no failure, and the primary may not reach any replica. So each node of the shard tells the others
-//! whether it wants another primary. Replicas that agree and are a majority of the members start an election, as with
-//! CLUSTER FAILOVER FORCE. The members' own election then keeps all confirmed writes.
+//! Other nodes see no failure, and the primary may not reach any replica. So each node of the shard tells the
+//! others whether it wants another primary. Replicas that agree and are a majority of the members start an
+//! election, as with CLUSTER FAILOVER FORCE. The members' own election then keeps all confirmed writes.
 
 use super::effects::Effect;
 use super::state::State;
@@ -12,7 +12,8 @@ use shoal_state_machine::Monotonic;
 
 /// The shortest trouble after which a primary wants to be replaced. Otherwise that time is node-timeout.
 const PRIMARY_WAIT_MIN_MS: u64 = 2000;
-/// The time for which a replica waits. Meanwhile a failure is agreed, or the primary hears from a busy replica again.
+/// The time for which a replica waits. Meanwhile a failure is agreed, or the primary hears from a busy
+/// replica again.
 const REPLICA_WAIT_MS: u64 = 1000;
 /// An executor without a status for this time runs a slow command.
 const STATUS_AGE_MAX_MS: u64 = 2 * crate::interface::STATUS_INTERVAL_MS;
@@ -64,8 +65,8 @@ impl Replacement {
     }
 }
 
-/// Whether the primary has refused this replica for long. A process that starts again and again, for example on
-/// a full disk, answers on the bus, but never lives long enough to ask for a replacement.
+/// Whether the primary has refused this replica for long. A process that starts again and again, for example
+/// on a full disk, answers on the bus, but never lives long enough to ask for a replacement.
 fn has_lost_stream(state: &State, status: &NodeStatus) -> bool {
     let wait_ms = state.config().node_timeout_ms.max(PRIMARY_WAIT_MIN_MS).saturating_mul(2);
     // The offset is 0 during a full synchronisation.

@@ -1,14 +1,15 @@
 //! Compares the data of a primary that has just started with the data of its replicas.
 //!
-//! A primary can return without its keys, or with an old snapshot, before any node has missed it. Its replicas would copy it
-//! and delete the better data. So it serves neither clients nor replicas until they have reported what they hold. If one of
-//! them holds more, the primary asks it to take over.
+//! A primary can return without its keys, or with an old snapshot, before any node has missed it. Its
+//! replicas would copy it and delete the better data. So it serves neither clients nor replicas until they
+//! have reported what they hold. If one of them holds more, the primary asks it to take over.
 //!
 //! A primary that has lost all keys waits for a silent replica without a time limit, because that replica may
-//! hold the last copy. The primary that it has replaced counts too, even if that node has not announced its new role.
+//! hold the last copy. The primary that it has replaced counts too, even if that node has not announced its
+//! new role.
 //!
-//! Offsets can be compared only within one stream. A replaced primary may have continued its own stream after the election,
-//! so its offset counts only against files from before that election.
+//! Offsets can be compared only within one stream. A replaced primary may have continued its own stream after
+//! the election, so its offset counts only against files from before that election.
 
 use super::health::WRITABLE_DELAY_MS;
 use super::state::State;
@@ -55,9 +56,11 @@ pub(super) struct RestartCheck {
     was_caught_up: bool,
     /// This process may have replicas.
     has_served: bool,
-    /// A replica has reported keys since the last status. They may come from writes that this status does not show.
+    /// A replica has reported keys since the last status.
+    /// They may come from writes that this status does not show.
     needs_status: bool,
-    /// The offset at which this node has handed over to its present primary. Up to there, both have the same data.
+    /// The offset at which this node has handed over to its present primary.
+    /// Up to there, both have the same data.
     handed_over_at: Option<u64>,
     /// The last report of each replica.
     copies: BTreeMap<NodeKey, ReplicaCopy>,
@@ -104,7 +107,8 @@ impl RestartCheck {
         self.is_loaded = true;
     }
 
-    /// Records that this node has replaced its primary. If it has only copied an empty one, a late replica may still have the keys.
+    /// Records that this node has replaced its primary.
+    /// If it has only copied an empty one, a late replica may still have the keys.
     pub fn record_promotion(&mut self) {
         self.awaits_first_offset = true;
         if !self.has_had_keys {
@@ -218,7 +222,8 @@ impl RestartCheck {
         };
         let silent = replicas().filter(|(key, node)| !self.copies.contains_key(key) && is_awaited(node));
         let mut silent: Vec<NodeKey> = silent.map(|(key, _)| key).collect();
-        // nodes.conf may be outdated. A member of the shard may be a working replica, even if the file says otherwise.
+        // nodes.conf may be outdated. A member of the shard may be a working replica, even if the file says
+        // otherwise.
         if silent.is_empty() && best.is_none() && !self.has_served && age_ms < WRITABLE_DELAY_MS {
             let is_doubtful = |&(key, node): &(NodeKey, &Node)| {
                 let is_known = key == state.myself() || node.primary == Some(state.myself()) && node.is_up();
@@ -250,8 +255,9 @@ impl RestartCheck {
 
     /// Whether a replica has data that this primary has lost.
     ///
-    /// Files of a replica do not count against keys of the primary, because an operator may have stopped all nodes to restore a
-    /// backup. Keys without an offset are older than a recent copy, but can be newer than another one.
+    /// Files of a replica do not count against keys of the primary, because an operator may have stopped all
+    /// nodes to restore a backup. Keys without an offset are older than a recent copy, but can be newer than
+    /// another one.
     fn holds_more(&self, replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
         let of_primary = History::at_offset(own.replication_offset, own.has_keys_of_shard);
         let has_offset = own.replication_offset > 0;
@@ -297,13 +303,15 @@ fn other_members(state: &State) -> impl Iterator<Item = (NodeKey, &Node)> {
     })
 }
 
-/// Failed members count only if all members have failed, because clusters often list nodes that were replaced long ago.
+/// Failed members count only if all members have failed, because clusters often list nodes that were replaced
+/// long ago.
 fn possible_keepers(state: &State) -> Vec<NodeKey> {
     let are_all_failed = other_members(state).all(|(_, node)| node.is_failed());
     other_members(state).filter(|(_, node)| are_all_failed || !node.is_failed()).map(|(key, _)| key).collect()
 }
 
-/// Whether the silence of the replicas may be the fault of this node. It could not serve without the other primaries either.
+/// Whether the silence of the replicas may be the fault of this node.
+/// It could not serve without the other primaries either.
 fn is_cut_off(state: &State) -> bool {
     let heard =
         state.nodes().voters().filter(|(key, node)| *key == state.myself() || node.data_received.is_some());

@@ -38,7 +38,8 @@ pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> 
         }
         slots.load_marks(saved);
     }
-    // The parser refuses a file in which no node is marked as this one. A value from another source leads to a new node.
+    // The parser refuses a file in which no node is marked as this one.
+    // A value from another source leads to a new node.
     if saved.and_then(NodesConf::myself).is_none() {
         let id = NodeId::random(rng);
         let shard_id = NodeId::random(rng);
@@ -47,7 +48,8 @@ pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> 
     (nodes, slots)
 }
 
-/// Returns the current contents of nodes.conf, without the nodes in handshake and without the facts of elections.
+/// Returns the current contents of nodes.conf, without the nodes in handshake and without the facts of
+/// elections.
 pub(super) fn nodes_conf(state: &State) -> NodesConf {
     let name = |key: NodeKey| state.node(key).map(|node| node.id);
     let open = |slots: &BTreeMap<u16, NodeKey>| {
@@ -83,7 +85,8 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         migrating: open(state.slots().migrating()),
         importing: open(&importing),
         stale_keys: state.slots().stale_keys(state.nodes()),
-        // A grant ends with the process. So after a restart this node claims the slots that it has granted now.
+        // A grant ends with the process. So after a restart this node claims the slots that it has granted
+        // now.
         unclaimed: state.slots().unclaimed().minus(state.me().slots()),
         is_provisional: state.me().is_provisional,
         last_ratification: state.last_ratification(),

@@ -1,15 +1,18 @@
-//! Finds out when a failed primary was last alive, so that the time after its death does not make its replicas too old.
+//! Finds out when a failed primary was last alive, so that the time after its death does not make its
+//! replicas too old.
 //!
-//! `cluster-replica-validity-factor` keeps a replica from an election if it may have missed many writes. A replica cannot
-//! tell by itself whether its primary is dead, or only cut off from it. But a primary serves only while it reaches a
-//! majority of the primaries, and any two majorities share a node. So the replica asks the voters when they have last heard
-//! from its primary. With the answers of a majority, the latest of these *sightings* limits the writes that it lacks.
+//! `cluster-replica-validity-factor` keeps a replica from an election if it may have missed many writes. A
+//! replica cannot tell by itself whether its primary is dead, or only cut off from it. But a primary serves
+//! only while it reaches a majority of the primaries, and any two majorities share a node. So the replica
+//! asks the voters when they have last heard from its primary. With the answers of a majority, the latest of
+//! these *sightings* limits the writes that it lacks.
 //!
-//! A voter that has restarted does not remember its sightings. Its nodes.conf still shows whether it belonged to a majority
-//! that had lost the replica, because only such a majority sets the flag `fail`. In that case the voter answers as if it had
-//! seen the primary at its own start.
+//! A voter that has restarted does not remember its sightings. Its nodes.conf still shows whether it belonged
+//! to a majority that had lost the replica, because only such a majority sets the flag `fail`. In that case
+//! the voter answers as if it had seen the primary at its own start.
 //!
-//! Redis and older releases give no answer. If the majority needs them, all time since the loss of the link counts.
+//! Redis and older releases give no answer. If the majority needs them, all time since the loss of the link
+//! counts.
 
 use super::state::State;
 use crate::messages::{Extensions, PrimarySighting};
@@ -73,8 +76,8 @@ impl Sightings {
         }
     }
 
-    /// The time for which the primary of this node has certainly served no client, apart from one node-timeout. It is 0
-    /// without the answers of a majority.
+    /// The time for which the primary of this node has certainly served no client, apart from one
+    /// node-timeout. It is 0 without the answers of a majority.
     pub fn proven_silence_ms(&self, state: &State) -> u64 {
         let validity_ms = state.config().node_timeout_ms * ANSWER_VALIDITY;
         let is_valid = |(voter, at): &(&NodeKey, &Monotonic)| {

@@ -1,38 +1,42 @@
 //! Votes on config epochs. A node needs them before it claims slots of another node.
 //!
-//! A config epoch that a node chooses by itself may also be the epoch of an election. In addition, the node or the source of
-//! the slots may have been replaced without knowing it. A claim with a greater epoch would then take all slots from the
-//! elected node, and the cluster would lose all writes there. Therefore a node asks the primaries for their votes before it
-//! takes slots, as a replica does in an election. A node also asks before it takes back slots that it has granted to a node
-//! that failed. The failed node may have claimed and served these slots without the knowledge of this node. The votes give
-//! the same guarantees as in an election:
+//! A config epoch that a node chooses by itself may also be the epoch of an election. In addition, the node
+//! or the source of the slots may have been replaced without knowing it. A claim with a greater epoch would
+//! then take all slots from the elected node, and the cluster would lose all writes there. Therefore a node
+//! asks the primaries for their votes before it takes slots, as a replica does in an election. A node also
+//! asks before it takes back slots that it has granted to a node that failed. The failed node may have
+//! claimed and served these slots without the knowledge of this node. The votes give the same guarantees as
+//! in an election:
 //!
 //! - No other node has the epoch, because a primary votes only once per epoch.
 //! - A later election has a greater epoch. So the claim takes nothing from its winner.
-//! - An earlier election may have replaced the claimant or the source. Then every majority contains a primary that knows
-//!   about it, and this primary does not vote for the claim.
+//! - An earlier election may have replaced the claimant or the source. Then every majority contains a primary
+//!   that knows about it, and this primary does not vote for the claim.
 //!
-//! Redis votes only for replicas. If the Shoal primaries are not a majority, the node increases the current epoch by two
-//! instead, and waits until a majority has saved it. Then later elections have greater epochs, but the other guarantees do
-//! not hold.
+//! Redis votes only for replicas. If the Shoal primaries are not a majority, the node increases the current
+//! epoch by two instead, and waits until a majority has saved it. Then later elections have greater epochs,
+//! but the other guarantees do not hold.
 //!
-//! The vote of the claimant itself follows the same rules as the others. A primary denies its vote in these cases:
+//! The vote of the claimant itself follows the same rules as the others.
+//! A primary denies its vote in these cases:
 //!
 //! - It has already voted in this epoch or a later one.
-//! - Another node owns slots of the claimant, or the moving slots, with a greater epoch than the claimant or the source.
+//! - Another node owns slots of the claimant, or the moving slots, with a greater epoch than the claimant or
+//!   the source.
 //! - The claimant has given away slots that it still claims.
 //! - The source has taken the slots back, or is a replica.
-//! - It has voted for a replica of the claimant or of the source, and does not know the result. It knows the result with the
-//!   first message of that replica after two node-timeouts, or when the replica is forgotten. `votedAgainst` in nodes.conf keeps
-//!   such votes.
-//! - It started less than two node-timeouts ago, and its last vote has a greater epoch than all known config epochs. That vote
-//!   may have been for such a replica.
+//! - It has voted for a replica of the claimant or of the source, and does not know the result. It knows the
+//!   result with the first message of that replica after two node-timeouts, or when the replica is forgotten.
+//!   `votedAgainst` in nodes.conf keeps such votes.
+//! - It started less than two node-timeouts ago, and its last vote has a greater epoch than all known config
+//!   epochs. That vote may have been for such a replica.
 //!
-//! So a voter that knows the claim of the target, or an election against the source, does not let the source take a grant back.
-//! It sends the new owner with UPDATE.
+//! So a voter that knows the claim of the target, or an election against the source, does not let the source
+//! take a grant back. It sends the new owner with UPDATE.
 //!
-//! A *confirmation* names slots that the claimant announces already. It uses no epoch up. A primary gives it if it has saved the
-//! claim, and has not voted for a replica of another shard that may still win these slots. It denies such votes from then on.
+//! A *confirmation* names slots that the claimant announces already. It uses no epoch up. A primary gives it
+//! if it has saved the claim, and has not voted for a replica of another shard that may still win these
+//! slots. It denies such votes from then on.
 //!
 //! Claims wait while their node needs a [ratification](super::ratification).
 
@@ -49,24 +53,26 @@ use shoal_state_machine::{Monotonic, Rng};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The maximum number of agreements in progress. Above it, the oldest claim on slots of another node is dropped. Agreements
-/// that take back grants are never dropped. There cannot be more of them than slots, because nothing else happens to such a
-/// slot meanwhile.
+/// The maximum number of agreements in progress. Above it, the oldest claim on slots of another node is
+/// dropped. Agreements that take back grants are never dropped. There cannot be more of them than slots,
+/// because nothing else happens to such a slot meanwhile.
 const SLOT_CLAIMS_MAX: usize = 64;
 /// The maximum number of epochs for which votes are counted. A late vote can still complete a majority.
 const ATTEMPTS_MAX: usize = 8;
 /// The maximum number of claims in one request for votes.
 const CLAIMS_PER_MESSAGE: usize = 16;
-/// The number of votes for claims that this node remembers. If a claimant asks again, it receives the same vote again.
+/// The number of votes for claims that this node remembers.
+/// If a claimant asks again, it receives the same vote again.
 const VOTES_REMEMBERED: usize = 64;
 
-/// The first interval at which this node asks the primaries again. It doubles each time. Redis answers at once, before it
-/// has saved the epoch, so a later answer is necessary.
+/// The first interval at which this node asks the primaries again. It doubles each time.
+/// Redis answers at once, before it has saved the epoch, so a later answer is necessary.
 const ASK_AGAIN_MS: u64 = 4;
 /// The maximum interval at which this node asks the primaries again.
 const ASK_AGAIN_MAX_MS: u64 = 128;
-/// The minimum time until this node asks for votes in another epoch. A random time of up to the same length is added. The
-/// votes of the first epoch may have been given to another node. The time doubles with each attempt.
+/// The minimum time until this node asks for votes in another epoch. A random time of up to the same length
+/// is added. The votes of the first epoch may have been given to another node. The time doubles with each
+/// attempt.
 const ATTEMPT_MS: u64 = 50;
 /// The maximum of `ATTEMPT_MS` after it has doubled.
 const ATTEMPT_MAX_MS: u64 = 800;
@@ -91,8 +97,8 @@ enum Purpose {
         /// The ticket of the executor's request.
         ticket: u64,
     },
-    /// Take back slots that this node has granted to a node that failed. The executor does not serve them before the vote is
-    /// over.
+    /// Take back slots that this node has granted to a node that failed.
+    /// The executor does not serve them before the vote is over.
     Reclaim {
         /// The slots that the executor named. Some of them may belong to other nodes now.
         slots: SlotRanges,
@@ -192,8 +198,8 @@ impl SlotClaims {
         self.claims.iter().any(|claim| claim.is_outdated(state))
     }
 
-    /// Starts a vote on an epoch. The executor receives a message when a majority agrees that this node may claim slots of
-    /// `source`.
+    /// Starts a vote on an epoch. The executor receives a message when a majority agrees that this node may
+    /// claim slots of `source`.
     pub fn agree_on_epoch(
         &mut self,
         state: &State,
@@ -212,8 +218,9 @@ impl SlotClaims {
         self.add(state, claim)
     }
 
-    /// Ends a grant. A node that has failed may have claimed the slots, with an epoch up to `above`. In that case a majority of
-    /// the primaries votes first. This continues until a majority agrees, or until other nodes own the slots.
+    /// Ends a grant. A node that has failed may have claimed the slots, with an epoch up to `above`. In that
+    /// case a majority of the primaries votes first. This continues until a majority agrees, or until other
+    /// nodes own the slots.
     pub fn reclaim(&mut self, state: &mut State, slots: SlotRanges, above: Option<u64>) -> bool {
         let Some(above) = above.filter(|_| state.me().is_primary()) else {
             finish_reclaim(state, slots, None);
@@ -264,8 +271,8 @@ impl SlotClaims {
         }
     }
 
-    /// Returns the claims for which a peer has not voted yet. Smaller epochs come first, because a peer votes only in
-    /// increasing epochs.
+    /// Returns the claims for which a peer has not voted yet.
+    /// Smaller epochs come first, because a peer votes only in increasing epochs.
     pub fn to_vote_on(&self, state: &State, key: NodeKey) -> Vec<ClaimRequest> {
         if self.claims.is_empty()
             || !state
@@ -284,8 +291,8 @@ impl SlotClaims {
         claims
     }
 
-    /// Handles the request of a primary for a vote, so that it may claim slots of another node. The vote is saved before it is
-    /// sent.
+    /// Handles the request of a primary for a vote, so that it may claim slots of another node.
+    /// The vote is saved before it is sent.
     pub fn on_request(
         &mut self,
         state: &mut State,
@@ -308,8 +315,8 @@ impl SlotClaims {
                 self.check_claim(state, claimant, &header.slots, header.config_epoch, request)
             };
             if let Err((owner, reason)) = result {
-                // Perhaps no other node can inform the claimant. The node that replaced it, or that claimed the slots, may be
-                // down.
+                // Perhaps no other node can inform the claimant.
+                // The node that replaced it, or that claimed the slots, may be down.
                 let owner = owner.filter(|&owner| owner != claimant);
                 let update =
                     owner.map(|about| Effect::Update { receiver: claimant, about, granted: Vec::new() });
@@ -352,7 +359,8 @@ impl SlotClaims {
         true
     }
 
-    /// Ends agreements that cannot succeed any more. Either their time is over, or other nodes own the slots to take back.
+    /// Ends agreements that cannot succeed any more.
+    /// Either their time is over, or other nodes own the slots to take back.
     fn end_agreements(&mut self, state: &mut State) {
         let now = state.now();
         let is_replica = state.me().is_replica();
@@ -377,8 +385,8 @@ impl SlotClaims {
     fn begin_attempt(&mut self, state: &mut State, rng: &mut Rng, index: usize) {
         let Some(agreement) = self.claims.get(index) else { return };
         let epoch = state.current_epoch().max(state.last_vote_epoch()).max(agreement.above).saturating_add(1);
-        // A primary that has sent nothing since this node started may be able to vote, so this node waits for its vote. Without
-        // any votes, another node could have the same epoch.
+        // A primary that has sent nothing since this node started may be able to vote, so this node waits for
+        // its vote. Without any votes, another node could have the same epoch.
         let myself = state.myself();
         let me = state.me();
         let can_vote = |&(key, node): &(NodeKey, &Node)| {
@@ -425,8 +433,9 @@ impl SlotClaims {
         self.count_agreements(state);
     }
 
-    /// Checks whether anything that this node knows contradicts a claim. The claimant and the source must own their slots, and
-    /// no elected replica may have replaced them. If a slot belongs to another node, the error contains this node.
+    /// Checks whether anything that this node knows contradicts a claim. The claimant and the source must own
+    /// their slots, and no elected replica may have replaced them. If a slot belongs to another node, the
+    /// error contains this node.
     fn check_claim(
         &self,
         state: &State,
@@ -467,8 +476,9 @@ impl SlotClaims {
         Ok(())
     }
 
-    /// Whether no slots stay granted after all agreed reclaims are done. Before that, none of them may be done. After a restart
-    /// this node would otherwise claim the remaining granted slots with the greater epoch.
+    /// Whether no slots stay granted after all agreed reclaims are done. Before that, none of them may be
+    /// done. After a restart this node would otherwise claim the remaining granted slots with the greater
+    /// epoch.
     fn is_all_reclaimed(&self, state: &State, is_agreed: impl Fn(&SlotClaim) -> bool) -> bool {
         let mut granted = state.slots().granted().intersection(state.me().slots());
         for agreement in self.claims.iter().filter(|agreement| is_agreed(agreement)) {
@@ -491,8 +501,9 @@ impl SlotClaims {
             Purpose::Take { .. } => {
                 agreement.attempts.iter().rev().find(is_agreed).map(|attempt| attempt.epoch)
             }
-            // Only the last attempt counts, because earlier voters may know another owner now. Its epoch must be greater than
-            // the config epoch. Otherwise no primary has voted for a claim with the epoch that this node has now.
+            // Only the last attempt counts, because earlier voters may know another owner now. Its epoch must
+            // be greater than the config epoch. Otherwise no primary has voted for a claim with the epoch
+            // that this node has now.
             Purpose::Reclaim { .. } => {
                 let attempt = agreement.attempts.last().filter(|attempt| attempt.epoch > config_epoch);
                 attempt.filter(is_agreed).map(|attempt| attempt.epoch)
@@ -539,7 +550,8 @@ fn check_confirmation(
     if is_contested(state, claimant, slots) { Err((None, CONTESTED.to_owned())) } else { Ok(()) }
 }
 
-/// Whether a replica outside the claimant's shard has a vote of this node for some of these slots, and may still win.
+/// Whether a replica outside the claimant's shard has a vote of this node for some of these slots, and may
+/// still win.
 pub(super) fn is_contested(state: &State, claimant: NodeKey, slots: &SlotSet) -> bool {
     let shard = state.node(claimant).map(|node| node.shard_id);
     state.nodes().iter().any(|(_, primary)| {
@@ -550,7 +562,8 @@ pub(super) fn is_contested(state: &State, claimant: NodeKey, slots: &SlotSet) ->
     })
 }
 
-/// Claims those of the granted slots again that this node still owns. Uses `epoch` as the new config epoch, if there is one.
+/// Claims those of the granted slots again that this node still owns.
+/// Uses `epoch` as the new config epoch, if there is one.
 fn finish_reclaim(state: &mut State, slots: SlotRanges, epoch: Option<u64>) {
     state.change_slots(|table, nodes| table.end_grant(nodes, &slots.to_set()));
     if let Some(epoch) = epoch {

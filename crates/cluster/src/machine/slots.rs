@@ -4,12 +4,15 @@
 //!
 //! These rules keep stale claims from undoing a slot migration:
 //!
-//! - The source omits granted slots from its messages. So the claim of the target wins, even if the epoch of the source rises.
-//! - A config epoch applies only together with the slots in the same message. So an overtaken message restores no claim.
-//! - Nodes remember the epoch of the last claim for slots that their owner no longer claims. A claim up to that epoch is stale,
-//!   and the source corrects its sender. `unclaimedSlots` in nodes.conf keeps these slots over a restart.
-//! - A replica may have missed that its primary gave a slot away. If it asks for votes, a primary denies its vote and sends the
-//!   owner of that slot.
+//! - The source omits granted slots from its messages.
+//!   So the claim of the target wins, even if the epoch of the source rises.
+//! - A config epoch applies only together with the slots in the same message.
+//!   So an overtaken message restores no claim.
+//! - Nodes remember the epoch of the last claim for slots that their owner no longer claims. A claim up to
+//!   that epoch is stale, and the source corrects its sender. `unclaimedSlots` in nodes.conf keeps these
+//!   slots over a restart.
+//! - A replica may have missed that its primary gave a slot away.
+//!   If it asks for votes, a primary denies its vote and sends the owner of that slot.
 
 use super::effects::{Action, Effect};
 use super::key_moves;
@@ -29,8 +32,9 @@ pub(super) const SUB_REPLICA: &str = "I'm a sub-replica! Reconfiguring myself as
 
 /// Handles the config epoch, the role and the slots in the header of PING, PONG or MEET.
 ///
-/// The config epoch must change together with the slots that are claimed with it. So messages whose slots are not read must
-/// not change it. With old slots and a new epoch, this node would tell the new owners that they have lost the slots.
+/// The config epoch must change together with the slots that are claimed with it. So messages whose slots are
+/// not read must not change it. With old slots and a new epoch, this node would tell the new owners that they
+/// have lost the slots.
 pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<Effect> {
     let Some(node) = state.node_mut(sender) else { return Vec::new() };
     node.flags.clear(NodeFlags::NO_FAILOVER);
@@ -48,14 +52,16 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
     learn_slots(state, sender, header, known_epoch)
 }
 
-/// Whether the owner of slots claims to follow its own replica or an unknown node, without a new epoch. It has
-/// started with a nodes.conf from before its promotion. Its messages are ignored, so it fails and a replica
-/// replaces it. Otherwise the shard would have no primary.
+/// Whether the owner of slots claims to follow its own replica or an unknown node, without a new epoch. It
+/// has started with a nodes.conf from before its promotion. Its messages are ignored, so it fails and a
+/// replica replaces it. Otherwise the shard would have no primary.
 ///
-/// A message from before the promotion can also arrive late, on another link. The replaced primary may then still own
-/// slots that it has given to another shard. If the message counted, that primary would find no successor to follow.
+/// A message from before the promotion can also arrive late, on another link. The replaced primary may then
+/// still own slots that it has given to another shard. If the message counted, that primary would find no
+/// successor to follow.
 ///
-/// In a cluster that heals itself, the former primary can be a spare by now. No step lets an owner of slots follow a spare.
+/// In a cluster that heals itself, the former primary can be a spare by now.
+/// No step lets an owner of slots follow a spare.
 pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
     let Some(primary) = header.primary.filter(|_| header.shoal_version > 0) else { return false };
     let nodes = state.nodes();
@@ -102,9 +108,10 @@ pub(super) fn on_update(state: &mut State, node: NodeId, epoch: u64, slots: &Arc
     effect
 }
 
-/// Compares the keys on disk with nodes.conf after a restart, because the two may disagree. The node takes over slots with
-/// keys that have no owner. Slots of other nodes become importing, so that the operator can decide. Slots that this node
-/// has given away are an exception. Their keys exist on two nodes, so this node deletes them.
+/// Compares the keys on disk with nodes.conf after a restart, because the two may disagree. The node takes
+/// over slots with keys that have no owner. Slots of other nodes become importing, so that the operator can
+/// decide. Slots that this node has given away are an exception. Their keys exist on two nodes, so this node
+/// deletes them.
 pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
     if !state.me().is_primary() {
         return;
@@ -156,7 +163,8 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
     }
 }
 
-/// Deletes the keys of moved slots that no replica can win any more. Returns the messages that end the wait for the others.
+/// Deletes the keys of moved slots that no replica can win any more.
+/// Returns the messages that end the wait for the others.
 pub(super) fn review_retained_keys(state: &mut State) -> Vec<Effect> {
     let (orders, inquiry) = state.change_slots(|slots, nodes| slots.review_keys(nodes));
     state.order(orders);
@@ -201,8 +209,9 @@ pub(super) fn decide_to_follow(state: &mut State, reason: &str, primary: NodeKey
     Some(Effect::Follow(primary))
 }
 
-/// Makes this node a replica of another node in the tables. Returns the ping that asks for the ID of its shard, if that is
-/// unknown. After a failover with a made-up ID, the old primary would not recognise its successor.
+/// Makes this node a replica of another node in the tables. Returns the ping that asks for the ID of its
+/// shard, if that is unknown. After a failover with a made-up ID, the old primary would not recognise its
+/// successor.
 pub(super) fn follow(state: &mut State, primary: NodeKey) -> Option<Effect> {
     let myself = state.myself();
     state.set_provisional_primary(None);
@@ -254,8 +263,8 @@ fn learn_role(state: &mut State, sender: NodeKey, header: &Header) {
     }
 }
 
-/// Compares the slots that a message claims with the table. Newer claims change the table, and older ones get an answer.
-/// `known_epoch` is the config epoch of the sender before this message.
+/// Compares the slots that a message claims with the table. Newer claims change the table, and older ones get
+/// an answer. `known_epoch` is the config epoch of the sender before this message.
 fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch: u64) -> Vec<Effect> {
     let Some(node) = state.node(sender) else { return Vec::new() };
     let is_primary = node.is_primary();
@@ -340,7 +349,8 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
     None
 }
 
-/// A primary can lose all its slots before it learns that one of the winners has joined its shard. It follows that node then.
+/// A primary can lose all its slots before it learns that one of the winners has joined its shard.
+/// It follows that node then.
 pub(super) fn follow_late_successor(
     state: &mut State,
     sender: NodeKey,

@@ -1,4 +1,5 @@
-//! The facts that all parts share: time, configuration, epochs, nodes, slots and outputs. This module makes no decisions.
+//! The facts that all parts share: time, configuration, epochs, nodes, slots and outputs.
+//! This module makes no decisions.
 
 use super::effects::{Action, Check, Timer};
 use crate::messages::Body;
@@ -90,7 +91,8 @@ impl State {
         self.now.monotonic
     }
 
-    /// Returns the milliseconds since `earlier`. For an event that never happened, since the start of the clock.
+    /// Returns the milliseconds since `earlier`. For an event that never happened, since the start of the
+    /// clock.
     pub fn ms_since(&self, earlier: impl Into<Option<Monotonic>>) -> u64 {
         self.now().ms_since(earlier.into().unwrap_or_default())
     }
@@ -270,7 +272,8 @@ impl State {
         self.tell_executor(message);
     }
 
-    /// As [`State::open_link`]. Without that link, a node of Shoal gets messages over its own. A firewall may allow only one direction.
+    /// As [`State::open_link`]. Without that link, a node of Shoal gets messages over its own.
+    /// A firewall may allow only one direction.
     pub fn link_to(&self, key: NodeKey) -> Option<LinkId> {
         let accepted =
             || self.node(key).filter(|node| node.is_shoal() && self.config.announces_shoal)?.accepted_link;

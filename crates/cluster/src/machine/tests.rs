@@ -55,7 +55,8 @@ impl Bench {
         *self = Self::start(config(), NodesConf::parse(&self.outputs.saved().to_string()).unwrap().as_ref());
     }
 
-    /// Sends an input to the state machine, or runs its timers. Answers Persist and View, unless `persists` or `applies` is off.
+    /// Sends an input to the state machine, or runs its timers.
+    /// Answers Persist and View, unless `persists` or `applies` is off.
     fn give(&mut self, input: impl Into<Option<Input>>) -> Outputs {
         let mut outputs = Outputs::default();
         let mut inputs = vec![input.into()];
@@ -307,7 +308,8 @@ fn suspicion_and_agreement_make_a_failure() {
     assert!(!bench.outputs.view().is_ok, "not all slots are served");
 }
 
-/// Breaks the link to node 2, and refuses the next `count` connections. Returns whether the node is suspected.
+/// Breaks the link to node 2, and refuses the next `count` connections.
+/// Returns whether the node is suspected.
 fn refuse(bench: &mut Bench, count: usize, over_limit: bool, by_peer: bool) -> bool {
     bench.give(Input::LinkClosed { link: bench.link(2), over_limit });
     for _ in 0..count {

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 /// The maximum interval between two views. There are also at least four views per node-timeout.
 const MAX_VIEW_INTERVAL_MS: u64 = 1000;
-/// The minimum interval between two views is one millisecond per this number of nodes. It does not apply to urgent views.
+/// The minimum interval between two views is one millisecond per this number of nodes.
+/// It does not apply to urgent views.
 const NODES_PER_MS: u64 = 20;
 
 /// The last view that the executor received.
@@ -19,8 +20,8 @@ pub(super) struct Views {
     version: u64,
     /// The version the executor has confirmed.
     applied: u64,
-    /// The version of the last view that changed the role or slots of this node. The node must not announce that change before
-    /// the executor has confirmed it.
+    /// The version of the last view that changed the role or slots of this node.
+    /// The node must not announce that change before the executor has confirmed it.
     fence: u64,
     published_at: Option<Monotonic>,
     /// Whether the cluster served requests according to the last view.
@@ -40,7 +41,8 @@ struct Standing {
 }
 
 impl Views {
-    /// Returns the version and the orders of the next view, if something has changed or if the last view is old.
+    /// Returns the version and the orders of the next view, if something has changed or if the last view is
+    /// old.
     pub fn next(&mut self, state: &mut State, is_ok: bool) -> Option<(u64, Vec<NodeOrder>)> {
         let interval_ms = (state.config().stuck_after_ms() / 2).min(MAX_VIEW_INTERVAL_MS);
         // The next opportunity is the next cron, which would be too late after the interval.
@@ -80,8 +82,9 @@ impl Views {
         version <= self.applied
     }
 
-    /// Whether the next view can wait, because nothing in it is urgent and the last one is very recent. In a large cluster,
-    /// changes of many nodes arrive at the same time. One view of all nodes per change would be most of the work.
+    /// Whether the next view can wait, because nothing in it is urgent and the last one is very recent. In a
+    /// large cluster, changes of many nodes arrive at the same time. One view of all nodes per change would
+    /// be most of the work.
     fn may_view_wait(&self, state: &mut State, standing: &Standing, is_ok: bool) -> bool {
         let interval_ms = state.nodes().len() as u64 / NODES_PER_MS;
         let is_urgent =
@@ -95,8 +98,8 @@ impl Views {
         may_wait
     }
 
-    /// Returns the order that gives the executor the role in the tables. It compares the tables with the last order, so it
-    /// cannot miss a change of role or address.
+    /// Returns the order that gives the executor the role in the tables.
+    /// It compares the tables with the last order, so it cannot miss a change of role or address.
     fn role_order(&mut self, state: &State) -> Option<NodeOrder> {
         let me = state.me();
         if me.is_primary() || state.provisional_primary() == Some(state.myself()) {

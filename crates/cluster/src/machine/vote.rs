@@ -1,8 +1,8 @@
 //! The votes that this node gives.
 //!
-//! A voter repeats its vote if the replica asks again, and may vote for the same replica in another epoch. It never votes for two
-//! replicas in one epoch. A vote against a primary is forgotten when that node is promoted again. So a shard can fail over twice
-//! within two node-timeouts.
+//! A voter repeats its vote if the replica asks again, and may vote for the same replica in another epoch. It
+//! never votes for two replicas in one epoch. A vote against a primary is forgotten when that node is
+//! promoted again. So a shard can fail over twice within two node-timeouts.
 
 use super::effects::{Action, Effect};
 use super::state::State;
@@ -39,7 +39,8 @@ impl Voter {
         voter
     }
 
-    /// Handles the request of a replica for a vote. The vote is saved before it is sent, see [`Action::Vote`].
+    /// Handles the request of a replica for a vote.
+    /// The vote is saved before it is sent, see [`Action::Vote`].
     pub fn on_request(&mut self, state: &mut State, replica: NodeKey, header: &Header) -> Vec<Effect> {
         if !state.me().votes() || state.me().is_provisional {
             return Vec::new();
@@ -75,7 +76,8 @@ impl Voter {
         Vec::new()
     }
 
-    /// Returns the primaries for whose replacement this node has voted, and the replicas that got these votes.
+    /// Returns the primaries for whose replacement this node has voted, and the replicas that got these
+    /// votes.
     pub fn saved_votes(&self, state: &State) -> Vec<(NodeId, NodeId)> {
         let vote = |primary: &NodeKey| {
             let primary = state.node(*primary)?;
@@ -85,8 +87,8 @@ impl Voter {
         self.voted_against.iter().filter_map(vote).collect()
     }
 
-    /// Checks the votes for a node that has sent its state. If the vote is so old that the election must be over, its result is
-    /// known now. Either the claims of the node are known, too, or it was not elected.
+    /// Checks the votes for a node that has sent its state. If the vote is so old that the election must be
+    /// over, its result is known now. Either the claims of the node are known, too, or it was not elected.
     pub fn settle(&mut self, state: &mut State, sender: NodeKey) {
         if self.voted_against.is_empty() {
             return;
@@ -106,7 +108,8 @@ impl Voter {
         }
     }
 
-    /// Whether this node has given its vote of this epoch to `replica`, and the election may still be running.
+    /// Whether this node has given its vote of this epoch to `replica`, and the election may still be
+    /// running.
     fn has_voted_for(&self, state: &State, replica: NodeKey, primary: Option<NodeKey>, epoch: u64) -> bool {
         let vote = primary.and_then(|key| state.node(key)).and_then(|node| node.voted_at);
         self.last_vote == Some((epoch, replica)) && vote.is_some_and(|(_, voted_for)| voted_for == replica)
@@ -136,7 +139,8 @@ fn check_vote_request(state: &State, replica: NodeKey, header: &Header) -> Resul
         let current = state.current_epoch();
         return Err(format!("reqEpoch ({asked}) < curEpoch({current})"));
     }
-    // A greater last epoch is refused, too. An epoch that was known and then lost in a crash must not get a second vote.
+    // A greater last epoch is refused, too. An epoch that was known and then lost in a crash must not get a
+    // second vote.
     if state.last_vote_epoch() >= state.current_epoch() {
         return Err(format!("already voted for epoch {}", state.current_epoch()));
     }

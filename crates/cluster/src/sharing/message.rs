@@ -40,7 +40,8 @@ pub struct Message {
     pub(super) purpose: Purpose,
     /// The bus does not prove its senders, so the sealed text names the sender again.
     pub(super) sender: NodeId,
-    /// The random number of the process that asks. Replies repeat it, so a recorded reply proves nothing later.
+    /// The random number of the process that asks.
+    /// Replies repeat it, so a recorded reply proves nothing later.
     pub(super) run: u64,
     /// The number of a change, the random number of the process that compares, or 0.
     pub(super) ticket: u64,
@@ -83,7 +84,8 @@ impl Message {
     }
 }
 
-/// Encrypts and authenticates messages with XChaCha20-Poly1305. Without the secret, they can be neither read nor made.
+/// Encrypts and authenticates messages with XChaCha20-Poly1305.
+/// Without the secret, they can be neither read nor made.
 pub struct Seal(XChaCha20Poly1305);
 
 impl Seal {

@@ -1,8 +1,8 @@
 //! The users, function libraries and directives that all nodes share (`cluster-shared-settings`).
 //!
-//! Each node has a whole [`Table`]. Merging two tables keeps the greater entry of each name, so the order of messages does not
-//! matter. An [`Exchange`] decides which node gets which entries, and a [`Seal`] encrypts its messages for the bus.
-//! `docs/development/cluster-bus.md` describes the messages and the file.
+//! Each node has a whole [`Table`]. Merging two tables keeps the greater entry of each name, so the order of
+//! messages does not matter. An [`Exchange`] decides which node gets which entries, and a [`Seal`] encrypts
+//! its messages for the bus. `docs/development/cluster-bus.md` describes the messages and the file.
 
 mod exchange;
 mod file;

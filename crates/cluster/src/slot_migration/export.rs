@@ -41,7 +41,8 @@ pub enum SlotsOf {
     Mine,
     /// The target owns all of them.
     Target,
-    /// This node owns some of them. The target may have taken all, and may have given the others to a third node already.
+    /// This node owns some of them. The target may have taken all, and may have given the others to a third
+    /// node already.
     Partly,
     /// This node owns none of them, and the target does not own all of them.
     Others,
@@ -79,8 +80,8 @@ pub enum ExportInput {
     },
     /// The state machine of this node does not claim the slots any more.
     GrantMade {
-        /// The config epoch of this node, which is the greatest with which it has claimed the slots. Its last claim may still
-        /// be on the way to other nodes.
+        /// The config epoch of this node, which is the greatest with which it has claimed the slots.
+        /// Its last claim may still be on the way to other nodes.
         config_epoch: u64,
     },
     NotGranted(String),
@@ -103,8 +104,8 @@ pub enum ExportOutput {
     /// End the child process.
     CancelSnapshot,
     PauseWrites,
-    /// Pause all commands on the slots, and stop claiming the slots in the cluster. The answer is [`ExportInput::GrantMade`] or
-    /// [`ExportInput::NotGranted`].
+    /// Pause all commands on the slots, and stop claiming the slots in the cluster.
+    /// The answer is [`ExportInput::GrantMade`] or [`ExportInput::NotGranted`].
     PauseAll,
     /// Serve the slots again.
     Release,
@@ -123,7 +124,8 @@ pub enum ExportOutput {
 pub struct PauseLimits {
     /// The maximum number of unsent bytes at the start of the pause.
     pub unsent_bytes: u64,
-    /// The maximum time that writes wait for the target to ask for the slots. After it the job fails, and the writes continue.
+    /// The maximum time that writes wait for the target to ask for the slots.
+    /// After it the job fails, and the writes continue.
     pub timeout_ms: u64,
 }
 
@@ -257,8 +259,8 @@ impl Export {
             }
             _ => {}
         }
-        // While the child process writes, only its bytes use the connection. The target is silent until it has received all of
-        // them.
+        // While the child process writes, only its bytes use the connection.
+        // The target is silent until it has received all of them.
         let is_heard_anyway = matches!(self.state, ExportState::Snapshotting);
         if is_heard_anyway {
             self.heard_at = now;
@@ -330,7 +332,8 @@ impl Export {
             }
             // This is the reply to AUTH.
             (ExportState::Granted { .. }, Ok(word)) if word == "OK" => {}
-            // After "success" the cluster bus will inform this node. A target that is loading or needs a password answers later.
+            // After "success" the cluster bus will inform this node.
+            // A target that is loading or needs a password answers later.
             (ExportState::Granted { .. }, _) => {
                 outputs.push(ExportOutput::Close);
                 self.ask_later(now);
@@ -361,8 +364,8 @@ impl Export {
         }
     }
 
-    /// Sends the grant to the target. A claim of this node may still be on its way, and must not win against the claim of the
-    /// target. So the grant contains the greatest epoch that such a claim can have.
+    /// Sends the grant to the target. A claim of this node may still be on its way, and must not win against
+    /// the claim of the target. So the grant contains the greatest epoch that such a claim can have.
     fn grant(&mut self, config_epoch: u64, outputs: &mut Vec<ExportOutput>) {
         if let ExportState::Granted { epoch_max, .. } = &mut self.state {
             *epoch_max = (*epoch_max).max(config_epoch.saturating_add(EPOCHS_GRANTED));
@@ -390,7 +393,8 @@ impl Export {
                 self.end(Outcome::Success, String::new(), outputs);
             }
             _ if !is_primary => self.fail("This node is not a primary any more".to_owned(), outputs),
-            // If a part of the slots belongs to other nodes, the rest may belong to the target. So the grant continues.
+            // If a part of the slots belongs to other nodes, the rest may belong to the target.
+            // So the grant continues.
             SlotsOf::Partly if granted.is_none() => {
                 self.fail("Slots are no longer owned by myself".to_owned(), outputs);
             }

@@ -12,8 +12,8 @@ pub enum ImportState {
     WaitingForAck,
     /// Keys arrive.
     ReceivingSnapshot,
-    /// Changes arrive. The target waits until its own replicas have the data up to now, so that they receive the rest quickly
-    /// later.
+    /// Changes arrive. The target waits until its own replicas have the data up to now, so that they receive
+    /// the rest quickly later.
     CatchingUp {
         /// The time limit for the replicas.
         until: Monotonic,
@@ -46,7 +46,8 @@ pub enum ImportInput {
     EpochAgreed(u64),
     /// The node has claimed the slots and saved the claim. Or the claim failed for this reason.
     Claimed(Result<(), String>),
-    /// The node cannot claim the slots with the agreed epoch, because its own epoch is greater now ([`super::EPOCH_IS_OLD`]).
+    /// The node cannot claim the slots with the agreed epoch, because its own epoch is greater now
+    /// ([`super::EPOCH_IS_OLD`]).
     EpochIsOld {
         /// The greatest epoch that the source allows.
         epoch_max: u64,
@@ -95,7 +96,8 @@ pub enum ImportOutput {
     /// Delete the keys of those slots that belong to other nodes.
     CleanUpOthers,
     Close,
-    /// The import has ended. The text gives the operator the reason. The result is also sent to replicas and written to files.
+    /// The import has ended. The text gives the operator the reason.
+    /// The result is also sent to replicas and written to files.
     Ended(Outcome, String),
 }
 
@@ -110,8 +112,8 @@ pub struct Import {
     epoch: Option<u64>,
     /// The time limit for the agreement of a majority.
     agree_by: Option<Monotonic>,
-    /// The greatest epoch that the source allows. This is set while the slots are granted, but a majority still has to agree on
-    /// an epoch that is great enough.
+    /// The greatest epoch that the source allows. This is set while the slots are granted, but a majority
+    /// still has to agree on an epoch that is great enough.
     granted: Option<u64>,
 }
 
@@ -233,8 +235,8 @@ impl Import {
     /// Does the work that is due.
     pub fn tick(&mut self, now: Monotonic, outputs: &mut Vec<ImportOutput>) {
         if self.waits_for_replicas_until().is_some_and(|until| until <= now) {
-            // The import must fail. If one of these replicas were elected later, it would lose writes that the source has
-            // already confirmed to clients.
+            // The import must fail. If one of these replicas were elected later, it would lose writes that
+            // the source has already confirmed to clients.
             return self.give_up(REPLICAS_LAG.to_owned(), outputs);
         }
         match self.state {
@@ -258,8 +260,8 @@ impl Import {
         }
     }
 
-    /// Returns the time limit for the replicas of this node, if the import waits for them. At this time [`Import::tick`] is
-    /// needed, in addition to the regular ticks.
+    /// Returns the time limit for the replicas of this node, if the import waits for them.
+    /// At this time [`Import::tick`] is needed, in addition to the regular ticks.
     pub fn waits_for_replicas_until(&self) -> Option<Monotonic> {
         match self.state {
             ImportState::CatchingUp { until } | ImportState::WaitingForReplicas { until } => Some(until),
@@ -307,7 +309,8 @@ impl Import {
                     None if above >= epoch_max => {
                         self.give_up("The epochs of source and target do not fit".to_owned(), outputs);
                     }
-                    // The source has reached a greater epoch since. A claim of the source that is still on its way would win.
+                    // The source has reached a greater epoch since.
+                    // A claim of the source that is still on its way would win.
                     None => self.agree_again(now, above, epoch_max, outputs),
                 }
             }

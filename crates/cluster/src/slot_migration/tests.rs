@@ -92,7 +92,8 @@ fn too_many_unsent_bytes_delay_the_pause() {
     assert_eq!((export.state_word(), outputs.len()), ("waiting-to-pause", 0));
 }
 
-/// Before the grant, a lost link, a cancellation or the loss of the slots ends a job at once. Clients can continue.
+/// Before the grant, a lost link, a cancellation or the loss of the slots ends a job at once.
+/// Clients can continue.
 #[test]
 fn an_export_ends_at_once_before_the_grant() {
     for state in states().filter(|state| *state != "failover-granted") {
@@ -218,8 +219,8 @@ fn an_import_passes_through_all_states() {
     assert_eq!(import.status_word(), "success");
 }
 
-/// The target may have given some slots to a third node before this one learns about the other slots. This node must not
-/// serve these again.
+/// The target may have given some slots to a third node before this one learns about the other slots.
+/// This node must not serve these again.
 #[test]
 fn slots_that_moved_to_a_third_node_do_not_end_a_grant() {
     for (state, slots_of, expected) in [
@@ -233,7 +234,8 @@ fn slots_that_moved_to_a_third_node_do_not_end_a_grant() {
     }
 }
 
-/// The grant contains the greatest epoch with which the source has claimed the slots. The target needs a greater one.
+/// The grant contains the greatest epoch with which the source has claimed the slots.
+/// The target needs a greater one.
 #[test]
 fn a_grant_says_between_which_epochs() {
     let (mut export, _) = export(&way_to("failover-granted"));
@@ -284,7 +286,8 @@ fn an_epoch_that_is_too_small_is_not_used_for_a_claim() {
     assert_eq!(granted_at(70).0.status_word(), "failed");
 }
 
-/// Another import may have given the target a greater epoch than the agreed one. It then asks for another agreement.
+/// Another import may have given the target a greater epoch than the agreed one.
+/// It then asks for another agreement.
 #[test]
 fn a_claim_with_an_old_epoch_is_repeated() {
     let (mut import, _) = import(&[LinkMessage::Ack, LinkMessage::SnapshotEof]);
@@ -329,7 +332,8 @@ fn without_a_majority_no_slots_are_taken() {
     assert_eq!(import.state_word(), "cleaning-up");
 }
 
-/// The target does not take slots if its replicas are too slow. This applies both before the pause and while writes wait.
+/// The target does not take slots if its replicas are too slow.
+/// This applies both before the pause and while writes wait.
 #[test]
 fn waiting_for_slow_replicas_has_a_time_limit() {
     let (paused, _) = import(&[LinkMessage::Ack, LinkMessage::SnapshotEof, LinkMessage::Paused]);

@@ -47,7 +47,8 @@ impl Capabilities {
         (self.has(capability) || self.lacks(capability)).then_some(self.has(capability))
     }
 
-    /// Records the newest evidence. It replaces the earlier one, because a node can restart with another program.
+    /// Records the newest evidence. It replaces the earlier one, because a node can restart with another
+    /// program.
     pub fn set(&mut self, capability: Capability, is_present: bool) {
         let bit = 1 << capability as u8;
         self.present = if is_present { self.present | bit } else { self.present & !bit };

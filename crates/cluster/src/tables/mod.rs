@@ -1,7 +1,7 @@
 //! The tables of the nodes and of the slots.
 //!
-//! Each node has the set of its slots, so that messages and views can share it. No code outside this module can change that set
-//! or remove a node. So only [`SlotTable`] changes the owner of a slot.
+//! Each node has the set of its slots, so that messages and views can share it. No code outside this module
+//! can change that set or remove a node. So only [`SlotTable`] changes the owner of a slot.
 
 mod capabilities;
 mod node_table;

@@ -13,8 +13,8 @@ pub type Ports = (u16, u16, u16);
 
 /// The facts about one node.
 ///
-/// The fields are in memory in this order. A gossip entry, sent or received, reads only the first two cache lines. The cron
-/// reads the third one.
+/// The fields are in memory in this order. A gossip entry, sent or received, reads only the first two cache
+/// lines. The cron reads the third one.
 #[derive(Clone, Debug, Default)]
 #[repr(C, align(64))]
 pub struct Node {
@@ -32,14 +32,15 @@ pub struct Node {
     pub ping_sent: Option<Monotonic>,
     /// The primaries that report the node as unreachable.
     pub failure_reports: FailureReports,
-    /// The address of the node. Empty if unknown. With [`NodeFlags::NO_ADDRESS`], it is the last one that worked.
+    /// The address of the node. Empty if unknown.
+    /// With [`NodeFlags::NO_ADDRESS`], it is the last one that worked.
     pub host: HostAddress,
     /// The slots that [`super::SlotTable`] assigns to the node.
     slots: Arc<SlotSet>,
     /// Whether the node has slots. This copy saves a read of the set, which is in another place in memory.
     has_slots: bool,
-    /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which are in another
-    /// place in memory.
+    /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which
+    /// are in another place in memory.
     pub is_link_open: bool,
     pub capabilities: Capabilities,
 
@@ -70,8 +71,8 @@ pub struct Node {
     pub failed_at: Monotonic,
     /// Whether the node was marked as failed long before node-timeout, because its process had ended.
     pub has_failed_early: bool,
-    /// The time of this node's last vote for a replica of the node, and that replica. `None` once the result of the election is
-    /// known.
+    /// The time of this node's last vote for a replica of the node, and that replica.
+    /// `None` once the result of the election is known.
     pub voted_at: Option<(Monotonic, NodeKey)>,
     /// See [`crate::view::NodeFacts::withholds_slots`].
     pub withholds_slots: bool,
@@ -154,8 +155,9 @@ impl Node {
         !self.flags.has(NodeFlags::MYSELF | NodeFlags::HANDSHAKE)
     }
 
-    /// Whether this node has voted for a replica of the node, and does not know that the replica lost the election. The replica
-    /// may have won. As long as it is disconnected, neither this node nor the primary may know that.
+    /// Whether this node has voted for a replica of the node, and does not know that the replica lost the
+    /// election. The replica may have won. As long as it is disconnected, neither this node nor the primary
+    /// may know that.
     pub const fn is_voted_against(&self) -> bool {
         self.voted_at.is_some()
     }
@@ -166,8 +168,8 @@ impl Node {
         self.flags.clear(NodeFlags::NO_ADDRESS);
     }
 
-    /// Whether the node may replace its primary, as far as this node knows. It must not be down, and must not have disabled
-    /// failover.
+    /// Whether the node may replace its primary, as far as this node knows.
+    /// It must not be down, and must not have disabled failover.
     pub fn may_take_over(&self) -> bool {
         !self.flags.has(NodeFlags::FAILED | NodeFlags::NO_FAILOVER)
     }
@@ -196,7 +198,8 @@ pub struct NodeTable {
 }
 
 impl NodeTable {
-    /// Creates an empty table. `secret` must be random. Without it, peers cannot choose names that are slow to find.
+    /// Creates an empty table. `secret` must be random.
+    /// Without it, peers cannot choose names that are slow to find.
     pub fn new(secret: u64) -> Self {
         Self {
             nodes: Vec::new(),
@@ -210,8 +213,8 @@ impl NodeTable {
         }
     }
 
-    /// Adds a node. The caller must make sure that its name is new, because a node of the same name would be replaced in the
-    /// index.
+    /// Adds a node. The caller must make sure that its name is new, because a node of the same name would be
+    /// replaced in the index.
     pub fn add(&mut self, node: Node) -> NodeKey {
         let key = NodeKey(self.next_key);
         self.next_key += 1;
@@ -264,7 +267,8 @@ impl NodeTable {
         self.nodes.get_mut(position)
     }
 
-    /// Returns the position of a node in the order in which the nodes were added. Returns `None` if no node has this key.
+    /// Returns the position of a node in the order in which the nodes were added.
+    /// Returns `None` if no node has this key.
     pub fn position(&self, key: NodeKey) -> Option<usize> {
         position(&self.keys, self.removed, key)
     }
@@ -273,8 +277,9 @@ impl NodeTable {
         self.names.find(id, |key| self.get(key).is_some_and(|node| node.id == *id))
     }
 
-    /// Like [`Self::find`], but faster if the node is one of the next two after `previous`. This is usual, because nodes that
-    /// learned about the others from the same peer, or started from the same nodes.conf, have the same order.
+    /// Like [`Self::find`], but faster if the node is one of the next two after `previous`. This is usual,
+    /// because nodes that learned about the others from the same peer, or started from the same nodes.conf,
+    /// have the same order.
     pub fn find_after(&self, previous: Option<NodeKey>, id: &NodeId) -> Option<NodeKey> {
         let next = previous.and_then(|key| self.position(key)).map_or(0, |position| position + 1);
         let near = (next..self.nodes.len().min(next + 2)).find(|&position| self.nodes[position].id == *id);
@@ -387,7 +392,8 @@ impl NodeTable {
         }
     }
 
-    /// Lets the node's slots share the storage of an equal set, so that a simulation of many nodes stays small.
+    /// Lets the node's slots share the storage of an equal set, so that a simulation of many nodes stays
+    /// small.
     pub fn share_slots(&mut self, key: NodeKey, slots: &Arc<SlotSet>) {
         if let Some(node) = self.get_mut(key)
             && !Arc::ptr_eq(&node.slots, slots)
@@ -470,8 +476,8 @@ impl NodeTable {
     }
 }
 
-/// Returns the position of a key. Each removed node with a smaller key moves it forward by one, so the position is at most
-/// `removed` before the key's number.
+/// Returns the position of a key. Each removed node with a smaller key moves it forward by one, so the
+/// position is at most `removed` before the key's number.
 fn position(keys: &[NodeKey], removed: usize, key: NodeKey) -> Option<usize> {
     let last = (key.0 as usize).min(keys.len().checked_sub(1)?);
     if removed == 0 {

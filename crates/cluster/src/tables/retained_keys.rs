@@ -1,14 +1,14 @@
 //! Slots that moved to other nodes while their keys are still on this node.
 //!
-//! A replica that does not know the new owner of a slot may still win an election and replace this node. It then claims the
-//! slot with a greater epoch than the new owner has. The voters allow this if they do not know the new owner either, for
-//! example because it was disconnected during its claim. In this case the replica needs the keys. Therefore this node hides
-//! the keys, but keeps them until the messages of its replicas show that they know the new owner. Before that, it deletes
-//! them neither on this node nor, through the replication stream, on the replicas. It asks the replicas ten times a
-//! second.
+//! A replica that does not know the new owner of a slot may still win an election and replace this node. It
+//! then claims the slot with a greater epoch than the new owner has. The voters allow this if they do not
+//! know the new owner either, for example because it was disconnected during its claim. In this case the
+//! replica needs the keys. Therefore this node hides the keys, but keeps them until the messages of its
+//! replicas show that they know the new owner. Before that, it deletes them neither on this node nor, through
+//! the replication stream, on the replicas. It asks the replicas ten times a second.
 //!
-//! A failed replica may never answer, but it can still receive the deletion. So this node tells the voters the new owner
-//! instead. Once a majority knows it, that replica cannot win an election with the slot.
+//! A failed replica may never answer, but it can still receive the deletion. So this node tells the voters
+//! the new owner instead. Once a majority knows it, that replica cannot win an election with the slot.
 
 use super::{Node, NodeTable};
 use crate::view::NodeKey;
@@ -54,8 +54,8 @@ impl RetainedKeys {
         }
     }
 
-    /// Adds the `lost` slots, and keeps only those that `stays` selects. Returns the orders to hide the keys of the new slots,
-    /// and to delete the keys that no replica can need any more.
+    /// Adds the `lost` slots, and keeps only those that `stays` selects. Returns the orders to hide the keys
+    /// of the new slots, and to delete the keys that no replica can need any more.
     pub fn update(
         &mut self,
         nodes: &NodeTable,
@@ -115,7 +115,8 @@ impl RetainedKeys {
                 Some((epoch, shown)) if *epoch == nodes.me().config_epoch => {
                     self.slots.minus(&self.slots.minus(shown))
                 }
-                // The replica has sent nothing since, or it does not know everything that this node has claimed.
+                // The replica has sent nothing since, or it does not know everything that this node has
+                // claimed.
                 _ => self.slots.clone(),
             };
             (!left.is_empty()).then_some((replica, left))

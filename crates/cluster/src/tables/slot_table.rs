@@ -3,8 +3,8 @@
 //! Each change asserts these rules. Rules 1 and 3 need a look at all nodes, so only debug builds check them.
 //!
 //! 1. The owner of a slot, the slot set of that node and the number of voters agree.
-//! 2. Each change of an owner has a [`Cause`]. A claim needs a greater epoch than the last one, unless another node owns the
-//!    slot and has given it up.
+//! 2. Each change of an owner has a [`Cause`]. A claim needs a greater epoch than the last one, unless
+//!    another node owns the slot and has given it up.
 //! 3. A granted slot is not announced, and stays own until a claim or a command takes it.
 //! 4. The keys of an own slot are never marked as stale, hidden or deleted.
 
@@ -76,20 +76,23 @@ pub struct SlotTable {
     owners: Arc<SlotOwners>,
     /// The number of slots that have an owner.
     assigned: usize,
-    /// Slots that their owner does not claim any more. They stay assigned to it until another node claims them.
+    /// Slots that their owner does not claim any more.
+    /// They stay assigned to it until another node claims them.
     unclaimed: SlotSet,
     /// The epoch with which the owner last claimed each of these slots, if known.
     claimed_with: BTreeMap<u16, u64>,
-    /// Slots that this table took from a node while the node claimed them. The node may not know its loss yet.
+    /// Slots that this table took from a node while the node claimed them.
+    /// The node may not know its loss yet.
     outdated_claims: BTreeMap<NodeKey, SlotSet>,
     migrating: OpenSlots,
     importing: OpenSlots,
     ended_moves: BTreeMap<u16, EndedMove>,
-    /// Slots of this node that another node may claim at any moment. Each grant has the greatest epoch with which this node has
-    /// claimed its slots.
+    /// Slots of this node that another node may claim at any moment.
+    /// Each grant has the greatest epoch with which this node has claimed its slots.
     grants: Vec<(SlotSet, u64)>,
-    /// Slots whose keys on this node are outdated. They belonged to this node or its primary, and moved to other nodes. Or they
-    /// did not belong to the primary when this node replaced it. The mark has no effect while this node owns the slot.
+    /// Slots whose keys on this node are outdated. They belonged to this node or its primary, and moved to
+    /// other nodes. Or they did not belong to the primary when this node replaced it. The mark has no effect
+    /// while this node owns the slot.
     stale_keys: SlotSet,
     /// Slots that CLUSTER DELSLOTS has left without an owner.
     deleted_slots: SlotSet,
@@ -140,8 +143,8 @@ impl SlotTable {
         self.grants.iter().fold(SlotSet::empty(), |all, (slots, _)| all.union(slots))
     }
 
-    /// Returns the epoch with which this node claimed a slot that it has granted. A node with an older epoch is not the target
-    /// of the grant. It has missed a failover.
+    /// Returns the epoch with which this node claimed a slot that it has granted.
+    /// A node with an older epoch is not the target of the grant. It has missed a failover.
     pub fn granted_with(&self, slot: u16) -> Option<u64> {
         self.grants.iter().find(|(slots, _)| slots.contains(slot)).map(|&(_, epoch)| epoch)
     }
@@ -180,9 +183,9 @@ impl SlotTable {
         })
     }
 
-    /// Checks whether a node that asks for votes knows the newest owner of all its slots. No node may own one of them with a
-    /// greater epoch. And `holder`, the owner according to the request, must not have given one away before it reached this
-    /// epoch. The error contains the owner.
+    /// Checks whether a node that asks for votes knows the newest owner of all its slots. No node may own one
+    /// of them with a greater epoch. And `holder`, the owner according to the request, must not have given
+    /// one away before it reached this epoch. The error contains the owner.
     pub fn check_claimed(
         &self,
         nodes: &NodeTable,
@@ -222,8 +225,8 @@ impl SlotTable {
         self.deleted_slots = self.deleted_slots.minus(slots);
     }
 
-    /// CLUSTER DELSLOTS. The keys of the slots stay, whichever node takes the slots next. The operator may have moved them, or
-    /// may still move them.
+    /// CLUSTER DELSLOTS. The keys of the slots stay, whichever node takes the slots next.
+    /// The operator may have moved them, or may still move them.
     pub fn delete(&mut self, nodes: &mut NodeTable, slots: &SlotSet) {
         self.assign(nodes, slots, None, Cause::Command);
         self.end_imports(slots);
@@ -292,10 +295,10 @@ impl SlotTable {
 
     /// Gives this node the slots of the primary that it replaces.
     ///
-    /// The data of this node may be older than its knowledge about the slots. The executor deletes the keys of slots that belong
-    /// to other nodes. If the process ends before that, the node deletes them after the restart. If the owner of a slot is
-    /// unknown, the node deletes the keys when it learns the owner. It keeps those of slots that an operator has given up,
-    /// because no other node may have them.
+    /// The data of this node may be older than its knowledge about the slots. The executor deletes the keys
+    /// of slots that belong to other nodes. If the process ends before that, the node deletes them after the
+    /// restart. If the owner of a slot is unknown, the node deletes the keys when it learns the owner. It
+    /// keeps those of slots that an operator has given up, because no other node may have them.
     pub fn inherit(&mut self, nodes: &mut NodeTable, primary: NodeKey) {
         self.inherit_slots(nodes, &nodes.slots(primary));
     }
@@ -313,8 +316,8 @@ impl SlotTable {
         );
     }
 
-    /// Records that this replica is about to delete the keys of its shard. If the process ends before the deletion is on disk,
-    /// the node deletes them after the restart.
+    /// Records that this replica is about to delete the keys of its shard.
+    /// If the process ends before the deletion is on disk, the node deletes them after the restart.
     pub fn leave_shard(&mut self, nodes: &NodeTable) {
         self.mark_stale(nodes, &nodes.slots(nodes.my_shard()).minus(nodes.me().slots()));
     }
@@ -353,8 +356,8 @@ impl SlotTable {
         // A node has two links to each peer, so a later message may have arrived before this one.
         let is_overtaken = nodes.config_epoch(claimant) > epoch;
         if !is_overtaken {
-            // The slots that the node does not claim any more stay assigned to it, so that requests are redirected and not
-            // refused. Another node can claim them with an epoch above the last known one.
+            // The slots that the node does not claim any more stay assigned to it, so that requests are
+            // redirected and not refused. Another node can claim them with an epoch above the last known one.
             learned.has_given_up = self.set_unclaimed(&owned.minus(slots), known_epoch);
             self.set_claimed(&owned.intersection(slots));
         }
@@ -385,8 +388,8 @@ impl SlotTable {
     /// Handles slots that now belong to other nodes. Returns the orders for their keys. See [`RetainedKeys`].
     pub fn release_keys(&mut self, nodes: &NodeTable, lost: &SlotSet) -> Vec<NodeOrder> {
         self.mark_stale(nodes, lost);
-        // If a slot comes back, the executor deletes its old keys at once. If this node is a replica now, its keys are those of
-        // its primary.
+        // If a slot comes back, the executor deletes its old keys at once.
+        // If this node is a replica now, its keys are those of its primary.
         let me = nodes.me();
         let importing = &self.importing;
         let stays =
@@ -394,7 +397,8 @@ impl SlotTable {
         self.retained_keys.update(nodes, lost, stays)
     }
 
-    /// Records which slots this node has according to one of its replicas. Returns the order for keys that need not stay.
+    /// Records which slots this node has according to one of its replicas.
+    /// Returns the order for keys that need not stay.
     pub fn record_shown(&mut self, nodes: &NodeTable, sender: NodeKey, header: &Header) -> Vec<NodeOrder> {
         if self.retained_keys.is_empty() || header.primary != Some(nodes.me().id) {
             return Vec::new();
@@ -417,12 +421,13 @@ impl SlotTable {
         (orders, self.retained_keys.inquire(nodes))
     }
 
-    /// Whether a node gets a slot that it claims with `epoch`. An importing slot can only pass to another node in
-    /// the shard of its source, or in that of this node.
+    /// Whether a node gets a slot that it claims with `epoch`.
+    /// An importing slot can only pass to another node in the shard of its source, or in that of this node.
     ///
-    /// A greater epoch than that of the owner always wins. A smaller one is enough if the owner has given up the slot, because
-    /// an operator can give it to another node with DELSLOTS and ADDSLOTS. But the owner may also have granted it to a node
-    /// that has not claimed it yet. So a node that lost the slot earlier, and does not know it, must not get it back.
+    /// A greater epoch than that of the owner always wins. A smaller one is enough if the owner has given up
+    /// the slot, because an operator can give it to another node with DELSLOTS and ADDSLOTS. But the owner
+    /// may also have granted it to a node that has not claimed it yet. So a node that lost the slot earlier,
+    /// and does not know it, must not get it back.
     fn may_claim(&self, nodes: &NodeTable, claimant: NodeKey, slot: u16, epoch: u64) -> bool {
         let is_outdated = || self.outdated_claims.get(&claimant).is_some_and(|slots| slots.contains(slot));
         let shard = |key| nodes.get(key).map(|node| node.shard_id);
@@ -457,7 +462,8 @@ impl SlotTable {
         }
     }
 
-    /// Records that the owners do not claim these slots any more, and the epoch of the last claim. Returns whether that is news.
+    /// Records that the owners do not claim these slots any more, and the epoch of the last claim.
+    /// Returns whether that is news.
     fn set_unclaimed(&mut self, slots: &SlotSet, claimed_with: u64) -> bool {
         let added = slots.minus(&self.unclaimed);
         for slot in added.iter() {
@@ -518,8 +524,8 @@ impl SlotTable {
         }
     }
 
-    /// Checks rules 1 and 3 in debug builds. The rules held before the change, so the sum of all slots proves that the slots
-    /// outside `changed` still agree.
+    /// Checks rules 1 and 3 in debug builds. The rules held before the change, so the sum of all slots proves
+    /// that the slots outside `changed` still agree.
     fn check(&self, nodes: &NodeTable, changed: &SlotSet) {
         let has = |owner, slot| nodes.get(owner).is_some_and(|node| node.slots().contains(slot));
         debug_assert!(changed.iter().all(|slot| self.owner(slot).is_none_or(|owner| has(owner, slot))));
@@ -548,7 +554,8 @@ mod tests {
     use crate::{NodeFlags, NodeId};
     use shoal_state_machine::{Monotonic, Rng};
 
-    /// Three primaries with the config epoch 5. This node is the first one. Each owns the slot with the number of its key.
+    /// Three primaries with the config epoch 5. This node is the first one.
+    /// Each owns the slot with the number of its key.
     fn tables() -> (SlotTable, NodeTable, [NodeKey; 3]) {
         let mut slots = SlotTable::default();
         let mut nodes = NodeTable::new(7);

@@ -112,7 +112,8 @@ pub struct IdentityFacts {
     pub exclusion: Option<Arc<str>>,
     /// A sentence about a second process with the ID of a node, which has called a short time ago.
     pub twin: Option<Arc<str>>,
-    /// The address of a node of another cluster that has called a short time ago, and the name of that cluster in brackets.
+    /// The address of a node of another cluster that has called a short time ago, and the name of that
+    /// cluster in brackets.
     pub foreigner: Option<Arc<str>>,
 }
 
@@ -163,11 +164,13 @@ pub struct NodeFacts {
     pub replication_offset: u64,
     /// The number of primaries that report the node as unreachable.
     pub failure_reports: usize,
-    /// Whether the node supports atomic slot migration as a target. `None` until its first message has arrived.
+    /// Whether the node supports atomic slot migration as a target.
+    /// `None` until its first message has arrived.
     pub takes_slots: Option<bool>,
     /// The node has shown that it does not know transactions across shards.
     pub lacks_spans: bool,
-    /// The node has shown that it lacks DELIVER, and the forms of SPAN for time, WAIT, large values and scripts.
+    /// The node has shown that it lacks DELIVER, and the forms of SPAN for time, WAIT, large values and
+    /// scripts.
     pub lacks_order: bool,
     /// The node has shown that it runs a release of Shoal without the built-in modules.
     pub is_outdated: bool,
@@ -239,7 +242,8 @@ impl ClusterView {
         self.nodes.iter().filter(move |node| node.primary == Some(primary))
     }
 
-    /// Whether the state machine has published no view for half of node-timeout. The node must then answer CLUSTERDOWN.
+    /// Whether the state machine has published no view for half of node-timeout.
+    /// The node must then answer CLUSTERDOWN.
     pub fn is_stale(&self, now: Monotonic) -> bool {
         now.ms_since(self.published_at) > self.config.stuck_after_ms()
     }
@@ -258,7 +262,8 @@ impl ClusterView {
         self.key_moves.iter().map(KeyMove::to_string).collect()
     }
 
-    /// The other primaries in the shard of this node. After a failover, the old primary is one until it follows.
+    /// The other primaries in the shard of this node.
+    /// After a failover, the old primary is one until it follows.
     pub fn rivals(&self) -> impl Iterator<Item = &NodeFacts> {
         let shard = self.my_facts().map(|myself| myself.shard_id);
         self.nodes.iter().filter(move |node| {

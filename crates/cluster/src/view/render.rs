@@ -37,8 +37,8 @@ impl NodeFacts {
         }
     }
 
-    /// Returns the client port, or with `use_other_port` the other one, if there is one. The other port has TLS if the cluster
-    /// has none, and the reverse.
+    /// Returns the client port, or with `use_other_port` the other one, if there is one.
+    /// The other port has TLS if the cluster has none, and the reverse.
     pub fn client_port(&self, use_other_port: bool) -> u16 {
         if use_other_port && self.other_port != 0 { self.other_port } else { self.port }
     }
@@ -130,7 +130,8 @@ impl ClusterView {
         text
     }
 
-    /// Returns the entries of CLUSTER SLOTS, in ascending order of slots. Nodes without an address are left out.
+    /// Returns the entries of CLUSTER SLOTS, in ascending order of slots.
+    /// Nodes without an address are left out.
     pub fn slots(&self) -> Vec<SlotRangeInfo<'_>> {
         let available = |node: &&NodeFacts| {
             !node.flags.has(NodeFlags::FAILED | NodeFlags::NO_ADDRESS) && node.replication_offset != 0
@@ -147,7 +148,8 @@ impl ClusterView {
 
     pub fn shards(&self) -> Vec<ShardInfo<'_>> {
         let primaries = || self.nodes.iter().filter(|node| node.flags.has(NodeFlags::PRIMARY));
-        // A primary whose replica has taken over belongs to the same shard, also before it comes back as a replica.
+        // A primary whose replica has taken over belongs to the same shard, also before it comes back as a
+        // replica.
         let successor = |old: &NodeFacts| {
             let has_taken_over = |new: &&NodeFacts| new.shard_id == old.shard_id && !new.slots.is_empty();
             if old.slots.is_empty() { primaries().find(has_taken_over).map(|new| new.key) } else { None }

@@ -161,8 +161,8 @@ fn gossip(reader: &mut Reader<'_>, count: u16, extension_count: u16) -> Result<G
     Ok(Gossip { entries, extensions })
 }
 
-/// Reads an extension. Redis and Valkey use some numbers for different data, and later versions may add others. So an extension
-/// with unexpected data is skipped, and the rest of the message stays valid.
+/// Reads an extension. Redis and Valkey use some numbers for different data, and later versions may add
+/// others. So an extension with unexpected data is skipped, and the rest of the message stays valid.
 fn extension(
     reader: &mut Reader<'_>,
     extensions: &mut Extensions,
@@ -253,8 +253,8 @@ fn extension_data(
     Ok(())
 }
 
-/// A text that ends with a zero byte, `None` if it is empty. The text becomes a part of nodes.conf, so it must not contain its
-/// separators.
+/// A text that ends with a zero byte, `None` if it is empty.
+/// The text becomes a part of nodes.conf, so it must not contain its separators.
 fn text(bytes: &[u8]) -> Result<Option<Arc<str>>, WireError> {
     let end = bytes.iter().position(|&byte| byte == 0).ok_or(WireError::Contents)?;
     let text = std::str::from_utf8(bytes.get(..end).unwrap_or_default()).map_err(|_| WireError::Text)?;

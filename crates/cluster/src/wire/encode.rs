@@ -36,7 +36,8 @@ pub(super) fn length(message: &Message, is_light: bool) -> usize {
     header_length + body(&mut Vec::with_capacity(body_capacity(&message.body)), message).0
 }
 
-/// Appends the data of the message type. Fills in the length, and the number of extensions at the position `extensions_at`.
+/// Appends the data of the message type. Fills in the length, and the number of extensions at the position
+/// `extensions_at`.
 fn finish(mut bytes: Vec<u8>, message: &Message, extensions_at: usize) -> Vec<u8> {
     let (_, extensions_count) = body(&mut bytes, message);
     let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);

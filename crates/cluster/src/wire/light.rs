@@ -1,9 +1,9 @@
 //! Light messages, which omit the part of the header that rarely changes.
 //!
-//! Nearly all messages of a node contain the same slots, primary and addresses, and these are most of their bytes. A light
-//! message omits them. The sender uses it if the peer on the link has shown that it runs Shoal of [`super::LIGHT_VERSION`]
-//! or later. In addition, this part of the header must equal that of the last whole PING, PONG or MEET on the same link. The
-//! header of a light message is:
+//! Nearly all messages of a node contain the same slots, primary and addresses, and these are most of their
+//! bytes. A light message omits them. The sender uses it if the peer on the link has shown that it runs Shoal
+//! of [`super::LIGHT_VERSION`] or later. In addition, this part of the header must equal that of the last
+//! whole PING, PONG or MEET on the same link. The header of a light message is:
 //!
 //! | offset | size | field |
 //! |---|---|---|
@@ -22,9 +22,9 @@
 //! | 44 | 2 | extensions |
 //! | 46 | 2 | unused |
 //!
-//! The data of the message type follow, as in a whole message. The receiver takes the omitted fields from the last whole
-//! PING, PONG or MEET. Links keep the order and lose nothing, so both sides remember the same message. A new link begins
-//! with a whole message.
+//! The data of the message type follow, as in a whole message. The receiver takes the omitted fields from the
+//! last whole PING, PONG or MEET. Links keep the order and lose nothing, so both sides remember the same
+//! message. A new link begins with a whole message.
 
 use super::decode::{self, Reader};
 use super::{LIGHT_KIND, WireError, encode};
@@ -60,8 +60,8 @@ impl Encoder {
     }
 }
 
-/// Whether later messages may omit the fields of this whole one. This is only true for message types that every version
-/// understands. Otherwise the receiver could skip a message that the sender relies on.
+/// Whether later messages may omit the fields of this whole one. This is only true for message types that
+/// every version understands. Otherwise the receiver could skip a message that the sender relies on.
 pub(super) fn is_base(message: &Message) -> bool {
     message.body.gossip().is_some()
 }

@@ -1,8 +1,8 @@
 //! The binary protocol of the cluster bus, version 1, as in Redis 7 and 8 and in Valkey.
 //!
-//! A message is a header of 2256 bytes, followed by the data of its type. All integers are big endian. `docs/` describes the
-//! layout, and the constants here describe the single fields. Shoal announces itself in the header byte [`SHOAL_BYTE`],
-//! which Redis sets to zero and does not read.
+//! A message is a header of 2256 bytes, followed by the data of its type. All integers are big endian.
+//! `docs/` describes the layout, and the constants here describe the single fields. Shoal announces itself in
+//! the header byte [`SHOAL_BYTE`], which Redis sets to zero and does not read.
 
 mod decode;
 mod encode;
@@ -22,15 +22,16 @@ pub const HEADER_LENGTH: usize = 2256;
 pub const GOSSIP_LENGTH: usize = 104;
 /// The length of an address field.
 pub const HOST_LENGTH: usize = 46;
-/// The maximum length of a message. A published message can be as long as a value (512 MiB), plus its channel.
+/// The maximum length of a message. A published message can be as long as a value (512 MiB), plus its
+/// channel.
 pub const MAX_MESSAGE_LENGTH: usize = 1 << 30;
 /// The position of the byte in which Shoal announces itself, within 30 bytes Redis leaves unused.
 pub const SHOAL_BYTE: usize = 2245;
-/// The value of the byte at [`SHOAL_BYTE`], which is the version of Shoal's own additions to the bus. Since version 2 a node
-/// supports atomic slot migration as a target. Version 3 added light messages, and version 4 added votes on claims of slots.
-/// Since version 5 a replica tells its primary which data it holds. Version 6 added sealed messages.
-/// Version 7 added provisional primaries, and version 8 transactions across shards. Version 9 added
-/// [`Capability::Ordering`] and [`Capability::Modules`].
+/// The value of the byte at [`SHOAL_BYTE`], which is the version of Shoal's own additions to the bus. Since
+/// version 2 a node supports atomic slot migration as a target. Version 3 added light messages, and version 4
+/// added votes on claims of slots. Since version 5 a replica tells its primary which data it holds. Version 6
+/// added sealed messages. Version 7 added provisional primaries, and version 8 transactions across shards.
+/// Version 9 added [`Capability::Ordering`] and [`Capability::Modules`].
 pub const SHOAL_VERSION: u8 = 9;
 /// The first version with each ability that depends only on the version.
 pub(crate) const CAPABILITY_VERSIONS: [(Capability, u8); 7] = [
@@ -71,7 +72,8 @@ const EXTENSION_HOSTNAME: u16 = 0;
 const EXTENSION_HUMAN_NAME: u16 = 1;
 const EXTENSION_FORGOTTEN: u16 = 2;
 const EXTENSION_SHARD_ID: u16 = 3;
-/// The extensions for client addresses come from Valkey 8. Redis 8 uses number 4 for a secret that its nodes share.
+/// The extensions for client addresses come from Valkey 8.
+/// Redis 8 uses number 4 for a secret that its nodes share.
 const EXTENSION_CLIENT_IPV4: u16 = 4;
 const EXTENSION_CLIENT_IPV6: u16 = 5;
 /// The extensions for client ports and the availability zone come from Valkey 9.
@@ -159,8 +161,8 @@ impl Decoder {
         self.buffer.len() - self.start
     }
 
-    /// Returns the next whole message, or `None` if more bytes are needed. After an error the stream cannot continue, so the
-    /// caller must close the link.
+    /// Returns the next whole message, or `None` if more bytes are needed.
+    /// After an error the stream cannot continue, so the caller must close the link.
     ///
     /// Skips messages of an unknown type or version, as Redis does.
     pub fn next_message(&mut self) -> Result<Option<Message>, WireError> {
@@ -220,8 +222,8 @@ impl Decoder {
     }
 }
 
-/// The entry function of the fuzz target. It checks that any bytes are refused or decoded. A decoded message must stay the
-/// same when it is encoded and decoded again.
+/// The entry function of the fuzz target. It checks that any bytes are refused or decoded.
+/// A decoded message must stay the same when it is encoded and decoded again.
 pub fn fuzz_bus(data: &[u8]) {
     let mut decoder = Decoder::new();
     for chunk in data.chunks(1000) {

@@ -177,14 +177,14 @@ fn fields_have_the_same_offsets_as_in_redis() {
     assert_eq!(field(extension + 40, 16), b"\0\0\0\x10\0\x08\0\0west-1\0\0");
 }
 
-/// The extensions of a PING of Redis 8.2.3 with `cluster-announce-hostname h8.example` and `cluster-announce-human-nodename
-/// green`. Number 4 is a secret.
+/// The extensions of a PING of Redis 8.2.3 with `cluster-announce-hostname h8.example` and
+/// `cluster-announce-human-nodename green`. Number 4 is a secret.
 const OF_REDIS_8: &[u8] = b"\0\0\0\x18\0\0\0\0h8.example\0\0\0\0\0\0\0\0\0\x10\0\x01\0\0green\0\0\0\
     \0\0\0\x30\0\x03\0\0a6ba8f241e56c32948ee49528fe2a2fa29eeb7ef\
     \0\0\0\x30\0\x04\0\08ffccc04a91d995bcbff6e2d0a10c275391c5c91";
 
-/// The extensions of a PING of Valkey 9.1.2 that announces a host name, a human name, all four addresses and ports for
-/// clients, and an availability zone.
+/// The extensions of a PING of Valkey 9.1.2 that announces a host name, a human name, all four addresses and
+/// ports for clients, and an availability zone.
 const OF_VALKEY_9: &[u8] = b"\0\0\0\x18\0\0\0\0h9.example\0\0\0\0\0\0\0\0\0\x10\0\x01\0\0blue\0\0\0\0\
     \0\0\0\x18\0\x04\0\x00192.0.2.7\0\0\0\0\0\0\0\0\0\0\x18\0\x05\0\x002001:db8::7\0\0\0\0\0\
     \0\0\0\x10\0\x06\0\0\x19\x07\0\0\0\0\0\0\0\0\0\x10\0\x07\0\0\x19\x6b\0\0\0\0\0\0\

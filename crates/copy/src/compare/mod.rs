@@ -5,7 +5,8 @@
 //!  SCAN of the destination ─▶ existence in the source ─┴───────▶ suspects ── read again in rounds ──▶ findings
 //! ```
 //!
-//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to another one, only causes a warning.
+//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to
+//! another one, only causes a warning.
 
 mod definitions;
 mod libraries;
@@ -313,7 +314,8 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Reads keys again and again, for one wait. Returns those that were never equal. The keys of a database are together.
+    /// Reads keys again and again, for one wait. Returns those that were never equal.
+    /// The keys of a database are together.
     fn watch(&mut self, keys: Vec<Key>) -> Outcome<Vec<(Key, Suspect)>> {
         let mut suspects = Vec::from_iter(keys.into_iter().map(|key| (key, Suspect::default())));
         let mut rounds = Rounds::new(self.options.wait);

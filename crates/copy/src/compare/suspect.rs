@@ -37,7 +37,8 @@ impl Suspect {
                 seen.push(version);
             }
         }
-        // A side that only keeps an old version of the other one has missed a change. So it must have changed itself.
+        // A side that only keeps an old version of the other one has missed a change.
+        // So it must have changed itself.
         let follows = |own: usize| {
             self.seen[own].len() > 1 && self.seen[1 - own].iter().any(|other| is_same(versions[own], *other))
         };
@@ -62,7 +63,8 @@ mod tests {
     use super::*;
     use shoal_store::digest::Digest;
 
-    /// Each pair has the values of both sides in one round. 0 is a missing key. Returns `None` for an equal key.
+    /// Each pair has the values of both sides in one round. 0 is a missing key.
+    /// Returns `None` for an equal key.
     fn judge(rounds: &[[u8; 2]]) -> Option<Verdict> {
         let version =
             |value| (value > 0).then(|| Version { value: Digest([value; 20]), ..Version::default() });

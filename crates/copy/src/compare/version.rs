@@ -101,7 +101,8 @@ fn details_of(value: Value<'_>) -> Digest {
     digest
 }
 
-/// Leaves out what Redis does not replicate exactly: the times of consumers, and the times and numbers of deliveries.
+/// Leaves out what Redis does not replicate exactly: the times of consumers, and the times and numbers of
+/// deliveries.
 fn mix_groups(digest: &mut Digest, stream: &Stream) {
     digest.mix(&stream.log().last_id().text());
     for (name, group) in stream.groups() {

@@ -58,7 +58,8 @@ pub(super) fn corrections(
     Ok(steps)
 }
 
-/// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless. Returns warnings.
+/// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless.
+/// Returns warnings.
 pub(super) fn apply(side: &mut Side, steps: &[Step], is_foreign: bool) -> Outcome<Vec<String>> {
     let mut changes = BTreeMap::<u64, Vec<&Step>>::new();
     for step in steps {

@@ -211,7 +211,8 @@ impl<'a> Driver<'a> {
         )))
     }
 
-    /// Shows the plan, and ends what an earlier process has left. The destination has this many keys. Returns `None` after a dry run.
+    /// Shows the plan, and ends what an earlier process has left. The destination has this many keys.
+    /// Returns `None` after a dry run.
     fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
         let Self { source, writer, options, .. } = self;
         let source_record = record_of(source).unwrap_or_default();

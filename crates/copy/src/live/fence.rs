@@ -1,4 +1,5 @@
-//! Pauses the writes of a source, and closes it for them. Shoal gets a record, and Redis a `min-replicas-to-write` that it cannot meet.
+//! Pauses the writes of a source, and closes it for them.
+//! Shoal gets a record, and Redis a `min-replicas-to-write` that it cannot meet.
 
 use super::destination::{self, CLOSED_MIN_REPLICAS, MIN_REPLICAS, run, status_of};
 use super::position::MinReplicas;
@@ -89,7 +90,8 @@ impl Fence {
         Ok(MinReplicas(found))
     }
 
-    /// Leaves out the replicas that do not answer, so that they cannot lengthen the pause. Returns the values for [`Fence::reopen`].
+    /// Leaves out the replicas that do not answer, so that they cannot lengthen the pause.
+    /// Returns the values for [`Fence::reopen`].
     pub fn prepare(&mut self) -> Outcome<MinReplicas> {
         let mut found = self.require_open()?;
         self.configure_replicas(|link, address| {
@@ -104,7 +106,8 @@ impl Fence {
         !self.others.is_empty()
     }
 
-    /// Begins or extends the pause. Returns false if a server cannot pause only its writes, as before Redis 6.2.
+    /// Begins or extends the pause. Returns false if a server cannot pause only its writes, as before Redis
+    /// 6.2.
     pub fn pause(&mut self) -> Outcome<bool> {
         let mut is_paused = true;
         for shard in self.own.iter().chain(&self.others) {
@@ -173,7 +176,8 @@ impl Fence {
         Ok(())
     }
 
-    /// Ends the waits of clients of Redis, because their data will arrive at the other side. Returns warnings.
+    /// Ends the waits of clients of Redis, because their data will arrive at the other side.
+    /// Returns warnings.
     pub fn unblock(&mut self) -> Vec<String> {
         let failures = self.others.iter().filter_map(|shard| self.side.at(shard, unblock).err());
         failures.map(|error| format!("Blocked clients may keep waiting at {error}")).collect()

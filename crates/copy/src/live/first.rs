@@ -58,7 +58,8 @@ pub(super) fn set_aside(writer: &mut Writer, reason: &str) -> Flow {
     Ok(())
 }
 
-/// Closes the destination for this source, whose keys may then replace its own. `look` is the origin of these keys.
+/// Closes the destination for this source, whose keys may then replace its own.
+/// `look` is the origin of these keys.
 pub(super) fn close(
     writer: &mut Writer,
     source: &Side,

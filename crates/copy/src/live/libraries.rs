@@ -25,7 +25,8 @@ pub(super) fn deletions(destination: &mut Side, kept: &Names) -> Outcome<Vec<Ste
     Ok(names(destination)?.difference(kept).map(delete).collect())
 }
 
-/// The steps that remove all differences. Deletions come first, because a function can have moved to another library.
+/// The steps that remove all differences. Deletions come first, because a function can have moved to another
+/// library.
 pub(super) fn corrections([source, destination]: &mut [Side; 2], own: &Names) -> Outcome<Vec<Step>> {
     let wanted = source.persist(read_libraries)?;
     let present = destination.persist(read_libraries)?;

@@ -81,8 +81,8 @@ impl Look {
     }
 }
 
-/// Lets the primaries that run Shoal count the offsets of their streams, as PSYNC would. Only then their lineages can prove a
-/// clean restart. Other servers refuse the command.
+/// Lets the primaries that run Shoal count the offsets of their streams, as PSYNC would.
+/// Only then their lineages can prove a clean restart. Other servers refuse the command.
 pub(super) fn begin_streams(source: &mut Side) -> Outcome {
     for shard in source.serving() {
         source

@@ -81,7 +81,8 @@ pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator
     }
 }
 
-/// Ends the switch of a silent copy, so that it cannot finish later. Returns `Ok` only if it has just opened the destination.
+/// Ends the switch of a silent copy, so that it cannot finish later.
+/// Returns `Ok` only if it has just opened the destination.
 fn withdraw(writer: &mut Writer) -> Outcome {
     writer.persist(|destination| {
         destination.leave_note(Note::Request, "").and_then(|()| destination.claim(true))
@@ -232,7 +233,8 @@ fn require_whole(writer: &Writer, advice: &str) -> Outcome {
     writer.position.fault.as_ref().map(lack).map_or(Ok(()), Err)
 }
 
-/// Whether a server of the source replies, also with an error, unless its cluster is down. It gets no password.
+/// Whether a server of the source replies, also with an error, unless its cluster is down.
+/// It gets no password.
 fn source_answers(writer: &Writer) -> bool {
     let answers = |address: Address| {
         let mut reply = [0; CLUSTER_DOWN.len()];

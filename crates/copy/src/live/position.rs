@@ -26,7 +26,8 @@ pub(super) struct Position {
     pub source: Vec<Fingerprint>,
     /// Some nodes or Sentinels of the source, because the one that the user has named can fail.
     pub addresses: Vec<String>,
-    /// One more than that of the source. Of two open sites that were copies of each other, the higher one was opened last.
+    /// One more than that of the source. Of two open sites that were copies of each other, the higher one was
+    /// opened last.
     pub generation: u64,
     /// The digest of a pool's placement.
     pub placement: u64,
@@ -70,7 +71,8 @@ pub(super) struct Place {
     /// The offset of the last applied byte, and the database that is selected there.
     pub offset: u64,
     pub database: u64,
-    /// The offset of the last applied change, and that offset at least a minute before. A snapshot and new slots count as changes.
+    /// The offset of the last applied change, and that offset at least a minute before.
+    /// A snapshot and new slots count as changes.
     pub changed: u64,
     pub changed_earlier: u64,
     /// The primary has no backlog, so its offset does not count its changes.

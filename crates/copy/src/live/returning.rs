@@ -73,7 +73,8 @@ pub(super) fn save(
     writer.write(&[], CopyState::Copying, None)
 }
 
-/// Gives the list a name that no other list has. The list of an interrupted attempt has the same beginning, and the longer one stays.
+/// Gives the list a name that no other list has. The list of an interrupted attempt has the same beginning,
+/// and the longer one stays.
 fn keep(file: BufWriter<NamedTempFile>, directory: &Path) -> io::Result<PathBuf> {
     let file = file.into_inner()?;
     file.as_file().sync_all()?;

@@ -65,7 +65,8 @@ pub(super) struct Scanning {
     surveyed_at: Instant,
     /// The retries of the source when the listeners began.
     retries: u64,
-    /// Since the last pass began, a primary has turned its events off or has run commands without events. So the data are only as new as that pass.
+    /// Since the last pass began, a primary has turned its events off or has run commands without events.
+    /// So the data are only as new as that pass.
     is_deaf: bool,
     pass_began_ms: u64,
     /// The numbers of such calls at the last survey.
@@ -92,8 +93,8 @@ struct Events {
     has_gap: bool,
 }
 
-/// The steps that give keys their present values. The keys of a database should be together. A series comes with those that its
-/// rules connect with it, unless they are not chosen.
+/// The steps that give keys their present values. The keys of a database should be together.
+/// A series comes with those that its rules connect with it, unless they are not chosen.
 pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome<Vec<Step>> {
     let mut steps = fetch_values(source, keys)?;
     let mut known = BTreeSet::from_iter(keys.iter().cloned());
@@ -226,7 +227,8 @@ fn calls(source: &mut Side, names: &[&str]) -> Outcome<u64> {
 }
 
 impl Answers {
-    /// After a failure, all questions must be asked again. Otherwise the look could be of a process that has ended.
+    /// After a failure, all questions must be asked again.
+    /// Otherwise the look could be of a process that has ended.
     fn of(source: &mut Side) -> Outcome<Self> {
         source.survey()?;
         Ok(Self {
@@ -382,7 +384,8 @@ impl Supply for Scanning {
     }
 }
 
-/// Moves the position to a look, if each of its streams continues there. Slots can move between these streams.
+/// Moves the position to a look, if each of its streams continues there.
+/// Slots can move between these streams.
 fn advance(position: &mut Position, mut look: Look) -> Flow {
     look.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
     if !matches!(judge(&Held::Data(position.origins()), &look.primaries), Ruling::Replace(_)) {

@@ -95,7 +95,8 @@ impl Verification {
         self.sides = Some(sides);
     }
 
-    /// Compares all keys under writes, and then those that have changed meanwhile. Returns the number of all keys.
+    /// Compares all keys under writes, and then those that have changed meanwhile.
+    /// Returns the number of all keys.
     pub fn prepare(&mut self, copy: &mut dyn Following) -> Switching<u64> {
         copy.take_changed();
         let choice = self.choice.clone();
@@ -114,7 +115,8 @@ impl Verification {
         Ok(self.found.insert(found).compared)
     }
 
-    /// The source must be paused, and the destination must have all its writes. Without `is_exact`, any changed key can differ.
+    /// The source must be paused, and the destination must have all its writes.
+    /// Without `is_exact`, any changed key can differ.
     pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
         self.take_changed(copy);
         let found = self.found.take().filter(|_| is_exact || !self.has_unknown);
@@ -158,7 +160,8 @@ impl Verification {
         self.has_unknown |= changed.is_incomplete;
     }
 
-    /// Does work in another thread, while the copy follows. After an error of the copy, the thread ends by itself.
+    /// Does work in another thread, while the copy follows.
+    /// After an error of the copy, the thread ends by itself.
     pub fn beside<T: Send + 'static>(
         &mut self,
         copy: &mut dyn Following,

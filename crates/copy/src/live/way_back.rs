@@ -26,7 +26,8 @@ pub(super) fn open(filter: &Filter, forward: &mut Writer) -> Outcome<(Writer, Op
     Ok((back, warning))
 }
 
-/// Checks that the source can read the values of its destination. Returns a warning if that depends on the data.
+/// Checks that the source can read the values of its destination.
+/// Returns a warning if that depends on the data.
 ///
 /// # Errors
 /// It cannot read them.

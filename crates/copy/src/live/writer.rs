@@ -29,7 +29,8 @@ pub(super) struct Writer {
     pub retry_time: Option<Duration>,
     /// Describes a library that the last batch could not load.
     pub refused_library: Option<String>,
-    /// The last uptime that a batch has reached, and its time. Each conversion would give a slightly different one.
+    /// The last uptime that a batch has reached, and its time.
+    /// Each conversion would give a slightly different one.
     reached: Option<(u64, u64)>,
     troubles: Troubles,
 }
@@ -126,7 +127,8 @@ impl Writer {
         }
     }
 
-    /// Stores the position without changing keys. If a shard has lost batches, no process may continue from it.
+    /// Stores the position without changing keys.
+    /// If a shard has lost batches, no process may continue from it.
     pub fn write_position(&mut self) -> Flow {
         if self.stored.is_agreed {
             return self.write(&[], self.record().state, None);

@@ -1,11 +1,13 @@
-//! Runs the logic of backups with clocks that jump, primaries that pause or lose their keys, writers that are killed, stopped or
-//! doubled, and a store that fails or loses objects. Each restore must be right, or refuse.
+//! Runs the logic of backups with clocks that jump, primaries that pause or lose their keys, writers that are
+//! killed, stopped or doubled, and a store that fails or loses objects. Each restore must be right, or
+//! refuse.
 //!
 //! ```text
 //!  Primary ─▶ Writer: the shipped decisions ─▶ MemoryStore ─▶ the shipped restore ─▶ checks
 //! ```
 //!
-//! `SHOAL_BACKUP_SEEDS=0..500 cargo test -p shoal-backup simulation` runs other seeds. A failure prints its seed and its events.
+//! `SHOAL_BACKUP_SEEDS=0..500 cargo test -p shoal-backup
+//! simulation` runs other seeds. A failure prints its seed and its events.
 
 mod checks;
 mod primary;

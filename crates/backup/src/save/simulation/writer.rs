@@ -1,4 +1,5 @@
-//! One process of `shoal backup --follow` with its lease. It connects a [`Rehearsal`] to the modelled primaries.
+//! One process of `shoal backup --follow` with its lease.
+//! It connects a [`Rehearsal`] to the modelled primaries.
 
 use super::primary::Primary;
 use super::{ERROR_MS, KEEP_MS};

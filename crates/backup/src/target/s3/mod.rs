@@ -1,7 +1,7 @@
 //! A target in S3, through the crate `object_store`. It reads the variables that begin with `AWS_`.
 //!
-//! This module has its own retries and time limits. Those of the library count from the start of a request, so they end a transfer
-//! that is only slow, and they repeat a request that the server does not implement.
+//! This module has its own retries and time limits. Those of the library count from the start of a request,
+//! so they end a transfer that is only slow, and they repeat a request that the server does not implement.
 
 use super::{Sink, Store, TargetOptions, credentials};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -34,7 +34,8 @@ const DELETIONS_MAX: usize = 1000;
 const SINGLE_DELETIONS_MAX: usize = 20;
 /// The time for a reply, or for the next piece of one.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
-/// A request gets the time to send its bytes at this rate. Each timeout halves the rate, down to the second one.
+/// A request gets the time to send its bytes at this rate.
+/// Each timeout halves the rate, down to the second one.
 const BYTES_PER_S: (u64, u64) = (64 * 1024, 512);
 /// The times for which failures are repeated. A writer reports a failed object, and tries it again.
 const WRITE_RETRY_TIME: Duration = Duration::from_secs(3);
@@ -250,7 +251,8 @@ impl Bucket {
         completed.map(drop)
     }
 
-    /// Reads from the byte `start` on, and advances it. The sink runs outside the runtime, which other threads share.
+    /// Reads from the byte `start` on, and advances it.
+    /// The sink runs outside the runtime, which other threads share.
     fn read_from(&self, place: &ObjectPath, start: &mut u64, sink: Sink<'_>) -> Result<(), Failure> {
         let options =
             GetOptions { range: (*start > 0).then_some(GetRange::Offset(*start)), ..GetOptions::default() };

@@ -22,8 +22,8 @@ use std::net::IpAddr;
 type Outcome<T = ()> = Result<T, Cow<'static, str>>;
 
 impl ClusterMachine {
-    /// Runs a command. A refusal is answered at once. Any other reply follows after the save, and after the views that the
-    /// command caused.
+    /// Runs a command. A refusal is answered at once.
+    /// Any other reply follows after the save, and after the views that the command caused.
     pub(super) fn on_command(&mut self, ticket: u64, command: ClusterCommand) {
         let save = match command {
             ClusterCommand::Refresh
@@ -158,8 +158,8 @@ impl ClusterMachine {
 
     fn forget(&mut self, name: &NodeName) -> Outcome {
         let Some(node) = self.lookup(name) else {
-            // Another node may have asked this node to forget it already. Scripts of the operator must not fail because of
-            // that.
+            // Another node may have asked this node to forget it already.
+            // Scripts of the operator must not fail because of that.
             let is_forgotten =
                 NodeId::parse(name).is_some_and(|id| self.gossip.is_forgotten(&self.state, &id));
             return if is_forgotten { Ok(()) } else { Err(unknown_node(name)) };

@@ -64,8 +64,8 @@ impl ClusterMachine {
         Ok(())
     }
 
-    /// Claims slots whose keys a migration has copied to this node. The reply and the announcement to other nodes follow after
-    /// the save.
+    /// Claims slots whose keys a migration has copied to this node.
+    /// The reply and the announcement to other nodes follow after the save.
     pub(super) fn take_slots(
         &mut self,
         slots: &SlotRanges,
@@ -76,8 +76,8 @@ impl ClusterMachine {
         refuse_if(self.state.me().is_replica(), "This node is not a primary any more")?;
         refuse_if(self.announcements.cannot_save(), "The cluster node config cannot be saved")?;
         self.check_is_staying()?;
-        // A grant ends with the process. After a restart this node would claim the granted slots with the greater epoch,
-        // too.
+        // A grant ends with the process. After a restart this node would claim the granted slots with the
+        // greater epoch, too.
         refuse_if(
             epoch != self.state.me().config_epoch && self.state.slots().has_grants(),
             "Slots that this node has granted are not another's yet. Try again later.",
@@ -87,11 +87,11 @@ impl ClusterMachine {
             source.is_none() || slots.iter().any(|slot| self.state.slots().owner(slot) != source),
             "Slots are no longer owned by source node",
         )?;
-        // The source may have reached a greater epoch since the grant. But it claims the slots with that epoch only if it has
-        // cancelled the grant.
+        // The source may have reached a greater epoch since the grant.
+        // But it claims the slots with that epoch only if it has cancelled the grant.
         let source_epoch = source.map_or(0, |key| self.state.nodes().config_epoch(key));
-        // No primary has voted for a claim with the greater epoch of this node. A replica that was elected meanwhile would lose
-        // the slots.
+        // No primary has voted for a claim with the greater epoch of this node.
+        // A replica that was elected meanwhile would lose the slots.
         refuse_if(epoch < self.state.me().config_epoch, crate::slot_migration::EPOCH_IS_OLD)?;
         let is_claimed = slots.iter().any(|slot| !self.state.slots().unclaimed().contains(slot));
         refuse_if(

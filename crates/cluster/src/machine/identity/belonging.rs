@@ -1,8 +1,9 @@
 //! Keeps two clusters apart, although nodes meet the addresses of `cluster-join` without an operator.
 //!
-//! Such an address can lead to a node of another cluster with the same secret. So a cluster with a goal has a random ID,
-//! and an operator can give it a name. All gossip carries both. A node takes the first cluster ID that it learns, and ignores
-//! gossip with another cluster ID or name. Names do not spread, so a mistyped one stays on its node.
+//! Such an address can lead to a node of another cluster with the same secret. So a cluster with a goal has a
+//! random ID, and an operator can give it a name. All gossip carries both. A node takes the first cluster ID
+//! that it learns, and ignores gossip with another cluster ID or name. Names do not spread, so a mistyped one
+//! stays on its node.
 
 use crate::digests::forked_cluster_id;
 use crate::machine::state::State;
@@ -19,7 +20,8 @@ const MEMORY_MS: u64 = 60_000;
 pub(super) struct Belonging {
     cluster_id: Option<u64>,
     name: Option<Arc<str>>,
-    /// The name is new, and no peer has accepted this node since. A copy must not save it, or it could not be forked.
+    /// The name is new, and no peer has accepted this node since.
+    /// A copy must not save it, or it could not be forked.
     is_name_tentative: bool,
     has_warned: bool,
     /// The last node of another cluster that has called, and the time of that call.
@@ -85,9 +87,11 @@ impl Belonging {
         })
     }
 
-    /// Makes this node a member of a new cluster, if `cluster-fork` asks for that. Returns whether it has done so.
+    /// Makes this node a member of a new cluster, if `cluster-fork` asks for that.
+    /// Returns whether it has done so.
     ///
-    /// All copies compute the same cluster ID. They keep their roles and slots, and forget the addresses of the originals.
+    /// All copies compute the same cluster ID. They keep their roles and slots, and forget the addresses of
+    /// the originals.
     pub fn fork(&mut self, state: &mut State) -> bool {
         let config = Arc::clone(state.config());
         let Some(name) = config.name.as_ref().filter(|_| config.forks) else { return false };
@@ -111,7 +115,8 @@ impl Belonging {
         true
     }
 
-    /// Whether gossip with these extensions comes from another cluster. `peer` is the address of the socket of an accepted link.
+    /// Whether gossip with these extensions comes from another cluster.
+    /// `peer` is the address of the socket of an accepted link.
     pub fn is_foreign(
         &mut self,
         state: &mut State,

@@ -1,6 +1,7 @@
 //! Notices a node that was forked a second time, from a later copy of the original cluster.
 //!
-//! That node has the cluster ID and the ID of a member, but its epochs have grown elsewhere. It could win against newer data.
+//! That node has the cluster ID and the ID of a member, but its epochs have grown elsewhere.
+//! It could win against newer data.
 
 use crate::NodeId;
 use crate::machine::state::State;

@@ -7,8 +7,8 @@
 //! | [`forks`] | a node that was forked from a later copy than its cluster |
 //! | [`old_peers`] | that this node runs on a copy, while the original cluster runs elsewhere |
 //!
-//! A node that must not take part is *kept out* ([`State::exclusion`]). It only probes, and answers probes. Its views hide
-//! the addresses of all peers, so its executor calls none of them either.
+//! A node that must not take part is *kept out* ([`State::exclusion`]). It only probes, and answers probes.
+//! Its views hide the addresses of all peers, so its executor calls none of them either.
 
 mod belonging;
 mod forks;
@@ -50,7 +50,8 @@ pub(super) struct Identity {
     fork_id: Option<u64>,
     /// `Some` while this node may not call its peers yet.
     old_peers: Option<OldPeers>,
-    /// The line of this node in nodes.conf, until it takes part. A restart of a copy must find the old address again.
+    /// The line of this node in nodes.conf, until it takes part.
+    /// A restart of a copy must find the old address again.
     old_line: Option<SavedNode>,
     /// The digest of the last `cluster-join` with which this node has taken part.
     join_digest: Option<u64>,
@@ -123,7 +124,8 @@ impl Identity {
         NodesConf { cluster_id, name, join_digest: self.join_digest, fork_id: self.fork_id, ..contents }
     }
 
-    /// Adds the facts by which a receiver recognises this cluster. Redis 7.0 would log a warning for each of them.
+    /// Adds the facts by which a receiver recognises this cluster.
+    /// Redis 7.0 would log a warning for each of them.
     pub fn sign(&self, extensions: &mut Extensions, receiver: Option<&Node>) {
         if receiver.is_some_and(|node| !node.is_shoal() && node.data_received.is_some()) {
             return;

@@ -1,7 +1,7 @@
 //! Decides whether a node that starts with another `cluster-join` may call the peers in its nodes.conf.
 //!
-//! The list also changes when all machines move, or when copies of their disks start elsewhere. Only the old addresses can
-//! tell the two apart. So the node probes them and the new ones, without its own ID:
+//! The list also changes when all machines move, or when copies of their disks start elsewhere. Only the old
+//! addresses can tell the two apart. So the node probes them and the new ones, without its own ID:
 //!
 //! | the list leads to an old peer | the old peers answer | result |
 //! |---|---|---|
@@ -131,7 +131,8 @@ impl OldPeers {
         })
     }
 
-    /// Whether the addresses alone show that the list leads to the old peers. A copy can get the address of its lost original.
+    /// Whether the addresses alone show that the list leads to the old peers.
+    /// A copy can get the address of its lost original.
     fn names_old_peer(&self) -> bool {
         let named = || self.known.iter().filter(|node| self.seeds.contains(&node.place));
         let is_enough = self.is_list_unknown

@@ -1,9 +1,9 @@
 //! Notices a second process with the ID of a node, which a copied directory causes.
 //!
-//! Each header has a random number of its process. The process at the known address of a node is the original. Another
-//! number from another address can also be that node after a move. So this node refuses the caller, and pings the known
-//! address. If the original keeps answering, the caller is a twin. Otherwise the link to the original ends, a new one fails, and
-//! the caller is admitted at its next attempt.
+//! Each header has a random number of its process. The process at the known address of a node is the
+//! original. Another number from another address can also be that node after a move. So this node refuses the
+//! caller, and pings the known address. If the original keeps answering, the caller is a twin. Otherwise the
+//! link to the original ends, a new one fails, and the caller is admitted at its next attempt.
 
 use crate::machine::state::State;
 use crate::messages::Header;
@@ -94,7 +94,8 @@ impl Twins {
     }
 }
 
-/// Whether no call to a node has failed since its last message. Links to running nodes also end, as after each handshake.
+/// Whether no call to a node has failed since its last message.
+/// Links to running nodes also end, as after each handshake.
 fn may_answer(node: &Node) -> bool {
     let is_pending = node.link.is_some() || node.connected_at <= node.data_received;
     is_pending && node.is_up() && !node.host.is_empty()

@@ -1,4 +1,5 @@
-//! The addresses of nodes: changes of the own address, addresses that another cluster uses now, and forgotten nodes.
+//! The addresses of nodes: changes of the own address, addresses that another cluster uses now, and forgotten
+//! nodes.
 
 use super::*;
 
@@ -41,7 +42,8 @@ fn a_peer_that_announces_another_address_is_found_there() {
     assert_eq!(bench.after(100).connects("192.0.2.7").len(), 1);
 }
 
-/// A node of another cluster now uses the address of a node of this cluster. Neither cluster may add nodes of the other.
+/// A node of another cluster now uses the address of a node of this cluster.
+/// Neither cluster may add nodes of the other.
 #[test]
 fn an_address_that_another_cluster_uses_now_merges_nothing() {
     let mut bench = Bench::new(0);

@@ -62,7 +62,8 @@ fn one_vote_in_each_epoch_and_not_before_it_is_saved() {
     assert_eq!(ask(&mut bench, 10), [10]);
 }
 
-/// A claimant or a source may have been replaced without knowing it. It must not take slots from the elected replica.
+/// A claimant or a source may have been replaced without knowing it.
+/// It must not take slots from the elected replica.
 #[test]
 fn no_vote_against_an_elected_replica() {
     for primary in [1, 2] {
@@ -109,8 +110,8 @@ fn a_vote_against_a_primary_is_remembered() {
     }
 }
 
-/// Older versions do not save for which replica a node has voted. After a restart the node only knows whether that vote can
-/// matter.
+/// Older versions do not save for which replica a node has voted.
+/// After a restart the node only knows whether that vote can matter.
 #[test]
 fn a_restarted_voter_may_refuse_a_vote() {
     for (last_vote_epoch, expected) in [(3, vec![9]), (4, Vec::new())] {
@@ -166,7 +167,8 @@ fn a_majority_of_votes_is_an_agreement() {
     assert_eq!((requests(&bench.after(5000)), bench.machine.current_epoch()), (Vec::new(), epoch));
 }
 
-/// A node votes for its own claim only under the usual conditions. Here it has voted for a replica of the source.
+/// A node votes for its own claim only under the usual conditions.
+/// Here it has voted for a replica of the source.
 #[test]
 fn a_claimant_may_refuse_its_own_vote() {
     let mut bench = among(SHOAL_VERSION);
@@ -209,8 +211,8 @@ fn a_claim_with_an_old_epoch_is_refused() {
     }
 }
 
-/// A node that lost a slot without knowing it can only claim it with a greater epoch than the last claim of its owner. Otherwise
-/// it would get a slot that the owner has granted to another node.
+/// A node that lost a slot without knowing it can only claim it with a greater epoch than the last claim of
+/// its owner. Otherwise it would get a slot that the owner has granted to another node.
 #[test]
 fn a_former_owner_claims_a_granted_slot_above_the_epoch_it_was_claimed_with() {
     for (epoch, expected) in [(7, 2), (8, 1)] {
@@ -233,8 +235,8 @@ fn a_slot_that_is_claimed_again_is_safe_from_older_claims() {
     assert_eq!(bench.owner(SLOT), Some(2));
 }
 
-/// A replica that was disconnected does not get slots that its primary has given away. This holds even if the primary has a
-/// greater epoch than the new owner now. The replica is informed about the new owner.
+/// A replica that was disconnected does not get slots that its primary has given away. This holds even if the
+/// primary has a greater epoch than the new owner now. The replica is informed about the new owner.
 #[test]
 fn a_replica_is_not_elected_for_slots_that_moved_away() {
     for moves in [false, true] {
@@ -249,8 +251,8 @@ fn a_replica_is_not_elected_for_slots_that_moved_away() {
     }
 }
 
-/// An elected node may stop before its executor has deleted the keys of other nodes' slots. It then deletes them after the
-/// restart, and does not consider these slots importing.
+/// An elected node may stop before its executor has deleted the keys of other nodes' slots.
+/// It then deletes them after the restart, and does not consider these slots importing.
 #[test]
 fn keys_of_other_nodes_are_deleted_after_an_election() {
     for elected in [false, true] {
@@ -279,7 +281,8 @@ fn a_replica_that_has_left_its_shard_deletes_its_keys_after_a_restart() {
     assert!(bench.machine.state.slots().importing().is_empty());
 }
 
-/// An overtaken message may claim a slot that has no other owner. That claim does not have the current epoch of the sender.
+/// An overtaken message may claim a slot that has no other owner.
+/// That claim does not have the current epoch of the sender.
 #[test]
 fn an_overtaken_claim_has_its_own_epoch() {
     let mut bench = Bench::new(0);
@@ -292,7 +295,8 @@ fn an_overtaken_claim_has_its_own_epoch() {
     assert_eq!(bench.owner(SLOT), Some(1));
 }
 
-/// The state machine is node 0. It has granted one of its slots, and takes it back because the target has failed.
+/// The state machine is node 0. It has granted one of its slots, and takes it back because the target has
+/// failed.
 fn reclaimer() -> Bench {
     let mut bench = among(SHOAL_VERSION);
     bench.command(ClusterCommand::GrantSlots { slots: only(GRANTED) });
@@ -306,7 +310,8 @@ fn is_released(outputs: &Outputs) -> bool {
     outputs.told().iter().any(|message| matches!(message, MachineMessage::Reclaimed { .. }))
 }
 
-/// The target may have claimed the slots, and a majority may know that. So the source needs a vote to take them back.
+/// The target may have claimed the slots, and a majority may know that.
+/// So the source needs a vote to take them back.
 #[test]
 fn a_grant_is_taken_back_by_vote() {
     let mut bench = reclaimer();

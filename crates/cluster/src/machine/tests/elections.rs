@@ -122,8 +122,8 @@ fn only_a_member_of_a_durable_shard_starts_an_election() {
     }
 }
 
-/// Nodes 3 and 4 are replicas of node 0, and the state machine is node 3. `priorities` and `offsets` are those of nodes 3
-/// and 4.
+/// Nodes 3 and 4 are replicas of node 0, and the state machine is node 3.
+/// `priorities` and `offsets` are those of nodes 3 and 4.
 fn siblings(priorities: [u32; 2], offsets: [u64; 2], is_shoal: bool) -> Bench {
     let mut bench = Bench::new(3);
     bench.configure(ClusterConfig { replica_priority: priorities[0], ..config() });
@@ -146,8 +146,8 @@ fn a_replica_with_less_data_waits_longer() {
 
 #[test]
 fn a_replica_with_a_lower_priority_comes_first() {
-    // Each case has the priorities and offsets of this replica and the other one, and whether the other one runs Shoal. The
-    // expected result is the rank of this replica, and whether it skips the delay.
+    // Each case has the priorities and offsets of this replica and the other one, and whether the other one
+    // runs Shoal. The expected result is the rank of this replica, and whether it skips the delay.
     let cases = [
         ([100, 100], [100, 100], true, (0, true)),
         ([50, 100], [100, 500], true, (0, true)),
@@ -224,8 +224,8 @@ fn a_promotion_is_announced_over_both_links() {
     assert_eq!(bench.failover(FailoverKind::Takeover).sent(), [0, 1, 2, 2, 4, 5].map(|node| ("pong", node)));
 }
 
-/// A replica that was disconnected may have keys of slots that have left its shard. If it does not know their owner at its
-/// promotion, it deletes the keys as soon as it learns the owner.
+/// A replica that was disconnected may have keys of slots that have left its shard.
+/// If it does not know their owner at its promotion, it deletes the keys as soon as it learns the owner.
 #[test]
 fn keys_of_unowned_slots_are_deleted_when_the_owner_is_known() {
     let mut bench = Bench::new(3);

@@ -44,7 +44,8 @@ fn a_meeting_survives_a_broken_link_and_a_stuck_executor() {
     assert!(matches!(bench.give(Input::LinkOpened { link }).first().body, Body::Meet(_)));
 }
 
-/// `redis-cli --cluster add-node` waits one second after the meeting. Then it may name any node as the primary to follow.
+/// `redis-cli --cluster add-node` waits one second after the meeting.
+/// Then it may name any node as the primary to follow.
 #[test]
 fn a_joining_node_learns_about_all_nodes() {
     let mut bench = Bench::new(0);
@@ -57,8 +58,8 @@ fn a_joining_node_learns_about_all_nodes() {
     // The new node sends MEET to this one.
     assert_eq!(told_after(&mut bench, Body::Meet), 5, "all others");
 
-    // This node has met the new node, which now pings for the first time. The new node may have ignored earlier gossip, because
-    // it knew no other node then.
+    // This node has met the new node, which now pings for the first time.
+    // The new node may have ignored earlier gossip, because it knew no other node then.
     let [(link, 17000)] = bench.after(100).connects("10.0.0.9")[..] else { panic!() };
     bench.give(Input::LinkOpened { link });
     let outputs = bench.receive_on(link, stranger(), Body::Pong(Gossip::default()));

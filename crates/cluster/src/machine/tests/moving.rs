@@ -21,8 +21,8 @@ fn grant(slot: u16) -> ClusterCommand {
     ClusterCommand::GrantSlots { slots: only(slot) }
 }
 
-/// Node 1 has granted slot 1 and then reached epoch 9. This node knows that and restarts. It must not tell the new owner,
-/// which has a smaller epoch, that the slot belongs to node 1.
+/// Node 1 has granted slot 1 and then reached epoch 9. This node knows that and restarts.
+/// It must not tell the new owner, which has a smaller epoch, that the slot belongs to node 1.
 #[test]
 fn a_restart_does_not_restore_unclaimed_slots() {
     let mut bench = Bench::new(0);
@@ -32,8 +32,8 @@ fn a_restart_does_not_restore_unclaimed_slots() {
     assert_target_wins(&mut bench);
 }
 
-/// Only messages whose slots are read may change the config epoch. Otherwise the table would combine old slots with a new
-/// epoch.
+/// Only messages whose slots are read may change the config epoch.
+/// Otherwise the table would combine old slots with a new epoch.
 #[test]
 fn an_epoch_comes_with_its_slots() {
     let mut bench = Bench::new(0);
@@ -53,7 +53,8 @@ fn an_overtaken_message_restores_no_claim() {
     assert!(bench.owner(1).is_some() && !bench.machine.state.slots().unclaimed().contains(1));
 }
 
-/// Only the target may take a granted slot. A former owner that returns with an old claim does not get it, and is informed.
+/// Only the target may take a granted slot. A former owner that returns with an old claim does not get it,
+/// and is informed.
 #[test]
 fn a_granted_slot_is_not_given_to_a_former_owner() {
     let mut bench = Bench::new(1);
@@ -106,7 +107,8 @@ fn keys_are_kept_for_a_failed_replica_until_a_majority_knows_the_new_owner() {
     assert!(drops(&bench.after(100)));
 }
 
-/// The executor deletes the old keys at once if a slot comes back or becomes importing. Keys that exist later are new.
+/// The executor deletes the old keys at once if a slot comes back or becomes importing.
+/// Keys that exist later are new.
 #[test]
 fn keys_of_slots_that_come_back_are_not_deleted_later() {
     let action = SetSlotAction::Importing(name(2));
@@ -118,8 +120,8 @@ fn keys_of_slots_that_come_back_are_not_deleted_later() {
     }
 }
 
-/// After a grant, the claim counts against any epoch of the source, because the source does not claim the slots. If the
-/// source claims them again, the epochs decide.
+/// After a grant, the claim counts against any epoch of the source, because the source does not claim the
+/// slots. If the source claims them again, the epochs decide.
 #[test]
 fn slots_are_taken_from_a_source_that_does_not_claim_them() {
     for case @ (is_claimed, epoch, epoch_max, owner) in
@@ -204,7 +206,8 @@ fn a_manual_failover_waits_for_the_end_of_grants() {
     assert!(says_paused(bench.after(300)));
 }
 
-/// A grant is forgotten after a restart. With a greater epoch the node would then take the slots back from the new owner.
+/// A grant is forgotten after a restart. With a greater epoch the node would then take the slots back from
+/// the new owner.
 #[test]
 fn the_config_epoch_does_not_increase_while_slots_are_granted() {
     let mut bench = Bench::new(0);
@@ -222,8 +225,8 @@ fn the_config_epoch_does_not_increase_while_slots_are_granted() {
     assert_eq!(Bench::new(0).command(take(1, 9, 70)).reply(), OK);
 }
 
-/// An operator gives slot 2 of node 2 to node 1 with DELSLOTS and ADDSLOTS. Node 1 has the smaller epoch. Other nodes follow as
-/// in Redis, whatever they learn first, and if they missed the first messages.
+/// An operator gives slot 2 of node 2 to node 1 with DELSLOTS and ADDSLOTS. Node 1 has the smaller epoch.
+/// Other nodes follow as in Redis, whatever they learn first, and if they missed the first messages.
 #[test]
 fn a_slot_that_is_given_by_hand_is_followed() {
     for order in [&[2, 1][..], &[1, 2, 1], &[1, 1, 2, 2, 1], &[2, 2, 1, 1]] {

@@ -1,7 +1,8 @@
-//! A batch for a cluster. This process coordinates a span that locks all slots, so no slot moves during a batch.
+//! A batch for a cluster. This process coordinates a span that locks all slots, so no slot moves during a
+//! batch.
 //!
-//! Each lock is followed by a question for the record. Each step of the commit is followed by WAIT. So a failover to a replica
-//! that keeps up loses no part of a batch, also without `durability`.
+//! Each lock is followed by a question for the record. Each step of the commit is followed by WAIT.
+//! So a failover to a replica that keeps up loses no part of a batch, also without `durability`.
 
 use super::scratch::EmptyKeys;
 use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of};
@@ -23,7 +24,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The time that a participant waits for this process, beyond the usual. Its readers wait too if this machine fails.
+/// The time that a participant waits for this process, beyond the usual.
+/// Its readers wait too if this machine fails.
 const SILENCE_MS: u64 = 2000;
 /// The bytes of large values that take one further millisecond.
 const BYTES_PER_MS: u64 = 20_000;
@@ -116,7 +118,8 @@ fn uses_unnamed_keys(step: &Step) -> bool {
     uses_all_keys(step.command) || reads_other_keys(step.command, &step.call.words.request())
 }
 
-/// Whether a step can change links or delete aggregates. It must keep its order with the changes of all rules.
+/// Whether a step can change links or delete aggregates.
+/// It must keep its order with the changes of all rules.
 fn disturbs_rules(step: &Step) -> bool {
     let categories = step.command.categories;
     let adds_samples = ["ts.add", "ts.madd", "ts.incrby", "ts.decrby"].contains(&step.command.name);
@@ -172,7 +175,8 @@ impl Span<'_> {
         }
     }
 
-    /// Adds the calls that need no further reply. Leaves the steps that wait for values, and the later ones with the same keys.
+    /// Adds the calls that need no further reply.
+    /// Leaves the steps that wait for values, and the later ones with the same keys.
     fn add_wave<'a>(&mut self, work: &mut Vec<Work<'a>>) {
         let mut busy = HashSet::<&'a [u8]>::new();
         let mut is_blocked = false;

@@ -1,7 +1,7 @@
 //! A batch for one Redis or Valkey, after a switch has reversed the copy.
 //!
-//! `min-replicas-to-write` closes that server. A transaction lowers it, runs the batch, and raises it again. The batch is a script,
-//! because the server would refuse to queue a write.
+//! `min-replicas-to-write` closes that server. A transaction lowers it, runs the batch, and raises it again.
+//! The batch is a script, because the server would refuse to queue a write.
 
 use super::splitting::split;
 use super::{Change, Committed, Note, Status, Stored, error_of, fault_of, invalid_reply, run};
@@ -21,9 +21,10 @@ pub(in crate::live) const CLOSED_MIN_REPLICAS: u64 = 1_000_000;
 /// The time for which an opened server keeps the last answer.
 const ANSWER_MS: &str = "60000";
 
-/// Each command has its database and its number of words before it. The reply is the index and the error of one that has failed.
-/// A full server refuses only the first write of a script. So the first command must need memory, and its failure ends the script.
-/// That command writes the key of the record. The expiry of another key was changed at the source, so it must change here too.
+/// Each command has its database and its number of words before it. The reply is the index and the error of
+/// one that has failed. A full server refuses only the first write of a script. So the first command must
+/// need memory, and its failure ends the script. That command writes the key of the record. The expiry of
+/// another key was changed at the source, so it must change here too.
 const SCRIPT: &str = "local at, index, fault = 1, 0, {}
 while at <= #ARGV do
   local last = at + 1 + tonumber(ARGV[at + 1])

@@ -14,7 +14,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The time for which no round counts after a replica has left. It may be the new primary, without the later writes.
+/// The time for which no round counts after a replica has left.
+/// It may be the new primary, without the later writes.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
 pub(super) struct Line {
@@ -101,9 +102,11 @@ impl Line {
         self.held_until = None;
     }
 
-    /// Ends the stream of a shard that has given all its slots away. Returns false if changes of clients may be missing.
+    /// Ends the stream of a shard that has given all its slots away.
+    /// Returns false if changes of clients may be missing.
     pub fn end(&mut self, access: &Access) -> bool {
-        // A primary that has become a replica shows the end of its own stream, until it has the data of another one.
+        // A primary that has become a replica shows the end of its own stream, until it has the data of
+        // another one.
         let final_offset = || {
             let status = Probe::open(access, self.address.as_ref()?, true).ok()?.read().ok()?;
             let served = if status.node.slots.is_empty() { status.served } else { None };

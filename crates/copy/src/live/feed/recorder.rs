@@ -92,7 +92,8 @@ impl Recorder {
         self.starts.recv().map_err(|_| self.ends.recv().unwrap_or_else(|_| not_wanted()))
     }
 
-    /// Lets the thread continue after [`Recorder::await_start`]. The receiver gets the result of the snapshot.
+    /// Lets the thread continue after [`Recorder::await_start`].
+    /// The receiver gets the result of the snapshot.
     pub fn record_into(&mut self, spool: &Arc<Spool>) -> Option<Receiver<Outcome<Received>>> {
         // A thread that has ended leaves its reason for `failure`.
         _ = self.spools.send(Arc::clone(spool));

@@ -1,4 +1,5 @@
-//! The bytes of a stream that the destination does not have yet. They wait in files, so a slow destination never slows the source.
+//! The bytes of a stream that the destination does not have yet.
+//! They wait in files, so a slow destination never slows the source.
 
 use crate::live::merge::Recorded;
 use shoal_source::{Error, ErrorKind, Outcome};

@@ -1,7 +1,9 @@
-//! Merges the streams of the source's shards into one order of transactions. It has no clock and no connection.
+//! Merges the streams of the source's shards into one order of transactions.
+//! It has no clock and no connection.
 //!
-//! A *round* has an offset of each stream. All of them were read after those of the round before. So the causes of a change in one
-//! round lie within the next round, which is its *horizon*. The streams advance round by round, with these exceptions:
+//! A *round* has an offset of each stream. All of them were read after those of the round before. So the
+//! causes of a change in one round lie within the next round, which is its *horizon*. The streams advance
+//! round by round, with these exceptions:
 //!
 //! | change | waits for |
 //! |---|---|
@@ -200,7 +202,8 @@ impl Merger {
         self.streams.iter().map(|stream| stream.place.offset)
     }
 
-    /// Applies the next unit of a stream, or one that it waits for. Returns false if that needs further rounds.
+    /// Applies the next unit of a stream, or one that it waits for.
+    /// Returns false if that needs further rounds.
     fn advance(&mut self, index: usize, batch: &mut Batch, depth: usize) -> Flow<bool> {
         if depth > self.streams.len() {
             return Err(Halt::Lost(
@@ -324,7 +327,8 @@ impl Merger {
         Ok(None)
     }
 
-    /// Leaves out the deletion of keys that another shard has got. So they are never missing, and their arrival replaces them.
+    /// Leaves out the deletion of keys that another shard has got.
+    /// So they are never missing, and their arrival replaces them.
     fn keep_moving_keys(&mut self, own: usize, unit: &mut Unit, horizon: usize) -> Flow {
         for step in std::mem::take(&mut unit.steps) {
             for (database, key) in step.keys() {
@@ -416,7 +420,8 @@ impl Merger {
         Ok(())
     }
 
-    /// Lets a stream hold the slots that only its primary has claimed. Their old owners have no changes of them after this round.
+    /// Lets a stream hold the slots that only its primary has claimed.
+    /// Their old owners have no changes of them after this round.
     fn hand_over(&mut self, index: usize, round: &Round) {
         let place = &self.streams[index].place;
         let mut gained = place.counted.owned(&round.entries[index].own.minus(&place.held));

@@ -33,7 +33,8 @@ impl Tape {
     }
 }
 
-/// The first stream has all slots at the beginning, and the last one at the end. The key `a` is in the slot 15495.
+/// The first stream has all slots at the beginning, and the last one at the end.
+/// The key `a` is in the slot 15495.
 fn merged(is_marked: bool, streams: &[&str]) -> String {
     let mut merger = Merger::new(fuzz::whole_filter(), true);
     let mut round = Round::default();

@@ -1,4 +1,5 @@
-//! A cluster that writes its streams as Shoal or as Redis does. Each slot has two accounts, a log, and a key that comes and goes.
+//! A cluster that writes its streams as Shoal or as Redis does.
+//! Each slot has two accounts, a log, and a key that comes and goes.
 
 use super::super::Entry;
 use super::super::tests::Tape;
