@@ -384,7 +384,8 @@ impl Catalog {
 impl Timeline {
     /// The first and the last time that the timeline can restore.
     pub fn usable_ms(&self) -> Option<(u64, u64)> {
-        let (first, last) = self.times_ms.filter(|_| self.snapshot.is_some())?;
+        self.snapshot.as_ref()?;
+        let (first, last) = self.times_ms?;
         let margin_ms = self.margin_ms;
         Some((first.saturating_add(margin_ms), last.saturating_sub(margin_ms)))
             .filter(|(first, last)| first <= last)
@@ -470,7 +471,8 @@ impl Timeline {
 
     /// Ends the timeline at the last point of this chunk, which is in the batch with this number.
     pub fn cut(&mut self, batch: u64, chunk: &Chunk) {
-        let (Some(point), Some((first_ms, _))) = (chunk.points.last(), self.times_ms) else { return };
+        let Some(point) = chunk.points.last() else { return };
+        let Some((first_ms, _)) = self.times_ms else { return };
         let last_ms = point.time_ms.max(first_ms);
         self.last_batch = batch;
         self.end = point.offset;
@@ -538,7 +540,9 @@ impl Timeline {
             }
             self.holding = holding.clone();
         }
-        if let Some(name) = point.unknown.as_ref().filter(|_| self.unknown.is_none()) {
+        if let Some(name) = &point.unknown
+            && self.unknown.is_none()
+        {
             self.unknown =
                 Some(UnknownCommand { time_ms: previous_ms.unwrap_or(time_ms), name: name.clone() });
         }
@@ -594,9 +598,10 @@ impl Batch {
     pub fn with_data<'a>(&'a self, mut data: &'a [u8]) -> Outcome<Vec<(&'a Chunk, &'a [u8])>> {
         let take = |chunk: &'a Chunk| Some((chunk, data.split_off(..usize::try_from(chunk.bytes).ok()?)?));
         let chunks: Option<Vec<_>> = self.chunks.iter().map(take).collect();
-        chunks
-            .filter(|_| data.is_empty())
-            .ok_or_else(|| ErrorKind::Damaged.error("is damaged: its chunks have another size"))
+        match chunks {
+            Some(chunks) if data.is_empty() => Ok(chunks),
+            _ => Err(ErrorKind::Damaged.error("is damaged: its chunks have another size")),
+        }
     }
 }
 

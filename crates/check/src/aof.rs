@@ -115,9 +115,10 @@ pub fn check_aof_main(invoked: &str, arguments: &[OsString]) -> i32 {
             _ => return usage(invoked),
         }
     }
-    let Some(file) = file.filter(|_| !repair.fix || repair.to_timestamp.is_none()) else {
+    let Some(file) = file else { return usage(invoked) };
+    if repair.fix && repair.to_timestamp.is_some() {
         return usage(invoked);
-    };
+    }
     let code = i32::from(check(&mut report, file, repair).is_err());
     if report.as_json {
         let name = file.to_string_lossy();

@@ -726,12 +726,13 @@ impl ClusterMachine {
             }
             if node.is_shoal() {
                 self.election.add_extensions(state, key, self.health.status(), &mut extensions);
+                extensions.is_provisional =
+                    state.me().is_provisional || state.provisional_primary() == Some(state.myself());
+                extensions.pause_ms = self.hand_over.pause_ms_for(key);
+                if target == state.my_primary() {
+                    extensions.copy = self.health.own_copy();
+                }
             }
-            extensions.is_provisional = node.is_shoal()
-                && (state.me().is_provisional || state.provisional_primary() == Some(state.myself()));
-            extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal());
-            extensions.copy =
-                self.health.own_copy().filter(|_| node.is_shoal() && target == state.my_primary());
         }
         // Redis 7.2 sends its own extensions only to nodes that set this flag.
         // Redis 7.0 understands the flag correctly.

@@ -463,7 +463,7 @@ impl fmt::Display for NodesConf {
                 }
             }
             let is_me = node.flags.has(NodeFlags::MYSELF);
-            let follows = node.primary.filter(|_| node.flags.has(NodeFlags::REPLICA));
+            let follows = if node.flags.has(NodeFlags::REPLICA) { node.primary } else { None };
             let shown_epoch = follows
                 .and_then(|primary| self.nodes.iter().find(|other| other.id == primary))
                 .map_or(node.config_epoch, |primary| primary.config_epoch);

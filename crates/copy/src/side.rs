@@ -246,7 +246,7 @@ impl Side {
             for (shard, own) in by_server.into_values() {
                 open.extend(self.at(&shard, |link| {
                     if link.select(database)? {
-                        return exchange(link, &shard.address, question, (keys, &own), answers);
+                        return exchange(link, &shard.address, question, keys, &own, answers);
                     }
                     own.iter().for_each(|key| answers[key.index] = Some(Q::Answer::default()));
                     Ok(Vec::new())
@@ -274,7 +274,8 @@ fn exchange<Q: Question>(
     link: &mut Link,
     address: &Address,
     question: &mut Q,
-    (keys, open): (&[&[u8]], &[Open]),
+    keys: &[&[u8]],
+    open: &[Open],
     answers: &mut [Option<Q::Answer>],
 ) -> Outcome<Vec<Open>> {
     question.begin(link)?;

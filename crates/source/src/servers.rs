@@ -239,9 +239,10 @@ impl Surveyor {
     }
 
     fn shared_settings(&mut self, client: &mut Client, info: &str) -> Result<Option<Settings>, ClientError> {
-        let Some(digest) = info_field(info, SETTINGS_DIGEST).filter(|_| self.reads_settings) else {
+        if !self.reads_settings {
             return Ok(None);
-        };
+        }
+        let Some(digest) = info_field(info, SETTINGS_DIGEST) else { return Ok(None) };
         if self.settings.as_ref().is_none_or(|(known, _)| known != digest) {
             let texts = |reply: Value| -> Vec<String> {
                 reply

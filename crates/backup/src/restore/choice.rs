@@ -76,8 +76,10 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
 pub(crate) fn options_for(catalog: &Catalog, periods: &[Period], time_ms: u64) -> String {
     let clock_ms = labels::clock_ms(catalog, time_ms);
     let all = occurrences(&labels::spans(catalog, periods), clock_ms);
-    let index = all.iter().position(|other_ms| *other_ms == time_ms).filter(|_| all.len() > 1);
-    let occurrence = index.map_or_else(String::new, |index| format!(" --occurrence {}", index + 1));
+    let occurrence = match all.iter().position(|other_ms| *other_ms == time_ms) {
+        Some(index) if all.len() > 1 => format!(" --occurrence {}", index + 1),
+        _ => String::new(),
+    };
     format!("--at {}{occurrence}", time::show(clock_ms))
 }
 
@@ -153,7 +155,8 @@ fn occurrences(spans: &[Span], clock_ms: u64) -> Vec<u64> {
 }
 
 /// The timelines of healthy shards end at slightly different times.
-fn newest_of_most(catalog: &Catalog, (first_ms, last_ms): Period) -> u64 {
+fn newest_of_most(catalog: &Catalog, period: Period) -> u64 {
+    let (first_ms, last_ms) = period;
     let times = (first_ms.max(last_ms.saturating_sub(HANDOVER_MS))..=last_ms).step_by(STEP_MS as usize);
     times.max_by_key(|time_ms| periods::slots_at_time(catalog, *time_ms).len()).unwrap_or(last_ms)
 }

@@ -67,7 +67,8 @@ pub(super) fn timelines(
         };
         let mut fetched = LocalTimeline { snapshot, stream, origin, ..LocalTimeline::default() };
         for pair in chain.windows(2).rev() {
-            fetched.fetch_predecessor(target, pair[1], pair[0].1.origin)?;
+            let (id, predecessor) = pair[1];
+            fetched.fetch_predecessor(target, id, predecessor, pair[0].1.origin)?;
         }
         local.push(LocalTimeline { ends: (timeline.origin, timeline.origin), ..fetched });
     }
@@ -80,7 +81,8 @@ pub(super) fn timelines(
 /// Also returns the file of that snapshot.
 pub(super) fn up_to_next(
     target: &Target,
-    (id, timeline): (TimelineId, &Timeline),
+    id: TimelineId,
+    timeline: &Timeline,
     next: &Timeline,
     scratch: &Path,
 ) -> Outcome<(LocalTimeline, PathBuf)> {
@@ -91,7 +93,7 @@ pub(super) fn up_to_next(
     let points = vec![Point { offset: next.origin, ..Point::default() }];
     let mut local =
         LocalTimeline { snapshot, stream, origin: timeline.origin, points, ..LocalTimeline::default() };
-    local.fetch_predecessor(target, (id, timeline), next.origin)?;
+    local.fetch_predecessor(target, id, timeline, next.origin)?;
     Ok((local, fetch_snapshot(target, next, scratch.join("later"), &progress)?))
 }
 
@@ -170,7 +172,8 @@ impl LocalTimeline {
     fn fetch_predecessor(
         &mut self,
         target: &Target,
-        (id, timeline): (TimelineId, &Timeline),
+        id: TimelineId,
+        timeline: &Timeline,
         end: u64,
     ) -> Outcome {
         let mut history = None;

@@ -82,7 +82,9 @@ pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Ou
         let advice = "A part of the keys is restored. Remove the cause, and repeat the command with --replace or --keep-existing.";
         Error::from(error).reworded(|text| format!("{text}\n{advice}"))
     })?;
-    if let Some(settings) = content.settings.filter(|_| options.has_settings) {
+    if options.has_settings
+        && let Some(settings) = content.settings
+    {
         let primaries = look.arrivals.keys().map(|address| (address.as_str(), 0));
         let room = settings::require_room(&options.servers, &settings, primaries);
         room.and_then(|()| settings::restore(&options.servers, &settings)).map_err(|error| {
@@ -169,7 +171,9 @@ fn plan(
             primary.address
         ));
     }
-    if let Some(settings) = content.settings.as_ref().filter(|_| options.has_settings) {
+    if options.has_settings
+        && let Some(settings) = &content.settings
+    {
         let primaries = look.arrivals.iter().map(|(address, arrival)| (address.as_str(), arrival.bytes));
         settings::require_room(&options.servers, settings, primaries)?;
     }
@@ -309,7 +313,10 @@ pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::
     choice.warnings.extend(faults.iter().map(|fault| format!("{fault} This time does not need it.")));
     let periods = periods::of(&whole);
     let is_whole = periods.iter().any(|period| (period.0..=period.1).contains(&choice.time_ms));
-    if let Some(fault) = Error::join(&lost).filter(|_| !is_whole && !wish.is_partial) {
+    if !is_whole
+        && !wish.is_partial
+        && let Some(fault) = Error::join(&lost)
+    {
         return Err(fault.reworded(|text| {
             format!("{text}\n`shoal backup list` shows the times that need no missing part.")
         }));

@@ -175,7 +175,10 @@ impl Replay {
         let is = |index: usize, word: &str| request.argument(index).eq_ignore_ascii_case(word.as_bytes());
         if is(0, "CLUSTER") || is(0, "TRIMSLOTS") || is(0, "SFLUSH") {
             let ends: Vec<usize> = if is(0, "CLUSTER") {
-                number(2).filter(|_| is(1, "FLUSHSLOT")).into_iter().flat_map(|slot| [slot, slot]).collect()
+                match number(2) {
+                    Some(slot) if is(1, "FLUSHSLOT") => vec![slot, slot],
+                    _ => Vec::new(),
+                }
             } else {
                 (if is(1, "RANGES") { 3 } else { 1 }..request.len()).map_while(number).collect()
             };
@@ -307,8 +310,11 @@ impl Replay {
     /// again.
     fn delete_dropped(&mut self) -> Outcome {
         let dropped = std::mem::take(&mut self.dropped);
+        if dropped.is_empty() {
+            return Ok(());
+        }
         let selected = self.database;
-        for database in (0..self.keys.database_count()).filter(|_| !dropped.is_empty()) {
+        for database in 0..self.keys.database_count() {
             self.database = database;
             self.execute(CommandId::Keys.row(), OwnedRequest::new(["KEYS", "*"]).as_request(), true)?;
             let reply = self.reply.to_vec();

@@ -30,9 +30,9 @@ pub(crate) fn run(operator: &Operator, target: &Target, catalog: &Catalog) -> Ou
         return Ok(0);
     }
     let scratch = Scratch::create(&target.scratch(), "The check was interrupted.")?;
-    for (earlier, later) in &pairs {
+    for &((earlier_id, earlier), later) in &pairs {
         let time_ms = labels::clock_ms(catalog, later.times_ms.map_or(0, |(first_ms, _)| first_ms));
-        compare(operator, target, *earlier, later, time_ms, scratch.path())?;
+        compare(operator, target, earlier_id, earlier, later, time_ms, scratch.path())?;
     }
     Ok(pairs.len() as u64)
 }
@@ -40,12 +40,13 @@ pub(crate) fn run(operator: &Operator, target: &Target, catalog: &Catalog) -> Ou
 fn compare(
     operator: &Operator,
     target: &Target,
-    earlier: (TimelineId, &Timeline),
+    earlier_id: TimelineId,
+    earlier: &Timeline,
     later: &Timeline,
     time_ms: u64,
     scratch: &Path,
 ) -> Outcome {
-    let (local, snapshot) = download::up_to_next(target, earlier, later, scratch)?;
+    let (local, snapshot) = download::up_to_next(target, earlier_id, earlier, later, scratch)?;
     let (_, used) = first_pass::run(&local, u64::MAX)?;
     let mut replay = Replay::new(operator, &local, head::read(&local.snapshot)?, &used, time_ms)?;
     replay.run(&local, later.origin, &BTreeSet::new())?;

@@ -144,9 +144,12 @@ pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, s
 
 /// Names the patterns and the database that have selected no key of these files. They are probably mistyped.
 pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: Selection<'_>) -> Outcome {
+    if selection.patterns.is_empty() && selection.database.is_none() {
+        return Ok(());
+    }
     let mut missed = selection.patterns.to_vec();
     let mut is_empty = true;
-    for file in files.iter().filter(|_| !selection.patterns.is_empty() || selection.database.is_some()) {
+    for file in files {
         copy::names(operator, file, |_, key| {
             is_empty = false;
             missed.retain(|pattern| !glob::matches(pattern.as_bytes(), key, Case::Sensitive));
@@ -155,7 +158,10 @@ pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: 
     missed
         .iter()
         .for_each(|pattern| operator.warn(&format!("No key of this time matches the pattern {pattern}.")));
-    if let Some(database) = selection.database.filter(|_| is_empty && missed.is_empty()) {
+    if let Some(database) = selection.database
+        && is_empty
+        && missed.is_empty()
+    {
         operator.warn(&format!("Database {database} has no keys at this time."));
     }
     Ok(())
@@ -218,7 +224,8 @@ impl Shard<'_> {
         copy::keys(operator, &changed, &mut outputs, &mut route)?;
         copy::keys(operator, &timeline.snapshot, &mut outputs, |database, key| {
             let is_replayed = database < used.databases as u64 && used.contains(key);
-            route(replay.rest.place(database, key).filter(|_| !is_replayed)?, key)
+            let place = replay.rest.place(database, key)?;
+            if is_replayed { None } else { route(place, key) }
         })?;
         let [own, others] = outputs;
         own.finish()?;
@@ -247,11 +254,14 @@ fn agree(libraries: &mut [Vec<u8>], known: &mut Vec<Vec<u8>>) {
 
 /// Adds the keys of importing slots to the file of their shard, unless another shard has them too.
 fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
+    if arrivals.iter().all(Option::is_none) {
+        return Ok(());
+    }
     let mut wanted: BTreeSet<(u64, Vec<u8>)> = BTreeSet::new();
     for path in arrivals.iter().flatten() {
         copy::names(operator, path, |database, key| _ = wanted.insert((database, key.to_vec())))?;
     }
-    for shard in staged.iter().filter(|_| arrivals.iter().any(Option::is_some)) {
+    for shard in staged {
         copy::names(operator, &shard.path, |database, key| _ = wanted.remove(&(database, key.to_vec())))?;
     }
     for (shard, arrived) in

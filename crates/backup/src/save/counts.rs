@@ -45,9 +45,10 @@ impl Counts {
             return continues;
         }
         let last_full = self.0.iter().rfind(|count| count.keys >= peak - peak / 100).map(|count| count.top);
-        let Some((full_ms, before)) = last_full.filter(|_| peak >= KEYS_MIN && keys < peak / 2) else {
+        let Some((full_ms, before)) = last_full else { return false };
+        if peak < KEYS_MIN || keys >= peak / 2 {
             return false;
-        };
+        }
         falls.push(Fall { times_ms: (full_ms / STEP_MS * STEP_MS, time_ms), keys: (before, keys) });
         falls.drain(..falls.len().saturating_sub(FALLS_MAX));
         self.0.clear();

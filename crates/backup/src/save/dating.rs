@@ -224,7 +224,7 @@ impl Dating {
         if since_ms < pause_ms && !has_new_slots {
             return;
         }
-        if let Some(own) = self.slots.as_ref().filter(|_| has_new_slots) {
+        if has_new_slots && let Some(own) = &self.slots {
             // The slots can be older than the stream, so any key may have arrived or left.
             self.holding = Some(Holding {
                 own: own.clone(),

@@ -645,7 +645,7 @@ impl Journal {
         let bytes =
             object::encode(number, &Batch { chunks }, &data.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
         // Without its catalog, the target does not know a new snapshot.
-        let newest_ms = self.newest_ms().filter(|_| !self.is_changed);
+        let newest_ms = if self.is_changed { None } else { self.newest_ms() };
         self.store(BATCHES.name(number), bytes, newest_ms, None);
         Ok(())
     }

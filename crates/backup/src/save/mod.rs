@@ -181,9 +181,10 @@ pub(crate) fn fuzz(bytes: &[u8]) {
 /// A replica without its primary gives no stream.
 fn refuse_lone_replica(options: &SaveOptions, survey: &SourceView) -> Outcome {
     let Servers { address, access, .. } = &options.servers;
-    let Some(primary) = survey.primaries.first().filter(|_| survey.is_cut_off && !options.follows) else {
+    if !survey.is_cut_off || options.follows {
         return Ok(());
-    };
+    }
+    let Some(primary) = survey.primaries.first() else { return Ok(()) };
     let Err(error) = access.connect(&primary.address, Timeouts::all(CLOCK_LIMIT)) else { return Ok(()) };
     fail!(
         Server: "{address} is a replica, and its primary {} fails: {error}.\nTo save the replica, run BGSAVE there and copy the file; \

@@ -144,12 +144,12 @@ impl Placing {
 }
 
 impl Probe {
-    /// `clock_ms` was read between the two steady times.
-    pub fn new(steady_ms: (u64, u64), clock_ms: u64, offset: u64) -> Self {
-        let at_ms = steady_ms.0.midpoint(steady_ms.1);
+    /// `clock_ms` was read between the steady times `asked_ms` and `answered_ms`.
+    pub fn new(asked_ms: u64, answered_ms: u64, clock_ms: u64, offset: u64) -> Self {
+        let at_ms = asked_ms.midpoint(answered_ms);
         Self {
             at_ms,
-            doubt_ms: steady_ms.1.saturating_sub(at_ms),
+            doubt_ms: answered_ms.saturating_sub(at_ms),
             lead_ms: time::lead_ms(clock_ms, at_ms),
             offset,
         }
@@ -191,7 +191,7 @@ mod tests {
     /// A timeline has ended at 1000. These marks follow, and a probe at 9000 is before the last one.
     /// `~` is an undated time.
     fn placed(marks_ms: &[u64], clock_ms: u64) -> String {
-        let probe = Probe::new((9000, 9000), clock_ms, marks_ms.len() as u64 - 1);
+        let probe = Probe::new(9000, 9000, clock_ms, marks_ms.len() as u64 - 1);
         let mut placing = Placing::new(probe, 0, Some((1000, 0)));
         let add = |(offset, &time_ms)| placing.add(Point { offset, time_ms, ..Point::default() }, 9100);
         let text = |point: Point| format!("{}{}", if point.ends_undated { "~" } else { "" }, point.time_ms);

@@ -40,7 +40,7 @@ impl SteadyClock {
 impl Reading {
     /// The server has replied between the steady times `asked_ms` and `answered_ms`.
     pub fn new(status: Status, asked_ms: u64, answered_ms: u64) -> Self {
-        Self { probe: Probe::new((asked_ms, answered_ms), status.clock_ms, status.offset), status }
+        Self { probe: Probe::new(asked_ms, answered_ms, status.clock_ms, status.offset), status }
     }
 
     pub fn take(client: &mut Client, clock: SteadyClock) -> Outcome<Self> {

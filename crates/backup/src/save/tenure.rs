@@ -105,7 +105,10 @@ impl Drop for Tenure {
         let lease = self.lease.try_lock().ok().and_then(|mut lease| lease.take());
         self.gate.open_until_ms.store(0, Ordering::SeqCst);
         let can_release = lock(&self.gate.fault).as_ref().is_none_or(|fault| fault.kind == ErrorKind::Taken);
-        if let Some(lease) = lease.filter(|_| can_release && !self.gate.is_writing.load(Ordering::SeqCst)) {
+        if let Some(lease) = lease
+            && can_release
+            && !self.gate.is_writing.load(Ordering::SeqCst)
+        {
             lease.release(&self.target);
         }
     }

@@ -89,8 +89,10 @@ impl Target {
 
     /// A file without a name, for data on their way to the target.
     pub(crate) fn spool_file(&self) -> Outcome<File> {
-        let directory =
-            self.path().filter(|_| self.spool.is_none()).map_or_else(|| self.scratch(), Path::to_owned);
+        let directory = match self.path() {
+            Some(path) if self.spool.is_none() => path.to_owned(),
+            _ => self.scratch(),
+        };
         tempfile::tempfile_in(directory).map_err(Error::of_spool)
     }
 

@@ -247,7 +247,9 @@ impl Checker {
         let note = |report: &mut Report, status: &str| {
             report.files.push(self.to_json(name, size, sound_bytes, status));
         };
-        if let Some(timestamp) = self.repair.to_timestamp.filter(|_| bad_bytes == 0) {
+        if let Some(timestamp) = self.repair.to_timestamp
+            && bad_bytes == 0
+        {
             report.say(&format!("Truncate nothing in AOF {name} to timestamp {timestamp}"));
             note(report, "valid");
             return Ok(Finding::Valid);

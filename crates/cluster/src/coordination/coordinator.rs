@@ -118,8 +118,12 @@ impl Coordinator {
             return self.working();
         }
         // All nodes have this shared goal now, so no other coordinator has another cluster ID.
-        let without_id = record.shared_goal().filter(|_| has_size && turn.view.identity.cluster_id.is_none());
-        turn.outputs.extend(without_id.map(|shared_goal| Output::ClusterId(shared_goal.cluster_id)));
+        if has_size
+            && turn.view.identity.cluster_id.is_none()
+            && let Some(shared_goal) = record.shared_goal()
+        {
+            turn.outputs.push(Output::ClusterId(shared_goal.cluster_id));
+        }
         let is_paused = record.shared_goal().is_some_and(|shared_goal| shared_goal.is_paused);
         match next {
             Next::Step(step, cause) if is_paused => {

@@ -120,7 +120,9 @@ impl Record {
 
     fn save_or_retry(&mut self, turn: &mut Turn<'_>) {
         let result = (turn.disk)(&text(self.shared_goal(), self.pledge()));
-        if let Some(reason) = result.as_ref().err().filter(|_| self.retry_at.is_none()) {
+        if self.retry_at.is_none()
+            && let Err(reason) = &result
+        {
             turn.log(LogLevel::Warning, format!("The goal of the cluster was not saved: {reason}"));
         }
         self.retry_at = result.is_err().then(|| turn.now.plus_ms(RETRY_MS));

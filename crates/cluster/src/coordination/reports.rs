@@ -76,7 +76,8 @@ impl Reports {
                     && report.slot_count == node.slots.len()
                     && (!is_founded || report.shared_goal.as_ref() == shared_goal && report.gap.is_empty())
             };
-            let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
+            let entry =
+                if super::is_running(node) { self.entries.get(&node.id).filter(agrees) } else { None };
             let mut progress = progress(turn.now, node, entry);
             if progress.is_silent && !is_adopting {
                 let since = *self.silent_since.get(&node.id).unwrap_or(&turn.now);
@@ -185,6 +186,9 @@ fn progress(now: Monotonic, node: &NodeFacts, entry: Option<&Entry>) -> Progress
 
 /// The node that has replaced a lost primary. The lost one follows it when it returns.
 fn successor(view: &ClusterView, lost: &NodeFacts) -> Option<NodeId> {
+    if !lost.slots.is_empty() {
+        return None;
+    }
     let has_taken_over = |node: &&NodeFacts| node.shard_id == lost.shard_id && !node.slots.is_empty();
-    view.nodes.iter().find(has_taken_over).filter(|_| lost.slots.is_empty()).map(|node| node.id)
+    view.nodes.iter().find(has_taken_over).map(|node| node.id)
 }

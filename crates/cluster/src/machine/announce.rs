@@ -168,8 +168,12 @@ impl Announcements {
     /// safe to announce. Otherwise a crash could undo a promotion, and the slots would have no owner.
     pub fn update(&self, state: &State, about: NodeKey, granted: &[u16]) -> Option<Body> {
         let is_me = about == state.myself();
-        let node = state.node(about).filter(|_| !is_me || self.image == self_image(state))?;
-        let granted = granted.iter().copied().filter(|_| is_me).collect();
+        let node = state.node(about)?;
+        if is_me && self.image != self_image(state) {
+            return None;
+        }
+        let granted = if is_me { granted } else { &[] };
+        let granted = granted.iter().copied().collect();
         let slots = Arc::new(node.slots().minus(state.slots().unclaimed()).union(&granted));
         Some(Body::Update { node: node.id, config_epoch: node.config_epoch, slots })
     }

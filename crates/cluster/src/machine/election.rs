@@ -441,7 +441,9 @@ impl Election {
 
     /// Records the length of the pause that a primary of Shoal names.
     fn record_pause(&mut self, state: &State, sender: NodeKey, pause_ms: u64) {
-        if let Some(manual) = self.manual.as_mut().filter(|_| state.my_primary() == Some(sender)) {
+        if let Some(manual) = &mut self.manual
+            && state.my_primary() == Some(sender)
+        {
             manual.pause_ms = Some(pause_ms);
         }
     }

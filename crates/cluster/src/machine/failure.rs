@@ -193,7 +193,10 @@ pub(super) fn learn_report(
         true => !node.is_failed() || node.failure_reports.len() < REPORTS_OF_FAILED_MAX,
         false => !node.failure_reports.is_empty(),
     };
-    state.node(about).filter(is_news).filter(|_| about != state.myself())?;
+    if about == state.myself() {
+        return None;
+    }
+    state.node(about).filter(is_news)?;
     let now = state.now();
     let validity_ms = report_validity_ms(state);
     let reports = &mut state.node_mut(about)?.failure_reports;

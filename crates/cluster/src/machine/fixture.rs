@@ -68,8 +68,16 @@ pub fn in_epoch(node: u32, current_epoch: u64) -> Header {
 }
 
 pub fn entry(node: u32, flags: NodeFlags) -> GossipEntry {
-    let (node, host, port, bus_port) = (id(node), format!("10.0.0.{node}").into(), 6379, 16379);
-    GossipEntry { node, ping_sent_s: 0, pong_received_s: 0, host, port, bus_port, flags, other_port: 0 }
+    GossipEntry {
+        node: id(node),
+        ping_sent_s: 0,
+        pong_received_s: 0,
+        host: format!("10.0.0.{node}").into(),
+        port: 6379,
+        bus_port: 16379,
+        flags,
+        other_port: 0,
+    }
 }
 
 /// The status of a replica with this offset. Its link to the primary has just broken.

@@ -158,7 +158,9 @@ impl Gossip {
         if node.capabilities.has(Capability::Extensions) {
             extensions.human_name = state.config().announce_human_name.clone();
             // Redis would log a warning for each message. A node of Valkey shows itself by its own zone.
-            extensions.zone = state.config().zone.clone().filter(|_| node.is_shoal() || node.zone.is_some());
+            if node.is_shoal() || node.zone.is_some() {
+                extensions.zone = state.config().zone.clone();
+            }
             let now = state.now();
             // The random start gives every forgotten node a chance to be in a message.
             let surplus = self.forgotten.len().saturating_sub(MAX_FORGOTTEN_TOLD);
@@ -172,7 +174,9 @@ impl Gossip {
             extensions.is_durable = node.is_shoal() && state.config().is_durable;
             extensions.last_ratification = if node.is_shoal() { state.last_ratification() } else { 0 };
         }
-        extensions.client = state.config().announce_client.clone().filter(|_| node.is_shoal());
+        if node.is_shoal() {
+            extensions.client = state.config().announce_client.clone();
+        }
         extensions
     }
 
@@ -289,7 +293,7 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
         || (header.extensions_understood && extensions.hostname.is_none());
     let Some(node) = state.node_mut(sender) else { return };
     // The shard of a replica is always that of its primary.
-    let shard_id = extensions.shard_id.filter(|_| node.primary.is_none());
+    let shard_id = if node.primary.is_none() { extensions.shard_id } else { None };
     let before = node.capabilities;
     node.capabilities.set(Capability::Extensions, takes_extensions);
     for (capability, first_version) in crate::wire::CAPABILITY_VERSIONS {

@@ -113,7 +113,10 @@ impl HandOver {
     /// Handles the confirmation of the executor that writes have stopped.
     /// Returns `None` if that pause is over.
     pub fn on_paused(&mut self, ticket: u64, offset: u64) -> Option<Effect> {
-        let pause = self.pause.as_mut().filter(|_| ticket == self.ticket)?;
+        if ticket != self.ticket {
+            return None;
+        }
+        let pause = self.pause.as_mut()?;
         pause.offset = Some(offset);
         Some(Effect::Ping(pause.replica))
     }

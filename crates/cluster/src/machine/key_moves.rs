@@ -172,7 +172,10 @@ impl KeyMoves {
 pub(super) fn resume(state: &mut State, moves: &[KeyMove]) {
     for &KeyMove { slot, side, other } in moves {
         let other = state.nodes().find(&other).filter(|&key| key != state.myself());
-        let Some(other) = other.filter(|_| state.me().is_primary()) else { continue };
+        let Some(other) = other else { continue };
+        if !state.me().is_primary() {
+            continue;
+        }
         if side == MoveSide::Taken {
             record_end(state, slot, other, true);
         }
@@ -268,7 +271,7 @@ fn follow_successors(state: &mut State) {
 fn review_ended(state: &mut State) {
     for (slot, ended) in std::mem::take(state.slots_mut().ended_moves_mut()) {
         let slots = state.slots();
-        let source = slots.importing().get(&slot).copied().filter(|_| ended.is_taken);
+        let source = if ended.is_taken { slots.importing().get(&slot).copied() } else { None };
         let is_given_up = slots.owner(slot).is_none() || slots.unclaimed().contains(slot);
         let matters =
             |&key: &NodeKey| state.node(key).is_some_and(|node| !node.is_failed() || node.has_slots());

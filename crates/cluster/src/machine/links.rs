@@ -217,8 +217,8 @@ impl Links {
     /// Handles the refusal of an outgoing link. `by_peer` means that the operating system of the peer refused
     /// it.
     pub fn on_refused(&mut self, state: &mut State, id: LinkId, by_peer: bool) -> Option<Effect> {
-        let key = self.on_link_lost(state, id)?.node.filter(|_| by_peer)?;
-        self.death_signs.record_refusal(state, key)
+        let key = self.on_link_lost(state, id)?.node?;
+        if by_peer { self.death_signs.record_refusal(state, key) } else { None }
     }
 
     /// Handles a link that broke, or that was closed because its send buffer exceeded the limit.
@@ -281,7 +281,8 @@ impl Links {
     pub fn identify(&mut self, state: &mut State, id: LinkId, header: &Header) -> Option<NodeKey> {
         let bound = self.links.get(&id)?.node;
         let sender = match bound.and_then(|key| state.node(key)).filter(|node| !node.is_in_handshake()) {
-            Some(node) => bound.filter(|_| node.id == header.sender)?,
+            Some(node) if node.id == header.sender => bound?,
+            Some(_) => return None,
             None => state.nodes().find(&header.sender)?,
         };
         let now = state.now();
@@ -330,7 +331,7 @@ impl Links {
         let was_lost = node.flags.has(NodeFlags::NO_ADDRESS);
         if id != header.sender {
             self.close(state, link);
-            if let Some(node) = state.node_mut(key).filter(|_| !was_lost) {
+            if !was_lost && let Some(node) = state.node_mut(key) {
                 node.flags.set(NodeFlags::NO_ADDRESS);
                 let text = format!(
                     "PONG contains mismatching sender ID. Node {} answers at {}:{}, the address of node {id}.",
@@ -342,7 +343,7 @@ impl Links {
             }
             return Peer::Wrong(None);
         }
-        if let Some(node) = state.node_mut(key).filter(|_| was_lost) {
+        if was_lost && let Some(node) = state.node_mut(key) {
             node.flags.clear(NodeFlags::NO_ADDRESS);
             state.changed();
         }
@@ -392,7 +393,7 @@ impl Links {
     pub fn begin_ping(&self, state: &mut State, link: LinkId) -> bool {
         let now = state.now();
         let may_send = !state.is_silent();
-        if let Some(node) = self.node(link).filter(|_| may_send).and_then(|key| state.node_mut(key)) {
+        if may_send && let Some(node) = self.node(link).and_then(|key| state.node_mut(key)) {
             // If an earlier ping has no answer yet, its time stays.
             node.ping_sent.get_or_insert(now);
             node.last_ping = Some(now);
@@ -586,7 +587,8 @@ pub(super) fn to_siblings(state: &State) -> Vec<LinkId> {
 /// state of this node. A peer that reads this answer last would use the old state until the next ping.
 pub(super) fn for_announcement(state: &State) -> Vec<LinkId> {
     let both = |(key, node): (NodeKey, &Node)| {
-        [state.open_link(key), node.accepted_link.filter(|_| state.config().announces_shoal)]
+        let accepted = if state.config().announces_shoal { node.accepted_link } else { None };
+        [state.open_link(key), accepted]
     };
     peers(state).flat_map(both).flatten().collect()
 }

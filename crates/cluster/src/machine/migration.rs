@@ -46,7 +46,10 @@ impl ReplicaMigration {
 
     /// Looks for primaries without replicas, and moves if it is the turn of this node.
     pub fn help_orphan(&mut self, state: &mut State, is_cluster_ok: bool) -> Option<Effect> {
-        let my_primary = state.my_primary().filter(|_| state.config().allow_replica_migration)?;
+        if !state.config().allow_replica_migration {
+            return None;
+        }
+        let my_primary = state.my_primary()?;
         let working = working_replicas(state);
         let count = |key| working.get(&key).copied().unwrap_or(0);
         let most = working.values().copied().max().unwrap_or(0);
@@ -62,8 +65,10 @@ impl ReplicaMigration {
         let is_candidate = |node: &Node| node.primary.is_some_and(|primary| count(primary) == most);
         let smallest =
             state.nodes().iter().filter(|(_, node)| is_candidate(node)).map(|(_, node)| node.id).min();
-        let target = target.filter(|_| smallest == Some(state.me().id))?;
-        decide_to_follow(state, "Migrating to orphaned master", target)
+        if smallest != Some(state.me().id) {
+            return None;
+        }
+        decide_to_follow(state, "Migrating to orphaned master", target?)
     }
 
     /// Records since when each primary has no replicas.

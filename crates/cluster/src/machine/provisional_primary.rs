@@ -123,7 +123,10 @@ pub(super) fn replaces_primaries(state: &State) -> bool {
 /// Returns the slots that the elected provisional primary claims.
 /// `None` if the attempt is over, or its epoch is too old.
 pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<SlotSet> {
-    let primary = state.my_primary_node().filter(|_| state.provisional_primary() == Some(state.myself()))?;
+    if state.provisional_primary() != Some(state.myself()) {
+        return None;
+    }
+    let primary = state.my_primary_node()?;
     if safe.reserved_epoch <= primary.config_epoch.max(state.me().config_epoch) {
         state.set_provisional_primary(None);
         return None;
@@ -139,7 +142,10 @@ pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<Slot
 /// Returns a newer primary of this shard that no loss of slots leads to.
 /// A provisional primary can leave slots with the old primary, and can have none itself.
 fn successor(state: &State) -> Option<NodeKey> {
-    let head = state.node(state.nodes().my_shard()).filter(|_| !state.me().has_slots())?;
+    if state.me().has_slots() {
+        return None;
+    }
+    let head = state.node(state.nodes().my_shard())?;
     let is_newer = |(_, node): &(NodeKey, &Node)| {
         node.is_primary()
             && node.shard_id == head.shard_id

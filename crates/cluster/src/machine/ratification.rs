@@ -229,7 +229,9 @@ pub(super) fn see_demotion(state: &mut State, key: NodeKey) {
     let slots = predecessors(state)
         .find(|(other, _)| *other == key)
         .map(|(_, node)| node.slots().union(&state.vacated()));
-    if let Some(slots) = slots.filter(|_| state.me().is_provisional) {
+    if let Some(slots) = slots
+        && state.me().is_provisional
+    {
         record_situation("a predecessor with slots follows a provisional primary", || true);
         state.set_vacated(slots);
     }
@@ -269,8 +271,12 @@ fn is_complete(state: &State, leftovers: &SlotSet, answers: impl Fn(NodeKey, &No
         tally.nodes += 1;
         tally.answers += usize::from(has_answered);
         let epoch = Some(node.config_epoch);
-        tally.owner_epoch = tally.owner_epoch.max(epoch.filter(|_| node.has_slots()));
-        tally.leader_epoch = tally.leader_epoch.max(epoch.filter(|_| has_answered && node.is_primary()));
+        if node.has_slots() {
+            tally.owner_epoch = tally.owner_epoch.max(epoch);
+        }
+        if has_answered && node.is_primary() {
+            tally.leader_epoch = tally.leader_epoch.max(epoch);
+        }
         tally.is_exempt |= node.is_primary() && node.capabilities.lacks(Capability::SafeSlots);
     }
     shards.values().all(|tally| {

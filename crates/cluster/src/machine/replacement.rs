@@ -58,7 +58,10 @@ impl Replacement {
 
     /// Whether this replica may start an election although its primary has not failed.
     pub fn is_agreed(&self, state: &State, status: &NodeStatus) -> bool {
-        let Some(primary) = state.my_primary().filter(|_| self.is_wanted) else { return false };
+        if !self.is_wanted {
+            return false;
+        }
+        let Some(primary) = state.my_primary() else { return false };
         let agrees = |node: &Node| node.wants_replacement && node.is_up();
         let others = state.nodes().replicas_of(primary).filter(|(_, node)| agrees(node));
         1 + others.count() > status.members / 2

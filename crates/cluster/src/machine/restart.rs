@@ -172,8 +172,10 @@ impl RestartCheck {
     /// The offset that belongs to this report. An import can extend the stream after a handover, but adds no
     /// writes of clients.
     pub fn offset_of_copy(&self, status: &NodeStatus) -> u64 {
-        let handed_over_at = self.handed_over_at.filter(|_| !status.has_caught_up);
-        status.replication_offset.min(handed_over_at.unwrap_or(u64::MAX))
+        match self.handed_over_at {
+            Some(handed_over_at) if !status.has_caught_up => status.replication_offset.min(handed_over_at),
+            _ => status.replication_offset,
+        }
     }
 
     /// Updates the stage.

@@ -108,7 +108,7 @@ fn loaded_node(rng: &mut Rng, now: Monotonic, line: &SavedNode) -> Node {
     node.config_epoch = line.config_epoch;
     node.failed_at = now;
     // The saved times of pings and pongs have no meaning after a restart.
-    node.ping_sent = Some(now).filter(|_| line.ping_sent_ms != 0);
-    node.pong_received = Some(now).filter(|_| line.pong_received_ms != 0);
+    node.ping_sent = (line.ping_sent_ms != 0).then_some(now);
+    node.pong_received = (line.pong_received_ms != 0).then_some(now);
     node
 }

@@ -222,7 +222,8 @@ impl SlotClaims {
     /// case a majority of the primaries votes first. This continues until a majority agrees, or until other
     /// nodes own the slots.
     pub fn reclaim(&mut self, state: &mut State, slots: SlotRanges, above: Option<u64>) -> bool {
-        let Some(above) = above.filter(|_| state.me().is_primary()) else {
+        let above = if state.me().is_primary() { above } else { None };
+        let Some(above) = above else {
             finish_reclaim(state, slots, None);
             return false;
         };
@@ -512,8 +513,8 @@ impl SlotClaims {
         let may_reclaim = self.is_all_reclaimed(state, |agreement| agreed_epoch(agreement).is_some());
         let mut agreed = Vec::new();
         self.claims.retain(|agreement| {
-            let is_let = may_reclaim || matches!(agreement.purpose, Purpose::Take { .. });
-            let epoch = agreed_epoch(agreement).filter(|_| is_let);
+            let may_end = may_reclaim || matches!(agreement.purpose, Purpose::Take { .. });
+            let epoch = if may_end { agreed_epoch(agreement) } else { None };
             agreed.extend(epoch.map(|epoch| (agreement.purpose.clone(), epoch)));
             epoch.is_none()
         });

@@ -63,7 +63,10 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
 /// In a cluster that heals itself, the former primary can be a spare by now.
 /// No step lets an owner of slots follow a spare.
 pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
-    let Some(primary) = header.primary.filter(|_| header.shoal_version > 0) else { return false };
+    if header.shoal_version == 0 {
+        return false;
+    }
+    let Some(primary) = header.primary else { return false };
     let nodes = state.nodes();
     let Some(sender) = nodes.find(&header.sender).filter(|&key| state.votes(key)) else { return false };
     let Some(owner) = nodes.get(sender) else { return false };

@@ -445,7 +445,9 @@ fn views_render_as_redis_prints() {
     let action = SetSlotAction::Migrating(name(1));
     let view = bench.command(ClusterCommand::SetSlot { slot: 0, action, keys_in_slot: 1 }).view();
     let text = view.nodes_text(crate::ClientNetwork::default());
-    let (line, id, other) = (text.lines().next().unwrap(), id(0), id(1));
+    let line = text.lines().next().unwrap();
+    let other = id(1);
+    let id = id(0);
     let start = format!("{id} 10.0.0.0:6379@16379 myself,master - 0 0 1 connected 0 3 6 ");
     assert!(line.starts_with(&start) && line.ends_with(&format!(" 16383 [0->-{other}]")), "{line}");
     let replica = text.lines().nth(3).unwrap();

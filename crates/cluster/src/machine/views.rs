@@ -89,7 +89,10 @@ impl Views {
         let interval_ms = state.nodes().len() as u64 / NODES_PER_MS;
         let is_urgent =
             self.was_ok != is_ok || self.standing.as_ref() != Some(standing) || !state.actions().is_empty();
-        let Some(at) = self.published_at.filter(|_| !is_urgent) else { return false };
+        if is_urgent {
+            return false;
+        }
+        let Some(at) = self.published_at else { return false };
         let next = at.plus_ms(interval_ms);
         let may_wait = state.now() < next;
         if may_wait {
@@ -135,10 +138,10 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         id: node.id,
         shard_id: node.shard_id,
         host,
-        hostname: node.hostname.clone().filter(|_| !is_hidden),
+        hostname: if is_hidden { None } else { node.hostname.clone() },
         human_name: node.human_name.clone(),
         zone: node.zone.clone(),
-        client: node.client.clone().filter(|_| !is_hidden),
+        client: if is_hidden { None } else { node.client.clone() },
         port,
         other_port,
         bus_port,

@@ -399,7 +399,9 @@ impl Export {
                 self.fail("Slots are no longer owned by myself".to_owned(), outputs);
             }
             SlotsOf::Mine | SlotsOf::Partly => {
-                if let Some(epoch_max) = granted.filter(|_| self.is_target_gone) {
+                if let Some(epoch_max) = granted
+                    && self.is_target_gone
+                {
                     outputs.push(ExportOutput::Revoke { epoch_max });
                     self.fail(
                         "The target node failed when it was about to take the slots".to_owned(),

@@ -241,7 +241,8 @@ impl NodeTable {
 
     /// This node's primary, if this node is a replica that knows it.
     pub fn my_primary(&self) -> Option<NodeKey> {
-        self.me().primary.filter(|_| self.me().is_replica())
+        let me = self.me();
+        if me.is_replica() { me.primary } else { None }
     }
 
     /// This node's primary, or else this node.

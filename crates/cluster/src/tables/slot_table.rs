@@ -175,9 +175,9 @@ impl SlotTable {
     ) -> Option<NodeKey> {
         slots.iter().find_map(|slot| {
             let owner = self.owner(slot).filter(|&owner| owner != sender)?;
-            let is_newer = match self.granted_with(slot).filter(|_| owner == nodes.myself()) {
-                Some(claimed_with) => claimed_with > epoch,
-                None => !self.unclaimed.contains(slot) && nodes.config_epoch(owner) > epoch,
+            let is_newer = match self.granted_with(slot) {
+                Some(claimed_with) if owner == nodes.myself() => claimed_with > epoch,
+                _ => !self.unclaimed.contains(slot) && nodes.config_epoch(owner) > epoch,
             };
             is_newer.then_some(owner)
         })

@@ -59,7 +59,7 @@ impl ClusterView {
             }
             slots.iter().filter_map(|(&slot, &key)| Some((slot, self.node(key)?.id))).collect()
         };
-        let follows = primary.filter(|_| node.flags.has(NodeFlags::REPLICA));
+        let follows = if node.flags.has(NodeFlags::REPLICA) { primary } else { None };
         let saved = SavedNode {
             id: node.id,
             host: node.host_for(network).into(),

@@ -200,7 +200,13 @@ fn extension_data(
         EXTENSION_CLIENT_IPV6 => client.ipv6 = address::<Ipv6Addr>(data.bytes)?,
         EXTENSION_CLIENT_PORT => client.port = data.padded_port()?,
         EXTENSION_CLIENT_TLS_PORT => client.tls_port = data.padded_port()?,
-        EXTENSION_CLIENT_PORTS => (client.port, client.tls_port) = (data.u16()?, data.u16()?),
+        EXTENSION_CLIENT_PORTS => {
+            // Both ports are read first, so that an error changes nothing.
+            let port = data.u16()?;
+            let tls_port = data.u16()?;
+            client.port = port;
+            client.tls_port = tls_port;
+        }
         EXTENSION_PRIORITY => extensions.replica_priority = Some(data.u32()?),
         EXTENSION_CLUSTER_ID => extensions.cluster_id = Some(data.u64()?),
         EXTENSION_CLUSTER_NAME => extensions.cluster_name = text(data.bytes)?,

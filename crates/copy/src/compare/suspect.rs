@@ -50,10 +50,10 @@ impl Suspect {
     pub fn verdict(&self, tolerance_ms: u64) -> Verdict {
         let last = self.seen.each_ref().map(|seen| seen.last().copied().flatten());
         let has_rested = self.seen.iter().any(|seen| seen.len() == 1);
-        match difference(last, tolerance_ms).filter(|_| has_rested) {
-            Some(difference) => Verdict::Different(difference),
-            None if self.has_followed => Verdict::Following,
-            None => Verdict::Unsettled,
+        match difference(last, tolerance_ms) {
+            Some(difference) if has_rested => Verdict::Different(difference),
+            _ if self.has_followed => Verdict::Following,
+            _ => Verdict::Unsettled,
         }
     }
 }

@@ -87,7 +87,8 @@ impl Step {
             let slot = key_slot(key);
             is_split |= *first.get_or_insert(slot) != slot;
         });
-        Self { command, slot: first.filter(|_| !is_split), call }
+        let slot = if is_split { None } else { first };
+        Self { command, slot, call }
     }
 
     /// `words` begin with the name of the command.

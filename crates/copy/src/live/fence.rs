@@ -228,7 +228,9 @@ impl Fence {
     fn configure_replicas(&mut self, mut change: impl FnMut(&mut Link, &Address) -> Outcome) {
         let mut waiting = std::mem::take(&mut self.replicas);
         let mut seen = BTreeSet::new();
-        while let Some(shard) = waiting.pop().filter(|_| seen.len() < REPLICAS_MAX) {
+        while seen.len() < REPLICAS_MAX
+            && let Some(shard) = waiting.pop()
+        {
             let address = &shard.address;
             if !seen.insert(address.to_string()) || self.missed.contains(&address.to_string()) {
                 continue;

@@ -171,7 +171,8 @@ fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copi
             }
             // A snapshot can have hidden keys of slots that have left.
             let is_own = !file.place.is_of_cluster || file.place.held.contains(key_slot(key));
-            filter.database(database).filter(|_| is_own && filter.has_key(file.place.part, key))
+            let own_database = filter.database(database)?;
+            (is_own && filter.has_key(file.place.part, key)).then_some(own_database)
         };
         let left_out = move |database, key: &[u8]| {
             let is_chosen = filter.database(database).is_some() && filter.choice.has_key(key);

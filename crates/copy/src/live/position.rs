@@ -226,8 +226,8 @@ impl MinReplicas {
 impl Place {
     /// A place without an offset, in the stream of a shard whose slots rest.
     pub fn of_shard(shard: &Shard, is_marked: bool) -> Self {
-        let marked =
-            shard.slots.clone().filter(|_| is_marked).map(|own| Holding { own, ..Holding::default() });
+        let marked_slots = if is_marked { shard.slots.clone() } else { None };
+        let marked = marked_slots.map(|own| Holding { own, ..Holding::default() });
         Self {
             part: shard.part,
             is_of_cluster: shard.slots.is_some(),

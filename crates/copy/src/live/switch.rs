@@ -197,9 +197,8 @@ impl Switcher<'_, '_> {
             ));
         }
         // Redis 7.0 needs that setting, and cannot hold these times in any case.
-        if let Some(text) = hidden_expiry(source)?
-            .or(hidden_expiry(destination)?)
-            .filter(|_| !self.writer().destination.is_foreign())
+        if let Some(text) = hidden_expiry(source)?.or(hidden_expiry(destination)?)
+            && !self.writer().destination.is_foreign()
         {
             return Err(refusal(&text));
         }
@@ -317,10 +316,12 @@ impl Switcher<'_, '_> {
             return Ok(steps);
         }
         self.writer().write(&steps, CopyState::Following, None)?;
-        match self.writer().refused_library.take().filter(|_| !self.request.0.options.is_forced) {
-            Some(text) => Err(refusal(&format!("{text}\n--force switches without it."))),
-            None => Ok(Vec::new()),
+        if let Some(text) = self.writer().refused_library.take()
+            && !self.request.0.options.is_forced
+        {
+            return Err(refusal(&format!("{text}\n--force switches without it.")));
         }
+        Ok(Vec::new())
     }
 
     fn require_same_pool(&self) -> Switching {
@@ -486,8 +487,8 @@ impl Following for Switcher<'_, '_> {
             self.request =
                 (request.ok_or_else(|| refusal("`shoal copy switch` was interrupted."))?, Instant::now());
         }
-        if let Some(fence) =
-            self.fence.as_mut().filter(|_| self.paused_at.is_some_and(|at| at.elapsed() >= RENEWAL_TIME))
+        if let Some(fence) = &mut self.fence
+            && self.paused_at.is_some_and(|at| at.elapsed() >= RENEWAL_TIME)
         {
             fence.pause()?;
             self.paused_at = Some(Instant::now());

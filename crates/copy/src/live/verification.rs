@@ -119,7 +119,10 @@ impl Verification {
     /// Without `is_exact`, any changed key can differ.
     pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
         self.take_changed(copy);
-        let found = self.found.take().filter(|_| is_exact || !self.has_unknown);
+        let mut found = self.found.take();
+        if !is_exact && self.has_unknown {
+            found = None;
+        }
         let choice = self.choice.clone();
         let unsettled = Vec::from_iter(std::mem::take(&mut self.unsettled));
         let has_unknown = self.has_unknown;
@@ -130,7 +133,8 @@ impl Verification {
             let mut compared = if is_prepared { found.different.len() as u64 } else { found.compared };
             let mut different = Vec::from_iter(found.different);
             let mut has_skipped = is_prepared && has_unknown;
-            let mut rest = unsettled.chunks(READ_TOGETHER).filter(|_| is_prepared).peekable();
+            let to_compare = if is_prepared { unsettled.as_slice() } else { &[] };
+            let mut rest = to_compare.chunks(READ_TOGETHER).peekable();
             while let Some(keys) = rest.next_if(|_| !is_exact || began_at.elapsed() < PAUSED_TIME) {
                 let chosen = if is_exact { without_large(&mut sides[1], keys)? } else { keys.to_vec() };
                 different.extend(differing(sides, &chosen)?);
@@ -194,7 +198,9 @@ fn compare_all(sides: &mut [Side; 2], choice: Choice, wait: Duration) -> Outcome
     let mut found = Found::default();
     let mut see = |Finding { database, name, difference, .. }| {
         let is_kept = difference.is_some() && found.different.len() <= DIFFERENT_MAX;
-        found.different.extend(database.filter(|_| is_kept).map(|database| (database, name)));
+        if is_kept && let Some(database) = database {
+            found.different.insert((database, name));
+        }
     };
     let summary = compare::everything(sides, &options, &Operator::default(), &mut see)?;
     if found.different.len() > DIFFERENT_MAX {

@@ -53,8 +53,11 @@ fn redis_version(side: &mut Side) -> Outcome<Option<(u32, u32)>> {
     let Some(shard) = side.serving().pop() else { return Ok(None) };
     let info = side.at(&shard, |link| Ok(link.client.text(&["INFO", "server"])?))?;
     let is_redis = ["shoal_version", "valkey_version"].iter().all(|field| info_field(&info, field).is_none());
+    if !is_redis {
+        return Ok(None);
+    }
     let mut numbers = info_field(&info, "redis_version").unwrap_or_default().split('.').flat_map(str::parse);
-    Ok(numbers.next().zip(numbers.next()).filter(|_| is_redis))
+    Ok(numbers.next().zip(numbers.next()))
 }
 
 fn has_compatibility(side: &mut Side, wanted: u16) -> Outcome<bool> {

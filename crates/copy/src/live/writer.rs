@@ -74,7 +74,8 @@ impl Writer {
 
     pub fn read(&mut self) -> Outcome {
         self.stored = self.persist(Destination::read)?;
-        (self.position, self.peer) = (Position::of(self.record())?, self.record().peer.clone());
+        self.position = Position::of(self.record())?;
+        self.peer = self.record().peer.clone();
         Ok(())
     }
 

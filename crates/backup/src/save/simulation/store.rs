@@ -45,13 +45,15 @@ impl MemoryStore {
         let folder = rng.choose(&[BATCHES, BATCHES, PACKS, SNAPSHOTS, CATALOGS]).unwrap().0;
         let objects = &mut self.0.lock().unwrap().objects;
         let names: Vec<String> = objects.keys().filter(|name| name.starts_with(folder)).cloned().collect();
-        match rng.choose(&names).filter(|_| folder != CATALOGS.0 || names.len() > 2) {
+        let chosen = rng.choose(&names);
+        let may_harm = folder != CATALOGS.0 || names.len() > 2;
+        match chosen {
             Some(name) if folder != CATALOGS.0 && rng.chance(1, 3) => {
                 objects.get_mut(name).unwrap().pop();
                 format!("{name} is damaged")
             }
-            Some(name) => format!("{} is deleted", objects.remove_entry(name).unwrap().0),
-            None => "nothing is deleted".to_owned(),
+            Some(name) if may_harm => format!("{} is deleted", objects.remove_entry(name).unwrap().0),
+            _ => "nothing is deleted".to_owned(),
         }
     }
 

@@ -114,7 +114,9 @@ impl ClusterMachine {
     fn close_links(&mut self, name: &NodeName, to: bool, from: bool) -> Outcome {
         let node =
             self.lookup(name).and_then(|key| self.state.node(key)).ok_or_else(|| unknown_node(name))?;
-        let links = [node.link.filter(|_| to), node.accepted_link.filter(|_| from)];
+        let outgoing = if to { node.link } else { None };
+        let accepted = if from { node.accepted_link } else { None };
+        let links = [outgoing, accepted];
         self.carry_out(links.into_iter().flatten().map(Effect::Close));
         Ok(())
     }
@@ -136,7 +138,9 @@ impl ClusterMachine {
         if let Some(node) = added.and_then(|key| self.state.node_mut(key)) {
             node.is_sought = is_sought;
         }
-        if let Some(key) = added.filter(|_| !self.state.is_silent()) {
+        if let Some(key) = added
+            && !self.state.is_silent()
+        {
             self.links.connect(&mut self.state, key);
         }
     }

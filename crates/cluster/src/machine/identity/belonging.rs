@@ -57,7 +57,7 @@ impl Belonging {
 
     /// The name for nodes.conf.
     pub fn lasting_name(&self) -> Option<&Arc<str>> {
-        self.name().filter(|_| !self.is_name_tentative)
+        if self.is_name_tentative { None } else { self.name() }
     }
 
     /// Takes the name of the directive, unless this node has one.
@@ -94,7 +94,10 @@ impl Belonging {
     /// the originals.
     pub fn fork(&mut self, state: &mut State) -> bool {
         let config = Arc::clone(state.config());
-        let Some(name) = config.name.as_ref().filter(|_| config.forks) else { return false };
+        if !config.forks {
+            return false;
+        }
+        let Some(name) = &config.name else { return false };
         if self.name.as_ref() == Some(name) {
             state.log(
                 LogLevel::Notice,

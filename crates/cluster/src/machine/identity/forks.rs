@@ -18,7 +18,8 @@ pub(super) struct Forks {
 
 impl Forks {
     pub fn is_repeated(&mut self, state: &State, header: &Header, fork_id: Option<u64>) -> bool {
-        if let Some(fork_id) = fork_id.filter(|_| state.nodes().find(&header.sender).is_some())
+        if let Some(fork_id) = fork_id
+            && state.nodes().find(&header.sender).is_some()
             && *self.first.entry(header.sender).or_insert(fork_id) != fork_id
         {
             self.repeated.insert(header.sender, header.process);

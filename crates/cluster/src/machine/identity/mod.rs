@@ -134,7 +134,7 @@ impl Identity {
         extensions.cluster_name = self.belonging.name().cloned();
         extensions.fork_id = self.fork_id;
         let is_of_operator = receiver.is_some_and(|node| node.flags.has(NodeFlags::MEET) && !node.is_sought);
-        extensions.join_digest = self.join_digest.filter(|_| !is_of_operator);
+        extensions.join_digest = if is_of_operator { None } else { self.join_digest };
     }
 
     /// Gives the cluster an ID, unless it has one.
@@ -224,9 +224,10 @@ impl Identity {
                 .for_each(|cluster_id| self.belonging.adopt_cluster_id(state, cluster_id));
             return true;
         }
-        let Some(cluster_id) = extensions.cluster_id.filter(|_| self.belonging.cluster_id().is_none()) else {
+        if self.belonging.cluster_id().is_some() {
             return true;
-        };
+        }
+        let Some(cluster_id) = extensions.cluster_id else { return true };
         // A cluster calls the addresses of its lost nodes. Such an address may now belong to a new cluster.
         let is_named = self.belonging.name().is_some();
         let is_doubtful =
@@ -269,7 +270,7 @@ impl Identity {
         match self
             .old_peers
             .as_ref()
-            .map(|old_peers| old_peers.finding(state.now(), (state.me().id, self.process)))
+            .map(|old_peers| old_peers.finding(state.now(), state.me().id, self.process))
         {
             Some(Finding::Admitted) => self.admit(state),
             Some(Finding::Moved) => {

@@ -100,8 +100,9 @@ impl OldPeers {
         self.places()
     }
 
-    /// `own` is the ID of this node and the number of its process.
-    pub fn finding(&self, now: Monotonic, own: (NodeId, u64)) -> Finding {
+    /// `own_id` is the ID of this node, and `own_process` is the number of its process.
+    pub fn finding(&self, now: Monotonic, own_id: NodeId, own_process: u64) -> Finding {
+        let own = (own_id, own_process);
         let answer_of = |node: &Known| self.answers.get(&node.place).filter(|(id, _)| *id == node.id);
         // The other nodes of a machine that has stayed would answer in both cases.
         let has_stayed = self.known.iter().any(|node| answer_of(node) == Some(&own));
@@ -118,17 +119,18 @@ impl OldPeers {
         {
             return Finding::Admitted;
         }
-        if is_over && running.is_empty() {
-            return if has_stayed { Finding::Admitted } else { Finding::Moved };
+        if !is_over {
+            return Finding::Open;
         }
-        running.first().filter(|_| is_over).map_or(Finding::Open, |(Known { place: (host, _), port, .. }, _)| {
-            Finding::Copy(format!(
-                "This node waits, because its cluster still runs at {host}:{port}, and cluster-join leads to none of its \
-                 nodes. If the directory is a copy, start all copies with a new cluster-name and cluster-fork yes (shoal \
-                 up --name NAME --fork). Otherwise add that address to cluster-join, or stop the old nodes and restart \
-                 this one."
-            ))
-        })
+        let Some((Known { place: (host, _), port, .. }, _)) = running.first() else {
+            return if has_stayed { Finding::Admitted } else { Finding::Moved };
+        };
+        Finding::Copy(format!(
+            "This node waits, because its cluster still runs at {host}:{port}, and cluster-join leads to none of its \
+             nodes. If the directory is a copy, start all copies with a new cluster-name and cluster-fork yes (shoal \
+             up --name NAME --fork). Otherwise add that address to cluster-join, or stop the old nodes and restart \
+             this one."
+        ))
     }
 
     /// Whether the addresses alone show that the list leads to the old peers.

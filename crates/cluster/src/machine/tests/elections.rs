@@ -131,7 +131,7 @@ fn siblings(priorities: [u32; 2], offsets: [u64; 2], is_shoal: bool) -> Bench {
     let primary = Some(id(0));
     let shoal_version = u8::from(is_shoal);
     let header = Header { primary, replication_offset: offsets[1], shoal_version, ..header(4) };
-    let replica_priority = Some(priorities[1]).filter(|_| is_shoal);
+    let replica_priority = is_shoal.then_some(priorities[1]);
     bench.receive(header, Body::Pong(extended(Extensions { replica_priority, ..Extensions::default() })));
     bench.fail(0);
     bench

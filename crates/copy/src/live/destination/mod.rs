@@ -121,7 +121,10 @@ pub(super) fn status_of(link: &mut Link) -> Outcome<Option<Status>> {
 
 /// The record of a side that may be no destination, without a lock.
 pub(super) fn record_of(side: &mut Side) -> Option<CopyRecord> {
-    let shard = side.serving().into_iter().next().filter(|_| side.topology.parts.len() == 1)?;
+    let shard = side.serving().into_iter().next()?;
+    if side.topology.parts.len() != 1 {
+        return None;
+    }
     let read = |link: &mut Link| status_of(link)?.map_or_else(|| Ok(foreign::status(link)?.0), Ok);
     side.at(&shard, read).ok().map(|status| status.record)
 }
@@ -179,8 +182,11 @@ impl Destination {
 
     /// Makes this process the only writer. With `is_forced`, it replaces a running one.
     pub fn claim(&mut self, is_forced: bool) -> Outcome {
+        if self.kind == Kind::Foreign {
+            return Ok(());
+        }
         let token = self.token;
-        for shard in self.side.serving().iter().filter(|_| self.kind != Kind::Foreign) {
+        for shard in &self.side.serving() {
             self.side.at(shard, |link| {
                 link.client.set_reply_timeout(Some(REPLY_LIMIT)).map_err(ClientError::from)?;
                 claim(link, token, is_forced)
@@ -312,7 +318,10 @@ impl Destination {
     }
 
     pub fn require_database(&mut self, number: u64) -> Outcome {
-        for shard in self.side.serving().iter().filter(|_| number >= self.databases) {
+        if number < self.databases {
+            return Ok(());
+        }
+        for shard in &self.side.serving() {
             if !self.side.at(shard, |link| Ok(link.select(number)? && link.select(0)?))? {
                 let directive = if shard.slots.is_some() { "cluster-databases" } else { "databases" };
                 return Err(ErrorKind::Refused.error(format!(

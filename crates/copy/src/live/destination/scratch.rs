@@ -52,7 +52,7 @@ impl Scratch for EmptyKeys {
         effects.track_changed_keys = true;
         effects.track_events = true;
         let mut reply = Reply::new(&mut output, false);
-        let command = command_of(&request).filter(|_| step.database < keys.database_count());
+        let command = if step.database < keys.database_count() { command_of(&request) } else { None };
         let found = command.and_then(|command| Some((command, shoal_commands::handler(command.id)?)));
         let outcome = found.ok_or(errors::SYNTAX).and_then(|(command, handler)| {
             let mut context = KeyContext {

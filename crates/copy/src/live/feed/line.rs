@@ -128,7 +128,10 @@ impl Line {
             self.detach();
             return Err(error);
         }
-        let Some(address) = self.address.as_ref().filter(|_| self.is_attached()) else { return Ok(()) };
+        let Some(address) = &self.address else { return Ok(()) };
+        if !self.is_attached() {
+            return Ok(());
+        }
         let probe = self.probe.take().map_or_else(|| Probe::open(access, address, self.is_of_cluster), Ok);
         let asked = probe.and_then(|mut probe| probe.ask().map(|()| probe));
         self.probe =
@@ -157,7 +160,7 @@ impl Line {
             self.held_until = Some(Instant::now() + HOLD_TIME);
         }
         let is_idle = reading.entry.own.is_empty() && reading.entry.importing.is_empty();
-        self.idle_from = self.idle_from.or(Some(reading.entry.offset)).filter(|_| is_idle);
+        self.idle_from = if is_idle { self.idle_from.or(Some(reading.entry.offset)) } else { None };
         self.last = reading;
         Ok(())
     }

@@ -97,7 +97,13 @@ impl Feed {
         let has_rounds = !mail.rounds.is_empty();
         mail.rounds.drain(..).for_each(|round| self.merger.add_round(round));
         // The rounds before a halt are still good.
-        mail.halt.clone().filter(|_| self.is_idle && !has_rounds).map_or(Ok(has_rounds), Err)
+        if let Some(halt) = &mail.halt
+            && self.is_idle
+            && !has_rounds
+        {
+            return Err(halt.clone());
+        }
+        Ok(has_rounds)
     }
 
     fn merge(&mut self, position: &mut Position) -> Flow<Batch> {

@@ -121,11 +121,11 @@ impl Recipient for Recording {
         Ok(())
     }
 
-    fn resume_point(&self, (): &mut (), _: bool) -> Outcome<Option<ResumePoint>> {
+    fn resume_point(&self, _: &mut (), _: bool) -> Outcome<Option<ResumePoint>> {
         Ok(if let Wish::Continue(point) = &self.wish { Some(point.clone()) } else { None })
     }
 
-    fn begin(&self, (): (), beginning: Beginning<'_>, is_marked: bool) -> Outcome<SpoolSink> {
+    fn begin(&self, _: (), beginning: Beginning<'_>, is_marked: bool) -> Outcome<SpoolSink> {
         let (start, download) = match beginning {
             Beginning::Continued(replication_id) => (Start { replication_id, origin: None, is_marked }, None),
             Beginning::Snapshot { replication_id, origin, download } => (

@@ -138,9 +138,10 @@ impl Snapshots {
 impl Snapshot {
     /// Waits for at most this time for the end of its download.
     pub fn is_arriving(&self, limit: Duration) -> bool {
-        let Some(download) = self.download.as_ref().filter(|_| self.result.get().is_none()) else {
+        if self.result.get().is_some() {
             return false;
-        };
+        }
+        let Some(download) = &self.download else { return false };
         let result = match download.recv_timeout(limit) {
             Ok(result) => result,
             Err(RecvTimeoutError::Timeout) => return true,

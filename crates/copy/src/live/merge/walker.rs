@@ -208,7 +208,7 @@ impl Sorter {
             Narrowed::Whole(database) => Step::new(command, SlotCommand::of(database as usize, request)),
             Narrowed::Part(step) => step,
         };
-        let slot = step.slot.filter(|_| self.is_of_cluster);
+        let slot = if self.is_of_cluster { step.slot } else { None };
         if slot.is_some_and(|slot| !self.counted.has(slot)) {
             return Ok(());
         }

@@ -162,7 +162,8 @@ impl World {
     }
 
     fn probe(&mut self, has_faults: bool) {
-        let (Some(merger), count) = (&mut self.merger, self.source.shard_count()) else { return };
+        let count = self.source.shard_count();
+        let Some(merger) = &mut self.merger else { return };
         self.readers.follow(self.now_ms, has_faults, &mut self.rng);
         if !self.readers.are_complete() {
             self.probing = None;
@@ -176,7 +177,10 @@ impl World {
         };
         let (round, stages) = self.probing.get_or_insert_with(new);
         let index = self.rng.index(count);
-        let Some(answer) = self.source.answer(index).filter(|_| stages[index] < 2) else { return };
+        let Some(answer) = self.source.answer(index) else { return };
+        if stages[index] >= 2 {
+            return;
+        }
         round.entries[index] = if stages[index] == 0 {
             answer
         } else {

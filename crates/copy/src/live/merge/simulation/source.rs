@@ -210,11 +210,10 @@ impl Source {
     fn shard_of(&self, tag: usize, key: &str) -> usize {
         let owner = self.owners[tag].0;
         let is_open = |one: &&Move| one.tag == tag && !one.is_whole && one.stages[0] != Stage::Open;
-        self.moves
-            .iter()
-            .find(is_open)
-            .filter(|_| !self.shards[owner].data.contains_key(key))
-            .map_or(owner, |one| one.to)
+        match self.moves.iter().find(is_open) {
+            Some(one) if !self.shards[owner].data.contains_key(key) => one.to,
+            _ => owner,
+        }
     }
 
     fn is_locked(&self, tag: usize) -> bool {
