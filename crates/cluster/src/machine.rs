@@ -398,7 +398,10 @@ impl ClusterMachine {
                 let links = Vec::from_iter(state.link_to(node));
                 self.send(links, self.header(), Body::Publish(publication));
             }
-            NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
+            NodeMessage::Sealed { to, bytes } => {
+                let links = links::for_sealed(state, &to);
+                self.send(links, self.header(), Body::Sealed(bytes));
+            }
             NodeMessage::Coordination { to, bytes } => {
                 self.send(self.state.links_to(&to), self.header(), Body::Coordination(bytes));
             }
@@ -472,13 +475,7 @@ impl ClusterMachine {
         } else if let Some(sender) = sender.filter(|&sender| sender != self.state.myself()) {
             self.on_message_of(sender, header, body);
         } else {
-            let id = header.sender;
-            let ignored = match body {
-                Body::Fail { node } => format!("FAIL message from unknown node {id} about {node}"),
-                Body::AuthRequest => format!("vote request from unknown node {id}"),
-                _ => return,
-            };
-            self.state.log(LogLevel::Notice, format!("Ignoring {ignored}"));
+            links::log_unknown_sender(&mut self.state, header.sender, body);
         }
     }
 
@@ -741,19 +738,6 @@ impl ClusterMachine {
             header.replication_offset = self.health.offset_of_copy();
         }
         self.send(Some(link), header, body(messages::Gossip { entries, extensions }));
-    }
-
-    fn send_sealed(&mut self, receivers: &[NodeId], bytes: Arc<[u8]>) {
-        let mut links = Vec::new();
-        for &id in receivers {
-            let Some(key) = self.state.nodes().find(&id) else { continue };
-            if self.state.node(key).is_some_and(|node| node.capabilities.lacks(Capability::Sealed)) {
-                self.state.tell_executor(MachineMessage::Sealed { from: id, bytes: Arc::default() });
-            } else {
-                links.extend(self.state.link_to(key));
-            }
-        }
-        self.send(links, self.header(), Body::Sealed(bytes));
     }
 
     fn send(&mut self, links: impl IntoIterator<Item = LinkId>, header: Header, body: Body) {

@@ -10,9 +10,9 @@ use super::name_search::NameSearch;
 use super::process_death::{DeathSigns, record_stranger};
 use super::state::State;
 use crate::messages::{Body, Header, MESSAGE_TYPES, Message};
-use crate::tables::Node;
+use crate::tables::{Capability, Node};
 use crate::view::{LinkFacts, NodeFacts, NodeKey};
-use crate::{Contact, HostAddress, LinkId, LogLevel, MachineMessage, NodeFlags, Output};
+use crate::{Contact, HostAddress, LinkId, LogLevel, MachineMessage, NodeFlags, NodeId, Output};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -591,6 +591,31 @@ pub(super) fn for_announcement(state: &State) -> Vec<LinkId> {
         [state.open_link(key), accepted]
     };
     peers(state).flat_map(both).flatten().collect()
+}
+
+/// Returns the links for a sealed message to these nodes. For each node that cannot read such a message, the
+/// executor gets an empty answer at once.
+pub(super) fn for_sealed(state: &mut State, receivers: &[NodeId]) -> Vec<LinkId> {
+    let mut links = Vec::new();
+    for &id in receivers {
+        let Some(key) = state.nodes().find(&id) else { continue };
+        if state.node(key).is_some_and(|node| node.capabilities.lacks(Capability::Sealed)) {
+            state.tell_executor(MachineMessage::Sealed { from: id, bytes: Arc::default() });
+        } else {
+            links.extend(state.link_to(key));
+        }
+    }
+    links
+}
+
+/// Logs a FAIL message or a vote request that is ignored because its sender `id` is unknown.
+pub(super) fn log_unknown_sender(state: &mut State, id: NodeId, body: &Body) {
+    let ignored = match body {
+        Body::Fail { node } => format!("FAIL message from unknown node {id} about {node}"),
+        Body::AuthRequest => format!("vote request from unknown node {id}"),
+        _ => return,
+    };
+    state.log(LogLevel::Notice, format!("Ignoring {ignored}"));
 }
 
 fn peers(state: &State) -> impl Iterator<Item = (NodeKey, &Node)> {
