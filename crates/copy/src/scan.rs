@@ -33,11 +33,11 @@ pub(crate) struct Scan {
     /// The shards that this pass has begun.
     begun: Vec<Shard>,
     passes: usize,
-    place: Option<Place>,
+    place: Option<ShardCursor>,
 }
 
 /// The position in one shard.
-struct Place {
+struct ShardCursor {
     shard: Shard,
     run_id: String,
     databases: VecDeque<u64>,
@@ -98,14 +98,14 @@ impl Scan {
         Ok(open.first().copied().cloned())
     }
 
-    fn begin(&self, side: &mut Side, shard: Shard) -> Outcome<Place> {
+    fn begin(&self, side: &mut Side, shard: Shard) -> Outcome<ShardCursor> {
         let visible = side.topology.databases;
         let is_wanted =
             |number: &u64| visible.at_clients(*number).is_some_and(|number| self.choice.has_database(number));
         let (run_id, info) =
             side.at(&shard, |link| Ok((link.run_id.clone(), link.client.text(&["INFO", "keyspace"])?)))?;
         let databases = database_sizes(&info).map(|(number, _)| number).filter(is_wanted).collect();
-        Ok(Place { shard, run_id, databases, cursor: "0".to_owned() })
+        Ok(ShardCursor { shard, run_id, databases, cursor: "0".to_owned() })
     }
 
     /// Only the slots that the shard has had before and after its scan are done.
@@ -121,7 +121,7 @@ impl Scan {
     }
 }
 
-impl Place {
+impl ShardCursor {
     fn read(&mut self, link: &mut Link, database: u64) -> Outcome<Vec<Vec<u8>>> {
         if link.run_id != self.run_id || !link.select(database)? {
             return Err(ErrorKind::Server.error("it has restarted"));

@@ -39,7 +39,7 @@ pub(super) struct Cut {
 }
 
 /// The index of a timeline, and an offset in it.
-type Place = (usize, u64);
+type TimelineOffset = (usize, u64);
 
 /// # Errors
 /// No timeline has one of the slots, other than those that are `unserved`.
@@ -95,7 +95,7 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
 }
 
 /// Each place with a place that must be included with it.
-fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
+fn needs(timelines: &[History<'_>]) -> Vec<(TimelineOffset, TimelineOffset)> {
     let events = || {
         timelines
             .iter()
@@ -126,7 +126,7 @@ fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
 /// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one
 /// that another timeline has got. The new owner has all that the old one did, so the old one must reach that
 /// place.
-fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
+fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<TimelineOffset> {
     let own = owners(timelines, offsets);
     let missing = SlotRanges::all().minus(&union(&own));
     let ends = timelines.iter().enumerate().filter_map(|(index, timeline)| {

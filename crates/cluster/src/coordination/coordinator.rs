@@ -1,7 +1,7 @@
 //! The node that asks the planner for the next step, and orders it.
 
 use super::losses::Losses;
-use super::message::{Event, Message, Order, Report, State, Status, Task};
+use super::message::{Event, Message, Report, State, Status, Task, TaskOrder};
 use super::record::Record;
 use super::reports::Reports;
 use super::shared_goal::{Change, SharedGoal};
@@ -248,7 +248,7 @@ impl Coordinator {
         match task.zip(self.reports.report(id)) {
             Some((task, report)) => {
                 number = turn.rng.next_u64().max(1);
-                let order = Order { number, stamp_ms: report.stamp_ms, primary: report.primary, task };
+                let order = TaskOrder { number, stamp_ms: report.stamp_ms, primary: report.primary, task };
                 turn.send(vec![id], &Message::Order(order));
             }
             None if node.is_lost() => turn.outputs.push(Output::Act(Action::Forget(id))),

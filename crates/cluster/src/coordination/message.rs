@@ -11,7 +11,7 @@ use std::fmt;
 pub(super) enum Message {
     Report(Report),
     Status(Status),
-    Order(Order),
+    Order(TaskOrder),
     Event(Event),
     /// An operator has changed the goal.
     Change(SharedGoal),
@@ -96,7 +96,7 @@ pub(super) struct Status {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Order {
+pub(super) struct TaskOrder {
     pub number: u64,
     /// The stamp and the primary in the last report of the receiver.
     pub stamp_ms: u64,
@@ -166,7 +166,7 @@ impl Message {
         Some(match fields.kind {
             "report" => Self::Report(Report::read(&fields)?),
             "status" => Self::Status(Status::read(&fields)?),
-            "order" => Self::Order(Order::read(&fields)?),
+            "order" => Self::Order(TaskOrder::read(&fields)?),
             "event" => Self::Event(Event {
                 node: fields.node("node")?,
                 what: fields.text("what"),
@@ -355,7 +355,7 @@ impl fmt::Display for Status {
     }
 }
 
-impl Order {
+impl TaskOrder {
     fn read(fields: &Fields<'_>) -> Option<Self> {
         let task = match &*fields.text("task") {
             "replicate" => Task::Replicate(fields.node("node")?),
@@ -371,7 +371,7 @@ impl Order {
     }
 }
 
-impl fmt::Display for Order {
+impl fmt::Display for TaskOrder {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { number, stamp_ms, primary, task } = self;
         writeln!(formatter, "order\nnumber {number}\nstamp {stamp_ms}\nprimary {}", fields::list(primary))?;

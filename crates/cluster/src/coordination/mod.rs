@@ -35,7 +35,7 @@ use coordinator::Coordinator;
 use discovery::Discovery;
 use founding::Founding;
 use losses::Losses;
-use message::{Message, Order, Report, Status, Task};
+use message::{Message, Report, Status, Task, TaskOrder};
 use record::Record;
 use shoal_state_machine::{Monotonic, Rng};
 use std::collections::VecDeque;
@@ -328,7 +328,7 @@ impl Coordination {
         self.status = Some((status, at));
     }
 
-    fn obey(&mut self, turn: &mut Turn<'_>, order: Order) {
+    fn obey(&mut self, turn: &mut Turn<'_>, order: TaskOrder) {
         let age_ms = turn.now.as_ms().checked_sub(order.stamp_ms);
         if age_ms.is_none_or(|age_ms| age_ms > ORDER_VALID_MS) || order.primary != primary_of(turn.view) {
             return;

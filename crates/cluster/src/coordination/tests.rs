@@ -1,7 +1,7 @@
 //! The formats. The simulator of healing tests the behaviour of whole clusters.
 
 use super::message::{
-    Checkup, Event, FoundingMessage, Message, Order, Report, Standing, State, Status, Task, Work,
+    Checkup, Event, FoundingMessage, Message, Report, Standing, State, Status, Task, TaskOrder, Work,
 };
 use super::record::Record;
 use super::shared_goal::{Change, SharedGoal, Size};
@@ -20,7 +20,7 @@ fn shared_goal() -> SharedGoal {
 }
 
 fn order(task: Task) -> Message {
-    Message::Order(Order { number: 4, stamp_ms: 9, primary: None, task })
+    Message::Order(TaskOrder { number: 4, stamp_ms: 9, primary: None, task })
 }
 
 #[test]

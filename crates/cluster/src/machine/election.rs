@@ -14,7 +14,7 @@
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
 use super::effects::{Action, Check, Effect, Timer};
-use super::provisional_primary::Wish;
+use super::provisional_primary::ReplacementSupport;
 use super::replacement::Replacement;
 use super::sightings::Sightings;
 use super::state::State;
@@ -344,11 +344,11 @@ impl Election {
         self.replacement.is_wanted()
     }
 
-    pub fn wish(&self, state: &State, status: &NodeStatus) -> Wish {
+    pub fn replacement_support(&self, state: &State, status: &NodeStatus) -> ReplacementSupport {
         match self.replacement.is_wanted() {
-            true if self.replacement.is_agreed(state, status) => Wish::OfMajority,
-            true => Wish::Own,
-            false => Wish::None,
+            true if self.replacement.is_agreed(state, status) => ReplacementSupport::OfMajority,
+            true => ReplacementSupport::Own,
+            false => ReplacementSupport::None,
         }
     }
 

@@ -34,9 +34,10 @@ pub(super) struct ProvisionalPrimary {
     progress_at: Option<Monotonic>,
 }
 
-/// The wishes of the replicas for another primary. See [`super::replacement`].
+/// Which replicas want to replace their primary: none, only this one, or a majority.
+/// See [`super::replacement`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum ReplacementSupport {
     None,
     Own,
     OfMajority,
@@ -44,7 +45,12 @@ pub(super) enum Wish {
 
 impl ProvisionalPrimary {
     /// Begins, continues or ends an attempt of this node, or follows that of another replica.
-    pub fn review(&mut self, state: &mut State, status: &NodeStatus, wish: Wish) -> Vec<Effect> {
+    pub fn review(
+        &mut self,
+        state: &mut State,
+        status: &NodeStatus,
+        support: ReplacementSupport,
+    ) -> Vec<Effect> {
         if !state.is_self_electing() && state.provisional_primary().is_none() {
             return Vec::new();
         }
@@ -56,14 +62,18 @@ impl ProvisionalPrimary {
         let before = state.provisional_primary();
         let is_standing = |(key, node): &(NodeKey, &Node)| match *key == myself {
             true => before == Some(myself),
-            false => node.is_provisional && node.is_up() && (before.is_some() || wish != Wish::None),
+            false => {
+                node.is_provisional
+                    && node.is_up()
+                    && (before.is_some() || support != ReplacementSupport::None)
+            }
         };
         let standing = state.nodes().replicas_of(primary).filter(is_standing);
         let first = standing.min_by_key(|(_, node)| node.id).map(|(key, _)| key);
         let provisional_primary = match first {
             Some(key) if key == myself => self.continues(state, status).then_some(myself),
             Some(other) => Some(other),
-            None => self.begins(state, status, wish).then_some(myself),
+            None => self.begins(state, status, support).then_some(myself),
         };
         if provisional_primary != before {
             self.ready_since = None;
@@ -75,15 +85,15 @@ impl ProvisionalPrimary {
         if is_news { links::to_siblings(state).into_iter().map(Effect::Pong).collect() } else { Vec::new() }
     }
 
-    fn begins(&mut self, state: &State, status: &NodeStatus, wish: Wish) -> bool {
+    fn begins(&mut self, state: &State, status: &NodeStatus, support: ReplacementSupport) -> bool {
         // A founder may have taken all slots a moment ago.
         // A provisional primary without slots would leave it without members.
         let is_founded =
             state.nodes().voters().next().is_some() || status.safe_slots.is_some_and(|safe| !safe.is_empty);
         record_situation("replicas miss a founder before they know of the founding", || {
-            wish == Wish::OfMajority && !is_founded
+            support == ReplacementSupport::OfMajority && !is_founded
         });
-        let is_ready = wish == Wish::OfMajority
+        let is_ready = support == ReplacementSupport::OfMajority
             && is_founded
             && status.follows_member
             && state.config().stands_by_itself()

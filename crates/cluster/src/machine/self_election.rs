@@ -9,8 +9,8 @@ use shoal_replication::quorum::Rule;
 
 impl ClusterMachine {
     pub(super) fn review_provisional_primary(&mut self) {
-        let wish = self.election.wish(&self.state, self.health.status());
-        let effects = self.provisional_primary.review(&mut self.state, self.health.status(), wish);
+        let support = self.election.replacement_support(&self.state, self.health.status());
+        let effects = self.provisional_primary.review(&mut self.state, self.health.status(), support);
         self.carry_out(effects);
     }
 

@@ -111,7 +111,7 @@ pub(super) fn loss_text(name: &str, loss: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::live::position::Place;
+    use crate::live::position::StreamPosition;
     use CopyState::*;
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
             stored.status.record.state = state;
             let position = Position {
                 source: if known.is_empty() { Vec::new() } else { source(known) },
-                streams: vec![Place::default()],
+                streams: vec![StreamPosition::default()],
                 loss: has("loss").then(String::new),
                 is_switching: has("switching"),
                 ..Position::default()

@@ -28,7 +28,7 @@ pub(super) enum Halt {
 
 /// One command for the destination.
 #[derive(Clone, Debug)]
-pub(super) struct Step {
+pub(super) struct DestinationCommand {
     pub command: &'static Command,
     /// `None` without keys, and for keys of several slots.
     pub slot: Option<u16>,
@@ -38,7 +38,7 @@ pub(super) struct Step {
 /// Whole transactions. The destination applies all of them or none.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    pub steps: Vec<Step>,
+    pub steps: Vec<DestinationCommand>,
     bytes: usize,
     split_steps: usize,
     /// Search definitions are applied before their batch. So those after a flush belong to the next one.
@@ -79,7 +79,7 @@ impl From<Error> for Halt {
     }
 }
 
-impl Step {
+impl DestinationCommand {
     pub fn new(command: &'static Command, call: SlotCommand) -> Self {
         let mut first = None;
         let mut is_split = false;
@@ -130,7 +130,7 @@ impl Step {
 }
 
 impl Batch {
-    pub fn add(&mut self, steps: impl IntoIterator<Item = Step>) {
+    pub fn add(&mut self, steps: impl IntoIterator<Item = DestinationCommand>) {
         for step in steps {
             self.bytes += step.call.size_bytes();
             self.split_steps += usize::from(step.slot.is_none());

@@ -1,6 +1,6 @@
 //! Gives the destination the source's search definitions. Those that it had before the copy stay.
 
-use super::batch::Step;
+use super::batch::DestinationCommand;
 use super::destination::run;
 use super::libraries::Names;
 use crate::choice::Choice;
@@ -24,7 +24,7 @@ pub(super) fn names(side: &mut Side) -> Outcome<Names> {
 }
 
 /// The steps that add the definitions of snapshots.
-pub(super) fn additions(definitions: Definitions) -> impl Iterator<Item = Step> {
+pub(super) fn additions(definitions: Definitions) -> impl Iterator<Item = DestinationCommand> {
     definitions.0.into_iter().filter_map(|(database, catalogue)| {
         step(database, catalogue.0.into_values().filter(|record| record.words.is_some()))
     })
@@ -35,7 +35,7 @@ pub(super) fn corrections(
     [source, destination]: &mut [Side; 2],
     choice: &Choice,
     own: &Names,
-) -> Outcome<Vec<Step>> {
+) -> Outcome<Vec<DestinationCommand>> {
     let (mut wanted, is_whole) = read_definitions(source, choice)?;
     let (mut present, is_shown) = read_definitions(destination, choice)?;
     let mut steps = Vec::new();
@@ -60,8 +60,8 @@ pub(super) fn corrections(
 
 /// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless.
 /// Returns warnings.
-pub(super) fn apply(side: &mut Side, steps: &[Step], is_foreign: bool) -> Outcome<Vec<String>> {
-    let mut changes = BTreeMap::<u64, Vec<&Step>>::new();
+pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: bool) -> Outcome<Vec<String>> {
+    let mut changes = BTreeMap::<u64, Vec<&DestinationCommand>>::new();
     for step in steps {
         let database = step.call.database as u64;
         match step.command.id {
@@ -163,9 +163,9 @@ fn call(
     })
 }
 
-fn step(database: u64, records: impl Iterator<Item = Record>) -> Option<Step> {
+fn step(database: u64, records: impl Iterator<Item = Record>) -> Option<DestinationCommand> {
     let records = Words::from_iter(records.map(|record| record.encode()));
     let head: [&[u8]; 3] = [b"FT._SHARD", b"MERGE", b"OLD"];
     let words = Vec::from_iter(head.into_iter().chain(records.iter().map(Vec::as_slice)));
-    (!records.is_empty()).then(|| Step::of_definition(database, &words))
+    (!records.is_empty()).then(|| DestinationCommand::of_definition(database, &words))
 }

@@ -5,7 +5,7 @@ use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
 use super::feed::{Feed, Snapshots};
 use super::follower::Follower;
-use super::look::{self, Look};
+use super::look::{self, SourceState};
 use super::mail::Inbox;
 use super::notices::{Troubles, tell, warn};
 use super::position::Position;
@@ -47,7 +47,7 @@ pub(super) struct Driver<'a> {
 /// The things that one action leaves for a later one. Each admission drops them.
 #[derive(Default)]
 struct Product {
-    look: Look,
+    look: SourceState,
     snapshots: Option<Snapshots>,
     supply: Option<Box<dyn Supply>>,
 }
@@ -107,7 +107,7 @@ impl<'a> Driver<'a> {
                 if self.options.scans || self.writer.destination.is_foreign() {
                     look::begin_streams(&mut self.source)?;
                 }
-                self.product.look = Look::with_lineages(&mut self.source)?;
+                self.product.look = SourceState::with_lineages(&mut self.source)?;
                 return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
             }
             Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),

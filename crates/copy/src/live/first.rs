@@ -1,11 +1,11 @@
 //! Replaces the data of the destination with snapshots of the source.
 
 use super::admission::loss_text;
-use super::batch::{Filter, Flow, Halt, Step};
+use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::definitions;
 use super::feed::{Feed, Snapshots};
 use super::libraries;
-use super::look::Look;
+use super::look::SourceState;
 use super::notices::{seconds_text, tell, warn};
 use super::plan::key_count;
 use super::position::Position;
@@ -65,7 +65,7 @@ pub(super) fn close(
     source: &Side,
     filter: &Filter,
     state: CopyState,
-    look: Look,
+    look: SourceState,
     _permit: Permit,
 ) -> Flow {
     let was_open = !writer.record().is_closed();
@@ -119,16 +119,16 @@ pub(super) fn replace(
     permit: Permit,
 ) -> Flow<Feed> {
     let began_ms = uptime_ms();
-    let look = Look {
+    let look = SourceState {
         points: snapshots.files.iter().map(|file| file.place.clone()).collect(),
         sizes: snapshots.files.iter().map(|file| file.size.clone()).collect(),
-        ..Look::default()
+        ..SourceState::default()
     };
     close(writer, source, filter, CopyState::Copying, look, permit)?;
     writer.destination.witnesses = writer.persist(|destination| destination.side.processes())?;
     if writer.persist(|destination| key_count(&mut destination.side))? > 0 {
         writer.write(
-            &[Step::of(CommandId::Flushall, 0, &[b"FLUSHALL", b"ASYNC"])],
+            &[DestinationCommand::of(CommandId::Flushall, 0, &[b"FLUSHALL", b"ASYNC"])],
             CopyState::Copying,
             None,
         )?;
@@ -140,7 +140,7 @@ pub(super) fn replace(
     writer.position.streams = places;
     writer.position.points.clear();
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;
-    steps.extend(codes.iter().map(|code| Step::load_library(code)));
+    steps.extend(codes.iter().map(|code| DestinationCommand::load_library(code)));
     steps.extend(definitions::additions(saved.routed(|database| filter.database(database))));
     writer.write(&steps, CopyState::Copying, None)?;
     writer.destination.witnesses.clear();

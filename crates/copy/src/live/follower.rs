@@ -1,6 +1,6 @@
 //! Brings the batches of a supply to the destination, and shows the progress.
 
-use super::batch::{Flow, Step, Supply};
+use super::batch::{DestinationCommand, Flow, Supply};
 use super::notices::{Troubles, seconds_text, tell};
 use super::writer::Writer;
 use crate::choice::Key;
@@ -100,13 +100,14 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    fn count(&mut self, steps: &[Step]) {
-        let is_write =
-            |step: &&Step| !matches!(step.command.id, CommandId::Del | CommandId::Unlink | CommandId::Hdel);
+    fn count(&mut self, steps: &[DestinationCommand]) {
+        let is_write = |step: &&DestinationCommand| {
+            !matches!(step.command.id, CommandId::Del | CommandId::Unlink | CommandId::Hdel)
+        };
         self.writes += steps.iter().filter(is_write).count() as u64;
         self.progress.1 += steps.len() as u64;
         if let Some(changed) = &mut self.changed {
-            steps.iter().flat_map(Step::keys).for_each(|key| changed.add(key));
+            steps.iter().flat_map(DestinationCommand::keys).for_each(|key| changed.add(key));
         }
     }
 

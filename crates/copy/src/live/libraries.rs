@@ -1,6 +1,6 @@
 //! Gives the destination the source's libraries of functions. The libraries that it had before the copy stay.
 
-use super::batch::Step;
+use super::batch::DestinationCommand;
 use crate::compare::read_libraries;
 use crate::side::Side;
 use shoal_protocol::CommandId;
@@ -19,15 +19,19 @@ pub(super) fn names(side: &mut Side) -> Outcome<Names> {
 }
 
 /// The steps that delete all libraries except these.
-pub(super) fn deletions(destination: &mut Side, kept: &Names) -> Outcome<Vec<Step>> {
-    let delete =
-        |name: &String| Step::of(CommandId::FunctionDelete, 0, &[b"FUNCTION", b"DELETE", name.as_bytes()]);
+pub(super) fn deletions(destination: &mut Side, kept: &Names) -> Outcome<Vec<DestinationCommand>> {
+    let delete = |name: &String| {
+        DestinationCommand::of(CommandId::FunctionDelete, 0, &[b"FUNCTION", b"DELETE", name.as_bytes()])
+    };
     Ok(names(destination)?.difference(kept).map(delete).collect())
 }
 
 /// The steps that remove all differences. Deletions come first, because a function can have moved to another
 /// library.
-pub(super) fn corrections([source, destination]: &mut [Side; 2], own: &Names) -> Outcome<Vec<Step>> {
+pub(super) fn corrections(
+    [source, destination]: &mut [Side; 2],
+    own: &Names,
+) -> Outcome<Vec<DestinationCommand>> {
     let wanted = source.persist(read_libraries)?;
     let present = destination.persist(read_libraries)?;
     let mut kept = own.clone();
@@ -37,7 +41,7 @@ pub(super) fn corrections([source, destination]: &mut [Side; 2], own: &Names) ->
         if present.iter().all(|libraries| libraries.get(name).is_some_and(is_wanted)) {
             kept.insert(String::from_utf8_lossy(name).into_owned());
         } else {
-            loads.push(Step::load_library(code));
+            loads.push(DestinationCommand::load_library(code));
         }
     }
     Ok([deletions(destination, &kept)?, loads].concat())

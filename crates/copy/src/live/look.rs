@@ -1,7 +1,7 @@
 //! Asks the primaries of the source how far their streams are, and where their data come from.
 
 use super::feed::LEASE_S;
-use super::position::{Place, Position, Process, Size};
+use super::position::{Position, Process, Size, StreamPosition};
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_copy_control::Primary;
@@ -13,15 +13,15 @@ use shoal_source::probe::{has_past, keys_in, myself_in};
 
 /// The answers of all primaries.
 #[derive(Default)]
-pub(super) struct Look {
-    /// Their lineages name only the present stream and the one before it, until [`Look::with_lineages`].
+pub(super) struct SourceState {
+    /// Their lineages name only the present stream and the one before it, until [`SourceState::with_lineages`].
     pub primaries: Vec<Primary>,
     /// These places include all that was read before the look.
-    pub points: Vec<Place>,
+    pub points: Vec<StreamPosition>,
     pub sizes: Vec<Size>,
 }
 
-impl Look {
+impl SourceState {
     pub fn at(source: &mut Side) -> Outcome<Self> {
         let mut look = Self::default();
         for shard in source.serving() {
@@ -64,7 +64,7 @@ impl Look {
             keys,
             has_past: has_past(&info),
         });
-        let mut place = Place { process, ..Place::of_shard(shard, false) };
+        let mut place = StreamPosition { process, ..StreamPosition::of_shard(shard, false) };
         if place.is_of_cluster {
             // The offset says nothing about a slot that has left since the survey.
             let own = myself_in(&link.client.text(&["CLUSTER", "NODES"])?).slots;

@@ -33,10 +33,10 @@ pub(super) struct Position {
     pub placement: u64,
     pub choice: Choice,
     /// It is empty until the snapshots have arrived, and while the source is read with SCAN.
-    pub streams: Vec<Place>,
+    pub streams: Vec<StreamPosition>,
     /// Without streams, the data have come from these places. They cannot be continued.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub points: Vec<Place>,
+    pub points: Vec<StreamPosition>,
     pub sizes: Vec<Size>,
     /// The source has lost data, and the user must decide. The text describes the loss.
     pub loss: Option<String>,
@@ -64,7 +64,7 @@ pub(super) struct MinReplicas(pub BTreeMap<String, u64>);
 /// The place in the stream of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Place {
+pub(super) struct StreamPosition {
     pub part: usize,
     pub replication_id: String,
     pub is_of_cluster: bool,
@@ -223,7 +223,7 @@ impl MinReplicas {
     }
 }
 
-impl Place {
+impl StreamPosition {
     /// A place without an offset, in the stream of a shard whose slots rest.
     pub fn of_shard(shard: &Shard, is_marked: bool) -> Self {
         let marked_slots = if is_marked { shard.slots.clone() } else { None };
@@ -290,8 +290,8 @@ mod tests {
     #[test]
     fn slots_without_a_place_have_an_unknown_origin() {
         let slots = |text: &str| SlotRanges::parse(text.as_bytes()).unwrap();
-        let place =
-            Place { is_of_cluster: true, held: slots("0-8"), ..Place::default() }.at("a".repeat(40), 70);
+        let place = StreamPosition { is_of_cluster: true, held: slots("0-8"), ..StreamPosition::default() }
+            .at("a".repeat(40), 70);
         let mut position = Position {
             streams: vec![place],
             sizes: vec![Size { slots: slots("0-9"), keys: 5, ..Size::default() }],

@@ -2,10 +2,10 @@
 //!
 //! A *pass* lists the keys of both sides. It repairs what a lost connection has missed.
 
-use super::batch::{Batch, Flow, Halt, Step, Supply};
+use super::batch::{Batch, DestinationCommand, Flow, Halt, Supply};
 use super::definitions;
 use super::libraries;
-use super::look::Look;
+use super::look::SourceState;
 use super::notices::warn;
 use super::position::Position;
 use crate::choice::{Choice, Key};
@@ -77,7 +77,7 @@ pub(super) struct Scanning {
 
 /// What the primaries show in one survey.
 struct Answers {
-    look: Look,
+    look: SourceState,
     lacks_events: bool,
     /// The numbers of such calls so far.
     silent_writes: u64,
@@ -95,13 +95,13 @@ struct Events {
 
 /// The steps that give keys their present values. The keys of a database should be together.
 /// A series comes with those that its rules connect with it, unless they are not chosen.
-pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome<Vec<Step>> {
+pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome<Vec<DestinationCommand>> {
     let mut steps = fetch_values(source, keys)?;
     let mut known = BTreeSet::from_iter(keys.iter().cloned());
     let mut rule_steps = Vec::new();
     let mut checked = 0;
     while checked < steps.len() {
-        let has_series = |step: &&Step| rules::is_series(step.call.words.request().argument(3));
+        let has_series = |step: &&DestinationCommand| rules::is_series(step.call.words.request().argument(3));
         let series = Vec::from_iter(steps[checked..].iter().filter(has_series));
         let mut linked = Vec::new();
         for together in series.chunk_by(|one, other| one.call.database == other.call.database) {
@@ -123,14 +123,14 @@ pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome
 }
 
 /// The step that creates a rule, if the payload of RESTORE lacks it.
-fn missing_rule(restore: &Step, rule: &[Vec<u8>; 5]) -> Option<Step> {
+fn missing_rule(restore: &DestinationCommand, rule: &[Vec<u8>; 5]) -> Option<DestinationCommand> {
     let words = &restore.call.words;
     let words = (!rules::has_links(words.get(3))).then(|| [b"TS.CREATERULE".as_slice(), words.get(1)])?;
     let words = Vec::from_iter(words.into_iter().chain(rule.iter().map(Vec::as_slice)));
-    Some(Step::new(Command::lookup(words[0])?, SlotCommand::new(restore.call.database, &words)))
+    Some(DestinationCommand::new(Command::lookup(words[0])?, SlotCommand::new(restore.call.database, &words)))
 }
 
-fn fetch_values(source: &mut Side, keys: &[Key]) -> Outcome<Vec<Step>> {
+fn fetch_values(source: &mut Side, keys: &[Key]) -> Outcome<Vec<DestinationCommand>> {
     let question =
         &mut Dumps::new(|Dump { payload, expiry }| (payload.to_vec(), expiry.map_or(0, |expiry| expiry.0)));
     let mut steps = Vec::new();
@@ -141,13 +141,13 @@ fn fetch_values(source: &mut Side, keys: &[Key]) -> Outcome<Vec<Step>> {
             steps.push(match value {
                 Some((payload, expiry_ms)) => {
                     let expiry = expiry_ms.to_string();
-                    Step::of(
+                    DestinationCommand::of(
                         CommandId::Restore,
                         database,
                         &[b"RESTORE", name, expiry.as_bytes(), &payload, b"REPLACE", b"ABSTTL"],
                     )
                 }
-                None => Step::of(CommandId::Unlink, database, &[b"UNLINK", name]),
+                None => DestinationCommand::of(CommandId::Unlink, database, &[b"UNLINK", name]),
             });
         }
     }
@@ -232,7 +232,7 @@ impl Answers {
     fn of(source: &mut Side) -> Outcome<Self> {
         source.survey()?;
         Ok(Self {
-            look: Look::at(source)?,
+            look: SourceState::at(source)?,
             lacks_events: lacks_events(source)?,
             silent_writes: calls(source, &silent_write_names())?,
             flushes: calls(source, &FLUSHES)?,
@@ -370,7 +370,7 @@ impl Supply for Scanning {
             }
         }
         if !batch.steps.is_empty() {
-            advance(position, self.sides[0].persist(Look::at)?)?;
+            advance(position, self.sides[0].persist(SourceState::at)?)?;
         }
         if self.sides[0].retries() != self.retries {
             // These keys can have come from several processes. The pass of the next survey reads them again.
@@ -386,7 +386,7 @@ impl Supply for Scanning {
 
 /// Moves the position to a look, if each of its streams continues there.
 /// Slots can move between these streams.
-fn advance(position: &mut Position, mut look: Look) -> Flow {
+fn advance(position: &mut Position, mut look: SourceState) -> Flow {
     look.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
     if !matches!(judge(&Held::Data(position.origins()), &look.primaries), Ruling::Replace(_)) {
         return Err(Halt::Lost("a primary of the source has another stream now".to_owned()));

@@ -1,6 +1,6 @@
 //! Carries out the steps of a [`Switch`], while the copy follows.
 
-use super::batch::{Filter, Flow, Halt, Step};
+use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::destination::{Destination, Note};
 use super::fence::Fence;
 use super::follower::{Changed, Follower};
@@ -55,7 +55,7 @@ struct Product {
     /// The number of writes after the first drain.
     writes: u64,
     /// The steps of the batch that opens the destination.
-    libraries: Vec<Step>,
+    libraries: Vec<DestinationCommand>,
 }
 
 /// Returns `None` if the switch has failed, and the copy continues.
@@ -309,7 +309,7 @@ impl Switcher<'_, '_> {
     }
 
     /// Returns the steps that must wait for the opening, because a closed Redis takes no library.
-    fn correct_libraries(&mut self, verification: &mut Verification) -> Switching<Vec<Step>> {
+    fn correct_libraries(&mut self, verification: &mut Verification) -> Switching<Vec<DestinationCommand>> {
         let own = self.writer().position.own_libraries.clone();
         let steps = verification.beside(self, move |sides| libraries::corrections(sides, &own))?;
         if steps.is_empty() || self.writer().destination.is_foreign() {
@@ -354,7 +354,7 @@ impl Switcher<'_, '_> {
     }
 
     /// After an error, only the destination knows whether it is open. So the source stays closed.
-    fn open_destination(mut self, libraries: &[Step], paused_ms: u64) -> Flow<End> {
+    fn open_destination(mut self, libraries: &[DestinationCommand], paused_ms: u64) -> Flow<End> {
         self.writer().position.is_reversed = self.request.0.options.reverses;
         self.writer().open_for_clients(libraries)?;
         self.writer().refused_library.take().iter().for_each(|text| self.say(text));

@@ -1,6 +1,6 @@
 //! The comparisons of a switch. Each runs in another thread, while the copy follows.
 
-use super::batch::{Halt, Step};
+use super::batch::{DestinationCommand, Halt};
 use super::follower::Changed;
 use super::scanning::fetch;
 use crate::choice::{Choice, Key};
@@ -149,7 +149,11 @@ impl Verification {
     }
 
     /// The steps that give these keys the values of the source.
-    pub fn repairs(&mut self, copy: &mut dyn Following, keys: Vec<Key>) -> Switching<Vec<Step>> {
+    pub fn repairs(
+        &mut self,
+        copy: &mut dyn Following,
+        keys: Vec<Key>,
+    ) -> Switching<Vec<DestinationCommand>> {
         let choice = self.choice.clone();
         self.beside(copy, move |[source, _]| fetch(source, &choice, &keys))
     }

@@ -1,6 +1,6 @@
 //! Owns the record of a destination, and repeats each batch until it is stored once.
 
-use super::batch::{Flow, Halt, Step};
+use super::batch::{DestinationCommand, Flow, Halt};
 use super::destination::{Change, Committed, Destination, Stored};
 use super::fence::Fence;
 use super::notices::{Troubles, warn};
@@ -80,7 +80,7 @@ impl Writer {
     }
 
     /// Applies the steps. With them, the data have the source's writes up to the uptime `reached_ms`.
-    pub fn write(&mut self, steps: &[Step], state: CopyState, reached_ms: Option<u64>) -> Flow {
+    pub fn write(&mut self, steps: &[DestinationCommand], state: CopyState, reached_ms: Option<u64>) -> Flow {
         let old = self.record().clone();
         self.reached.take_if(|(last_ms, _)| reached_ms != Some(*last_ms));
         let time_ms = reached_ms.map_or(old.time_ms, |reached_ms| {
@@ -145,7 +145,7 @@ impl Writer {
     }
 
     /// Lets clients write, after these last steps.
-    pub fn open_for_clients(&mut self, steps: &[Step]) -> Flow {
+    pub fn open_for_clients(&mut self, steps: &[DestinationCommand]) -> Flow {
         self.position.is_switching = false;
         self.write(steps, CopyState::Open, None)?;
         if self.destination.is_foreign() {

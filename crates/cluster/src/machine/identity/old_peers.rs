@@ -25,7 +25,7 @@ pub(super) const ASKING: &str =
     "This node has started with another cluster-join, and checks whether its old peers still run.";
 
 /// A host and a bus port.
-type Place = (String, u16);
+type BusAddress = (String, u16);
 
 #[derive(Debug)]
 pub(super) struct OldPeers {
@@ -36,9 +36,9 @@ pub(super) struct OldPeers {
     /// The file does not tell whether the list has changed, because an older release has written it.
     is_list_unknown: bool,
     /// The addresses behind `cluster-join`.
-    seeds: BTreeSet<Place>,
+    seeds: BTreeSet<BusAddress>,
     /// The node and the process that have last answered at each address.
-    answers: BTreeMap<Place, (NodeId, u64)>,
+    answers: BTreeMap<BusAddress, (NodeId, u64)>,
     began_at: Monotonic,
     next_round_at: Monotonic,
 }
@@ -46,7 +46,7 @@ pub(super) struct OldPeers {
 #[derive(Debug)]
 struct Known {
     id: NodeId,
-    place: Place,
+    bus_address: BusAddress,
     port: u16,
 }
 
@@ -66,7 +66,7 @@ impl OldPeers {
         let nodes = state.nodes().iter().map(|(_, node)| node).filter(|node| !node.host.is_empty());
         let describe = |node: &Node| Known {
             id: node.id,
-            place: (node.host.to_string(), node.bus_port),
+            bus_address: (node.host.to_string(), node.bus_port),
             port: node.port,
         };
         Self {
@@ -82,28 +82,28 @@ impl OldPeers {
 
     pub fn record_seeds(&mut self, seeds: &[Contact]) {
         self.seeds = seeds.iter().map(|seed| (seed.ip.to_string(), seed.bus_port)).collect();
-        let places = self.places();
-        self.answers.retain(|place, _| places.contains(place));
+        let bus_addresses = self.bus_addresses();
+        self.answers.retain(|bus_address, _| bus_addresses.contains(bus_address));
     }
 
-    pub fn record_answer(&mut self, place: Place, node: NodeId, process: u64) {
-        self.answers.insert(place, (node, process));
+    pub fn record_answer(&mut self, bus_address: BusAddress, node: NodeId, process: u64) {
+        self.answers.insert(bus_address, (node, process));
     }
 
     /// Returns the addresses to probe now.
-    pub fn due(&mut self, now: Monotonic) -> BTreeSet<Place> {
+    pub fn due(&mut self, now: Monotonic) -> BTreeSet<BusAddress> {
         if now < self.next_round_at {
             return BTreeSet::new();
         }
         let is_early = now.ms_since(self.began_at) < SILENCE_MS;
         self.next_round_at = now.plus_ms(if is_early { ROUND_MS } else { LATER_ROUND_MS });
-        self.places()
+        self.bus_addresses()
     }
 
     /// `own_id` is the ID of this node, and `own_process` is the number of its process.
     pub fn finding(&self, now: Monotonic, own_id: NodeId, own_process: u64) -> Finding {
         let own = (own_id, own_process);
-        let answer_of = |node: &Known| self.answers.get(&node.place).filter(|(id, _)| *id == node.id);
+        let answer_of = |node: &Known| self.answers.get(&node.bus_address).filter(|(id, _)| *id == node.id);
         // The other nodes of a machine that has stayed would answer in both cases.
         let has_stayed = self.known.iter().any(|node| answer_of(node) == Some(&own));
         let running: Vec<(&Known, &(NodeId, u64))> = (self.known.iter())
@@ -122,7 +122,7 @@ impl OldPeers {
         if !is_over {
             return Finding::Open;
         }
-        let Some((Known { place: (host, _), port, .. }, _)) = running.first() else {
+        let Some((Known { bus_address: (host, _), port, .. }, _)) = running.first() else {
             return if has_stayed { Finding::Admitted } else { Finding::Moved };
         };
         Finding::Copy(format!(
@@ -136,18 +136,18 @@ impl OldPeers {
     /// Whether the addresses alone show that the list leads to the old peers.
     /// A copy can get the address of its lost original.
     fn names_old_peer(&self) -> bool {
-        let named = || self.known.iter().filter(|node| self.seeds.contains(&node.place));
+        let named = || self.known.iter().filter(|node| self.seeds.contains(&node.bus_address));
         let is_enough = self.is_list_unknown
             || !self.known.iter().any(|node| self.is_elsewhere(node))
-            || named().map(|node| &node.place).collect::<BTreeSet<_>>().len() == self.seeds.len();
+            || named().map(|node| &node.bus_address).collect::<BTreeSet<_>>().len() == self.seeds.len();
         named().any(|node| is_enough || self.is_elsewhere(node))
     }
 
     fn is_elsewhere(&self, node: &Known) -> bool {
-        node.place.0 != self.own_host
+        node.bus_address.0 != self.own_host
     }
 
-    fn places(&self) -> BTreeSet<Place> {
-        self.known.iter().map(|node| &node.place).chain(&self.seeds).cloned().collect()
+    fn bus_addresses(&self) -> BTreeSet<BusAddress> {
+        self.known.iter().map(|node| &node.bus_address).chain(&self.seeds).cloned().collect()
     }
 }

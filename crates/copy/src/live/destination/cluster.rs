@@ -7,7 +7,7 @@
 use super::scratch::EmptyKeys;
 use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of};
 use crate::links::Link;
-use crate::live::batch::Step;
+use crate::live::batch::DestinationCommand;
 use crate::side::{Shard, Side};
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::command::{Categories, Properties};
@@ -59,7 +59,7 @@ struct Member {
 
 /// A step whose calls are not all sent.
 struct Work<'a> {
-    step: &'a Step,
+    step: &'a DestinationCommand,
     /// Only a step with keys of several slots, or with partners there, has one.
     plan: Option<Box<Plan>>,
     /// The places of the replies that the plan needs.
@@ -114,20 +114,20 @@ fn owner(members: &[Member], slot: u16) -> Option<Peer> {
 }
 
 /// SORT with a pattern and a flush are such steps.
-fn uses_unnamed_keys(step: &Step) -> bool {
+fn uses_unnamed_keys(step: &DestinationCommand) -> bool {
     uses_all_keys(step.command) || reads_other_keys(step.command, &step.call.words.request())
 }
 
 /// Whether a step can change links or delete aggregates.
 /// It must keep its order with the changes of all rules.
-fn disturbs_rules(step: &Step) -> bool {
+fn disturbs_rules(step: &DestinationCommand) -> bool {
     let categories = step.command.categories;
     let adds_samples = ["ts.add", "ts.madd", "ts.incrby", "ts.decrby"].contains(&step.command.name);
     categories.contains(Categories::KEYSPACE) || step.command.name.starts_with("ts.") && !adds_samples
 }
 
 impl<'a> Work<'a> {
-    fn new(step: &'a Step, expects_partners: bool) -> Self {
+    fn new(step: &'a DestinationCommand, expects_partners: bool) -> Self {
         let follows_links = expects_partners && step.command.has(Properties::FOLLOWS_LINKS);
         let needs_plan = step.slot.is_none() || uses_unnamed_keys(step) || follows_links;
         let plan = needs_plan.then(|| Plan::new(step.command, step.call.clone())).flatten();
@@ -168,7 +168,7 @@ impl Span<'_> {
         Ok(Committed::Done { before: self.stored(), fault: self.fault })
     }
 
-    fn add(&mut self, step: &Step, calls: impl IntoIterator<Item = Call>) {
+    fn add(&mut self, step: &DestinationCommand, calls: impl IntoIterator<Item = Call>) {
         for call in calls {
             self.sent.push(call.may_write.then(|| step.call.words.clone()));
             self.calls.push(call);

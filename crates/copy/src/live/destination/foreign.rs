@@ -7,7 +7,7 @@ use super::splitting::split;
 use super::{Change, Committed, Note, Status, Stored, error_of, fault_of, invalid_reply, run};
 use crate::choice::STATE_KEY;
 use crate::links::Link;
-use crate::live::batch::Step;
+use crate::live::batch::DestinationCommand;
 use crate::live::position::Position;
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
@@ -112,23 +112,23 @@ pub(super) fn forget(link: &mut Link) -> Outcome {
 }
 
 /// A flush in the batch deletes the notes too, so they are written again.
-fn own_steps(record: &CopyRecord, status: &Status) -> Vec<Step> {
+fn own_steps(record: &CopyRecord, status: &Status) -> Vec<DestinationCommand> {
     let fields = [("answer", status.answer.clone()), ("record", record.to_string().into_bytes())];
     let expiry = [b"PEXPIRE", STATE_KEY.as_bytes(), ANSWER_MS.as_bytes()];
     let end = if record.is_closed() {
-        Step::of(CommandId::Persist, 0, &[b"PERSIST", expiry[1]])
+        DestinationCommand::of(CommandId::Persist, 0, &[b"PERSIST", expiry[1]])
     } else {
-        Step::of(CommandId::Pexpire, 0, &expiry)
+        DestinationCommand::of(CommandId::Pexpire, 0, &expiry)
     };
     fields.iter().map(|(name, value)| set_field(name, value)).chain([end]).collect()
 }
 
-fn set_field(name: &str, value: &[u8]) -> Step {
-    Step::of(CommandId::Hset, 0, &[b"HSET", STATE_KEY.as_bytes(), name.as_bytes(), value])
+fn set_field(name: &str, value: &[u8]) -> DestinationCommand {
+    DestinationCommand::of(CommandId::Hset, 0, &[b"HSET", STATE_KEY.as_bytes(), name.as_bytes(), value])
 }
 
 /// The key must be watched. Returns the description of a step that has failed.
-fn write(link: &mut Link, steps: &[&Step], min_replicas: u64) -> Outcome<Option<String>> {
+fn write(link: &mut Link, steps: &[&DestinationCommand], min_replicas: u64) -> Outcome<Option<String>> {
     let numbers = Vec::from_iter(
         steps
             .iter()

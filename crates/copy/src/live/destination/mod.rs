@@ -14,11 +14,11 @@ mod splitting;
 
 pub(super) use foreign::{CLOSED_MIN_REPLICAS, MIN_REPLICAS};
 
-use super::batch::Step;
+use super::batch::DestinationCommand;
 use super::definitions;
 use super::feed::LEASE_S;
 use super::libraries;
-use super::position::{Place, Position};
+use super::position::{Position, StreamPosition};
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_client::{ClientError, is_passing};
@@ -99,7 +99,7 @@ pub(super) enum Committed {
 /// A batch, and the condition for it.
 #[derive(Clone, Copy)]
 pub(super) struct Change<'a> {
-    pub steps: &'a [Step],
+    pub steps: &'a [DestinationCommand],
     /// `None` accepts any record.
     pub expected: Option<&'a CopyRecord>,
     pub record: &'a CopyRecord,
@@ -216,7 +216,9 @@ impl Destination {
         self.change_definitions(change.steps)?;
         let committed = self.apply(Some(change))?;
         // One transaction can flush a database and then define an index.
-        if matches!(committed, Committed::Done { .. }) && change.steps.iter().any(Step::is_flush) {
+        if matches!(committed, Committed::Done { .. })
+            && change.steps.iter().any(DestinationCommand::is_flush)
+        {
             self.change_definitions(change.steps)?;
         }
         // Redis takes no library while it is closed.
@@ -227,7 +229,7 @@ impl Destination {
     }
 
     /// The places from which its own streams can be read. No batch may change keys after this.
-    pub fn origins(&mut self) -> Outcome<Vec<Place>> {
+    pub fn origins(&mut self) -> Outcome<Vec<StreamPosition>> {
         let is_foreign = self.is_foreign();
         let origin = |link: &mut Link| {
             if is_foreign {
@@ -244,7 +246,7 @@ impl Destination {
         };
         let origins = self.side.serving().into_iter().map(|shard| {
             let (replication_id, offset) = self.side.at(&shard, origin)?;
-            Ok(Place::of_shard(&shard, true).at(replication_id, offset))
+            Ok(StreamPosition::of_shard(&shard, true).at(replication_id, offset))
         });
         let places = origins.collect();
         // A server that begins a backlog gets another ID.
@@ -364,12 +366,12 @@ impl Destination {
         result
     }
 
-    fn change_definitions(&mut self, steps: &[Step]) -> Outcome {
+    fn change_definitions(&mut self, steps: &[DestinationCommand]) -> Outcome {
         self.lost_definitions.extend(definitions::apply(&mut self.side, steps, self.kind == Kind::Foreign)?);
         Ok(())
     }
 
-    fn change_libraries(&mut self, steps: &[&Step], record: &CopyRecord) -> Outcome {
+    fn change_libraries(&mut self, steps: &[&DestinationCommand], record: &CopyRecord) -> Outcome {
         for step in steps {
             if step.command.id == CommandId::FunctionFlush {
                 let deletions = libraries::deletions(&mut self.side, &Position::of(record)?.own_libraries)?;
@@ -381,7 +383,7 @@ impl Destination {
         Ok(())
     }
 
-    fn change_library(&mut self, step: &Step) -> Outcome {
+    fn change_library(&mut self, step: &DestinationCommand) -> Outcome {
         let words = Vec::from_iter(step.call.words.iter());
         for shard in self.side.serving() {
             let reply = self.side.at(&shard, |link| Ok(link.client.call(&words)?))?;
@@ -456,7 +458,7 @@ impl<'a> Change<'a> {
         self.expected.is_none_or(|expected| stored.has(expected))
     }
 
-    fn data_steps(&self) -> impl Iterator<Item = &'a Step> + use<'a> {
+    fn data_steps(&self) -> impl Iterator<Item = &'a DestinationCommand> + use<'a> {
         self.steps.iter().filter(|step| !step.is_of_library() && !step.is_of_definition())
     }
 }

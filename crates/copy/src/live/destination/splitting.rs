@@ -1,6 +1,6 @@
 //! Splits a command that has too many words for a script.
 
-use crate::live::batch::Step;
+use crate::live::batch::DestinationCommand;
 use shoal_protocol::CommandId;
 use shoal_spanning::SlotCommand;
 
@@ -9,14 +9,16 @@ const WORDS_MAX: usize = 7900;
 const ZADD_OPTIONS: [&str; 5] = ["NX", "XX", "GT", "LT", "CH"];
 
 /// Returns commands with the same effect, or `None` if there are none.
-pub(super) fn split(step: &Step) -> Option<Vec<Step>> {
+pub(super) fn split(step: &DestinationCommand) -> Option<Vec<DestinationCommand>> {
     if step.call.words.count() <= WORDS_MAX {
         return Some(vec![step.clone()]);
     }
     let words = Vec::from_iter(step.call.words.iter());
     let (head_words, item_words) = shape(step.command.id, &words)?;
     let (head, items) = words.split_at(head_words);
-    let piece = |items| Step::new(step.command, SlotCommand::new(step.call.database, [head, items].concat()));
+    let piece = |items| {
+        DestinationCommand::new(step.command, SlotCommand::new(step.call.database, [head, items].concat()))
+    };
     Some(items.chunks((WORDS_MAX - head_words) / item_words * item_words).map(piece).collect())
 }
 

@@ -5,10 +5,10 @@
 //!             └─ INFO ──▶ the watcher ─▶ rounds, cuts ──┴─▶ the merger ─▶ batches
 //! ```
 
-mod line;
 mod reading;
 mod recorder;
 mod snapshots;
+mod source_stream;
 mod spool;
 mod watcher;
 
@@ -19,9 +19,9 @@ pub(super) use watcher::RETRY_RULES;
 
 use super::batch::{Batch, Filter, Flow, Halt, Supply};
 use super::merge::{Merger, Round, queue_round};
-use super::position::{Place, Position};
-use line::Line;
+use super::position::{Position, StreamPosition};
 use shoal_source::{Outcome, spawn};
+use source_stream::SourceStream;
 use spool::Spool;
 use std::collections::VecDeque;
 use std::path::Path;
@@ -50,7 +50,7 @@ struct Mailbox {
 
 #[derive(Default)]
 struct Mail {
-    streams: Vec<(Place, Arc<Spool>)>,
+    streams: Vec<(StreamPosition, Arc<Spool>)>,
     /// The index of a stream, and the offset after which its bytes were replaced. The rounds here are later.
     cuts: Vec<(usize, u64)>,
     rounds: VecDeque<Round>,
@@ -61,24 +61,29 @@ struct Mail {
 
 impl Feed {
     /// Continues the streams at their places. `is_whole` is false if no round has followed the snapshots yet.
-    pub fn resume(filter: &Filter, directory: &Path, places: &[Place], is_whole: bool) -> Outcome<Self> {
-        let lines = Vec::from_iter(places.iter().map(|place| Line::new(place, directory)));
-        let mut feed = Self::start(filter, directory, lines, is_whole)?;
+    pub fn resume(
+        filter: &Filter,
+        directory: &Path,
+        places: &[StreamPosition],
+        is_whole: bool,
+    ) -> Outcome<Self> {
+        let streams = Vec::from_iter(places.iter().map(|place| SourceStream::new(place, directory)));
+        let mut feed = Self::start(filter, directory, streams, is_whole)?;
         feed.add_streams(places.to_vec());
         Ok(feed)
     }
 
-    /// The merger gets the streams of these lines with [`Feed::add_streams`].
-    fn start(filter: &Filter, directory: &Path, lines: Vec<Line>, is_whole: bool) -> Outcome<Self> {
+    /// The merger learns about these streams later, through [`Feed::add_streams`].
+    fn start(filter: &Filter, directory: &Path, streams: Vec<SourceStream>, is_whole: bool) -> Outcome<Self> {
         let mailbox = Arc::new(Mailbox::default());
-        let spools = lines.iter().map(|line| Arc::clone(&line.spool)).collect();
-        let watcher = Watcher::new(&filter.topology, directory, lines, &mailbox)?;
+        let spools = streams.iter().map(|stream| Arc::clone(&stream.spool)).collect();
+        let watcher = Watcher::new(&filter.topology, directory, streams, &mailbox)?;
         spawn("watcher", move || watcher.run())?;
         let merger = Merger::new(filter.clone(), is_whole);
         Ok(Self { merger, spools, mailbox, is_idle: false })
     }
 
-    fn add_streams(&mut self, places: Vec<Place>) {
+    fn add_streams(&mut self, places: Vec<StreamPosition>) {
         places
             .into_iter()
             .zip(&self.spools)

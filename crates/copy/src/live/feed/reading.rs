@@ -1,4 +1,4 @@
-//! The state of a primary, in the form in which a line keeps it and a round uses it.
+//! The state of a primary, in the form in which a `SourceStream` keeps it and a round uses it.
 
 use crate::live::merge::Entry;
 use crate::live::position::Process;

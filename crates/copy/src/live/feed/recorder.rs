@@ -18,7 +18,7 @@ pub(in crate::live) const LEASE_S: u64 = 24 * 3600;
 /// The time for which a recorder that must stop still takes the bytes that are on their way.
 const FAREWELL_TIME: Duration = Duration::from_millis(200);
 
-pub(super) enum Wish {
+pub(super) enum StreamRequest {
     /// The stream after this point.
     Continue(ResumePoint),
     /// A snapshot for this file.
@@ -29,7 +29,7 @@ pub(super) enum Wish {
 
 /// The reply of the primary.
 pub(super) struct Start {
-    /// `None` if the stream continues with the ID of the wish.
+    /// `None` if the stream continues with the ID in the request.
     pub replication_id: Option<String>,
     /// The offset before the stream, if a snapshot comes first.
     pub origin: Option<u64>,
@@ -48,7 +48,7 @@ pub(super) struct Recorder {
 /// The part of a recorder that runs in the reader's thread. It has the other ends of the channels.
 struct Recording {
     address: Address,
-    wish: Wish,
+    request: StreamRequest,
     starts: SyncSender<Start>,
     spools: Receiver<Arc<Spool>>,
     snapshots: SyncSender<Outcome<Received>>,
@@ -65,18 +65,21 @@ struct SpoolSink {
 }
 
 impl Recorder {
-    pub fn start(access: &Arc<Access>, address: &Address, wish: Wish) -> Outcome<Self> {
+    pub fn start(access: &Arc<Access>, address: &Address, request: StreamRequest) -> Outcome<Self> {
         // Each channel carries one message.
         let (start_sender, starts) = mpsc::sync_channel(1);
         let (spools, spool_receiver) = mpsc::sync_channel(1);
         let (snapshot_sender, snapshots) = mpsc::sync_channel(1);
         let (end_sender, ends) = mpsc::sync_channel(1);
         let is_wanted = Arc::new(());
-        let greeting =
-            Greeting { name: "shoal-copy", lease_s: LEASE_S, is_urgent: matches!(wish, Wish::Empty) };
+        let greeting = Greeting {
+            name: "shoal-copy",
+            lease_s: LEASE_S,
+            is_urgent: matches!(request, StreamRequest::Empty),
+        };
         let recording = Recording {
             address: address.clone(),
-            wish,
+            request,
             starts: start_sender,
             spools: spool_receiver,
             snapshots: snapshot_sender,
@@ -122,7 +125,7 @@ impl Recipient for Recording {
     }
 
     fn resume_point(&self, _: &mut (), _: bool) -> Outcome<Option<ResumePoint>> {
-        Ok(if let Wish::Continue(point) = &self.wish { Some(point.clone()) } else { None })
+        Ok(if let StreamRequest::Continue(point) = &self.request { Some(point.clone()) } else { None })
     }
 
     fn begin(&self, _: (), beginning: Beginning<'_>, is_marked: bool) -> Outcome<SpoolSink> {
@@ -155,9 +158,9 @@ impl Recipient for Recording {
 
 impl Recording {
     fn save(&self, download: Download<'_>) -> Outcome<Received> {
-        let (path, is_parsed) = match &self.wish {
-            Wish::Snapshot { path, is_parsed } => (path.as_path(), *is_parsed),
-            Wish::Continue(_) | Wish::Empty => (Path::new("/dev/null"), false),
+        let (path, is_parsed) = match &self.request {
+            StreamRequest::Snapshot { path, is_parsed } => (path.as_path(), *is_parsed),
+            StreamRequest::Continue(_) | StreamRequest::Empty => (Path::new("/dev/null"), false),
         };
         let mut file = File::create(path).map_err(Error::of_spool)?;
         download.save(&mut file, is_parsed, |_| self.is_wanted.upgrade().map(drop).ok_or_else(not_wanted))

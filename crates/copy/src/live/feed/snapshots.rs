@@ -3,11 +3,11 @@
 //! The snapshots have different times. So no slot may move between them, or a key could be in none.
 
 use super::Feed;
-use super::line::Line;
 use super::reading::Reading;
-use super::recorder::{Recorder, Wish};
+use super::recorder::{Recorder, StreamRequest};
+use super::source_stream::SourceStream;
 use crate::live::batch::Filter;
-use crate::live::position::{Place, Size, span_key};
+use crate::live::position::{Size, StreamPosition, span_key};
 use crate::side::{Shard, Side};
 use shoal_copy_control::Primary;
 use shoal_replication::ReplicationId;
@@ -31,7 +31,7 @@ pub(in crate::live) struct Snapshots {
 /// Its file is deleted with it.
 pub(in crate::live) struct Snapshot {
     pub path: PathBuf,
-    pub place: Place,
+    pub place: StreamPosition,
     pub size: Size,
     has_past: bool,
     download: Option<Receiver<Outcome<Received>>>,
@@ -73,19 +73,20 @@ impl Snapshots {
             let path = new_path().map_err(shoal_source::Error::of_spool)?;
             let (place, size, download, result) = Default::default();
             files.push(Snapshot { path: path.clone(), place, size, has_past: false, download, result });
-            let wish = Wish::Snapshot { path, is_parsed: is_checked };
-            recorders.push(Recorder::start(access(shard), &shard.address, wish)?);
+            let request = StreamRequest::Snapshot { path, is_parsed: is_checked };
+            recorders.push(Recorder::start(access(shard), &shard.address, request)?);
         }
-        let mut lines = Vec::new();
+        let mut streams = Vec::new();
         for ((shard, file), recorder) in shards.iter().zip(&mut files).zip(&mut recorders) {
             let start = recorder.await_start()?;
-            let place = Place::of_shard(shard, start.is_marked);
+            let place = StreamPosition::of_shard(shard, start.is_marked);
             file.place = place.at(start.replication_id.unwrap_or_default(), start.origin.unwrap_or(0));
-            let line = Line::new(&file.place, directory);
-            file.download = recorder.record_into(&line.spool);
-            lines.push(line);
+            let stream = SourceStream::new(&file.place, directory);
+            file.download = recorder.record_into(&stream.spool);
+            streams.push(stream);
         }
-        for (((shard, file), recorder), line) in shards.iter().zip(&mut files).zip(recorders).zip(&mut lines)
+        for (((shard, file), recorder), stream) in
+            shards.iter().zip(&mut files).zip(recorders).zip(&mut streams)
         {
             let reading = read(shard)?;
             file.place.process = reading.entry.process;
@@ -96,9 +97,9 @@ impl Snapshots {
                 keys: reading.entry.keys,
                 process: reading.entry.process,
             };
-            line.attach(&shard.address, recorder, Reading { entry: line.last.entry.clone(), ..reading });
+            stream.attach(&shard.address, recorder, Reading { entry: stream.last.entry.clone(), ..reading });
         }
-        Ok(Self { feed: Feed::start(filter, directory, lines, false)?, files, is_checked })
+        Ok(Self { feed: Feed::start(filter, directory, streams, false)?, files, is_checked })
     }
 
     /// Fails if a download has failed. It does not wait.
@@ -119,13 +120,13 @@ impl Snapshots {
     }
 
     /// Returns the feed, and the places at which it begins.
-    pub fn into_feed(mut self) -> Outcome<(Feed, Vec<Place>)> {
+    pub fn into_feed(mut self) -> Outcome<(Feed, Vec<StreamPosition>)> {
         let mut places = Vec::new();
         for file in &self.files {
             let prepared = open_records(&file.path)?
                 .into_iter()
                 .filter(|record| matches!(record, Record::Prepared { .. }));
-            places.push(Place {
+            places.push(StreamPosition {
                 open: prepared.map(|record| span_key(record.id())).collect(),
                 ..file.place.clone()
             });

@@ -1,13 +1,13 @@
 //! A thread that keeps a recorder on each primary of the source, and makes the rounds. [`Assignment`] decides
-//! when a primary is tried. The watcher finds the line that this primary continues.
+//! when a primary is tried. The watcher finds the stream that this primary continues.
 
 use super::Mailbox;
-use super::line::Line;
 use super::reading::Reading;
-use super::recorder::{Recorder, Wish};
+use super::recorder::{Recorder, StreamRequest};
+use super::source_stream::SourceStream;
 use crate::live::batch::{Flow, Halt};
 use crate::live::merge::{Round, queue_round};
-use crate::live::position::{Counted, Place};
+use crate::live::position::{Counted, StreamPosition};
 use crate::topology::Topology;
 use shoal_client::Address;
 use shoal_protocol::SlotRanges;
@@ -41,7 +41,7 @@ pub(in crate::live) const RETRY_RULES: RetryRules =
 pub(super) struct Watcher {
     parts: Vec<Arc<Part>>,
     directory: PathBuf,
-    lines: Vec<Line>,
+    streams: Vec<SourceStream>,
     /// The slots that the primaries must have together.
     slots: SlotRanges,
     /// The rounds that wait for their bytes.
@@ -69,23 +69,23 @@ impl Watcher {
     pub fn new(
         topology: &Topology,
         directory: &Path,
-        mut lines: Vec<Line>,
+        mut streams: Vec<SourceStream>,
         mailbox: &Arc<Mailbox>,
     ) -> Outcome<Self> {
         let mut slots = SlotRanges::default();
-        lines.iter().for_each(|line| slots.add(&line.last.entry.own));
+        streams.iter().for_each(|stream| slots.add(&stream.last.entry.own));
         let parts = topology.parts.iter().map(Part::start).collect::<Outcome<_>>()?;
         let new_readers =
             |_| PartReaders { assignment: Assignment::new(RETRY_RULES), failures: BTreeMap::new() };
         let mut readers = Vec::from_iter(topology.parts.iter().map(new_readers));
-        for line in lines.iter_mut().filter(|line| line.is_attached()) {
-            let assignment = &mut readers[line.part].assignment;
-            line.reader = line.address.clone().map(|address| assignment.add_reader(uptime_ms(), address));
+        for stream in streams.iter_mut().filter(|stream| stream.is_attached()) {
+            let assignment = &mut readers[stream.part].assignment;
+            stream.reader = stream.address.clone().map(|address| assignment.add_reader(uptime_ms(), address));
         }
         Ok(Self {
             parts,
             directory: directory.to_owned(),
-            lines,
+            streams,
             slots,
             pending: VecDeque::new(),
             readers,
@@ -96,7 +96,7 @@ impl Watcher {
     pub fn run(mut self) {
         while let Some(mailbox) = self.mailbox.upgrade() {
             let looked = self.look(&mailbox);
-            let is_changing = looked.is_err() || self.lines.iter().any(Line::is_held);
+            let is_changing = looked.is_err() || self.streams.iter().any(SourceStream::is_held);
             self.parts.iter().for_each(|part| {
                 part.is_changing.store(is_changing || self.is_outdated(part), Ordering::Relaxed);
             });
@@ -128,9 +128,10 @@ impl Watcher {
             }
         }
         let at_ms = uptime_ms();
-        let asked =
-            Vec::from_iter(self.lines.iter_mut().map(|line| line.ask(&self.parts[line.part].servers.access)));
-        let answered = Vec::from_iter(self.lines.iter_mut().map(Line::answer));
+        let asked = Vec::from_iter(
+            self.streams.iter_mut().map(|stream| stream.ask(&self.parts[stream.part].servers.access)),
+        );
+        let answered = Vec::from_iter(self.streams.iter_mut().map(SourceStream::answer));
         asked.into_iter().chain(answered).collect::<Outcome>()?;
         let complete = self.check_lines();
         if let Err(Halt::Failed(error)) = complete {
@@ -139,17 +140,19 @@ impl Watcher {
         complete?;
         let fingerprints =
             views.into_iter().map(|view| view.map(|view| view.fingerprint)).collect::<Outcome<_>>()?;
-        let entries = self.lines.iter().map(|line| line.last.entry.clone()).collect();
+        let entries = self.streams.iter().map(|stream| stream.last.entry.clone()).collect();
         queue_round(&mut self.pending, Round { at_ms, entries, source: Arc::new(fingerprints) });
         Ok(())
     }
 
-    /// Gives each primary of a view its line.
+    /// Gives each primary of a view its stream.
     fn follow(&mut self, part: usize, view: &SourceView, mailbox: &Mailbox) -> Flow {
         self.report_detached(part);
         let assignment = &mut self.readers[part].assignment;
         // These readers have lasted since the previous look.
-        for reader in self.lines.iter().filter(|line| line.part == part).filter_map(|line| line.reader) {
+        for reader in
+            self.streams.iter().filter(|stream| stream.part == part).filter_map(|stream| stream.reader)
+        {
             assignment.see_progress(reader);
         }
         assignment.see_primaries(uptime_ms(), view.primaries.iter().map(|primary| primary.address.clone()));
@@ -165,8 +168,9 @@ impl Watcher {
                     self.report_attempt(part, reader, &primary.address, failure);
                 }
                 Action::End(reader) => {
-                    let is_meant = |line: &&mut Line| line.part == part && line.reader == Some(reader);
-                    self.lines.iter_mut().filter(is_meant).for_each(Line::detach);
+                    let is_meant =
+                        |stream: &&mut SourceStream| stream.part == part && stream.reader == Some(reader);
+                    self.streams.iter_mut().filter(is_meant).for_each(SourceStream::detach);
                 }
             }
         }
@@ -176,23 +180,23 @@ impl Watcher {
         names().find_map(|name| failures.get(&name)).map_or(Ok(()), |error| Err(error.clone().into()))
     }
 
-    /// Tells the assignment about the lines that have lost their recorders.
+    /// Tells the assignment about the streams that have lost their recorders.
     fn report_detached(&mut self, part: usize) {
-        for line in self.lines.iter_mut().filter(|line| line.part == part && !line.is_attached()) {
-            if let Some(reader) = line.reader.take() {
+        for stream in self.streams.iter_mut().filter(|stream| stream.part == part && !stream.is_attached()) {
+            if let Some(reader) = stream.reader.take() {
                 self.readers[part].assignment.see_end(uptime_ms(), reader, Ending::Urgent);
             }
         }
     }
 
-    /// An attempt can take the line of another primary. It can also leave its own primary without a line, and
+    /// An attempt can take the stream of another primary. It can also leave its own primary without a stream, and
     /// not fail.
     fn report_attempt(&mut self, part: usize, reader: ReaderId, address: &Address, failure: Option<Error>) {
         self.report_detached(part);
         let PartReaders { assignment, failures } = &mut self.readers[part];
-        match self.lines.iter_mut().find(|line| line.part == part && line.is_at(address)) {
-            Some(line) => {
-                if let Some(earlier) = line.reader.replace(reader) {
+        match self.streams.iter_mut().find(|stream| stream.part == part && stream.is_at(address)) {
+            Some(stream) => {
+                if let Some(earlier) = stream.reader.replace(reader) {
                     assignment.see_end(uptime_ms(), earlier, Ending::Urgent);
                 }
                 assignment.see_start(uptime_ms(), reader);
@@ -205,7 +209,7 @@ impl Watcher {
         };
     }
 
-    /// Reads a primary without a line. It gets one, unless new snapshots are needed.
+    /// Reads a primary that no stream is attached to. It gets a stream, unless new snapshots are needed.
     fn read(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow {
         let address = &primary.address;
         let access = &self.parts[part].servers.access;
@@ -229,12 +233,12 @@ impl Watcher {
         let address = &primary.address;
         let access = Arc::clone(&self.parts[part].servers.access);
         let own_id = reading.entry.replication_id.clone();
-        let is_its = |line: &Line| match line.id() {
-            _ if line.part != part || line.has_ended() => false,
-            id if id == own_id => !line.is_attached(),
+        let is_its = |stream: &SourceStream| match stream.id() {
+            _ if stream.part != part || stream.has_ended() => false,
+            id if id == own_id => !stream.is_attached(),
             id => serves(primary) && id == reading.parent.0,
         };
-        let Some(index) = self.lines.iter().position(is_its) else {
+        let Some(index) = self.streams.iter().position(is_its) else {
             return match (serves(primary), reading.entry.keys) {
                 (false, 0) => self.add_line(part, primary, mailbox),
                 (false, _) => Ok(()),
@@ -246,37 +250,37 @@ impl Watcher {
                 }
             };
         };
-        let line = &mut self.lines[index];
-        line.detach();
+        let stream = &mut self.streams[index];
+        stream.detach();
         // The same ID has a lower offset after the rollback of a virtual machine.
-        let is_same = line.id() == own_id;
-        let offset = line.spool.end().min(if is_same { reading.entry.offset } else { reading.parent.1 });
+        let is_same = stream.id() == own_id;
+        let offset = stream.spool.end().min(if is_same { reading.entry.offset } else { reading.parent.1 });
         self.pending.retain(|round| round.entries.get(index).is_none_or(|entry| entry.offset <= offset));
         mailbox.send_cut(index, offset);
-        line.spool.cut(offset);
-        let resume_point = ResumePoint { replication_id: line.id().to_owned(), offset };
-        let mut recorder = Recorder::start(&access, address, Wish::Continue(resume_point))?;
+        stream.spool.cut(offset);
+        let resume_point = ResumePoint { replication_id: stream.id().to_owned(), offset };
+        let mut recorder = Recorder::start(&access, address, StreamRequest::Continue(resume_point))?;
         let start = recorder.await_start()?;
         if start.origin.is_some() {
-            let cause = match reading.entry.process.replaces(line.last.entry.process) {
+            let cause = match reading.entry.process.replaces(stream.last.entry.process) {
                 true => " from before a restart or a failover",
                 false => ". A larger repl-backlog-size avoids that",
             };
             return Err(Halt::Lost(format!("the backlog of {address} lacks changes{cause}")));
         }
-        if line.needs_marks && !start.is_marked {
+        if stream.needs_marks && !start.is_marked {
             return Err(Halt::Lost(format!("{address} runs another program than the primary before it")));
         }
-        recorder.record_into(&line.spool);
+        recorder.record_into(&stream.spool);
         reading.entry.replication_id = start.replication_id.unwrap_or(own_id);
-        line.attach(address, recorder, reading);
+        stream.attach(address, recorder, reading);
         Ok(())
     }
 
     /// Begins the stream of a new shard, which must not have got slots yet.
     fn add_line(&mut self, part: usize, primary: &Primary, mailbox: &Mailbox) -> Flow {
         let access = &self.parts[part].servers.access;
-        let mut recorder = Recorder::start(access, &primary.address, Wish::Empty)?;
+        let mut recorder = Recorder::start(access, &primary.address, StreamRequest::Empty)?;
         let start = recorder.await_start()?;
         let mut probe = Probe::open(access, &primary.address, true)?;
         let is_importing = !start.is_marked && probe.moves_whole_slots()?;
@@ -284,44 +288,48 @@ impl Watcher {
         if is_importing || reading.has_open_slots() || !reading.entry.own.is_empty() {
             return Err(ErrorKind::Server.error(format!("{} has just got slots.", primary.address)).into());
         }
-        let place = Place {
+        let place = StreamPosition {
             part,
             replication_id: start.replication_id.unwrap_or_default(),
             is_of_cluster: true,
             offset: start.origin.unwrap_or(0),
             counted: Counted { marked: start.is_marked.then(Holding::default), ..Counted::default() },
-            ..Place::default()
+            ..StreamPosition::default()
         };
-        let mut line = Line::new(&place, &self.directory);
-        recorder.record_into(&line.spool);
-        line.attach(&primary.address, recorder, Reading { entry: line.last.entry.clone(), ..reading });
-        mailbox.open().streams.push((place, Arc::clone(&line.spool)));
-        self.lines.push(line);
+        let mut stream = SourceStream::new(&place, &self.directory);
+        recorder.record_into(&stream.spool);
+        stream.attach(&primary.address, recorder, Reading { entry: stream.last.entry.clone(), ..reading });
+        mailbox.open().streams.push((place, Arc::clone(&stream.spool)));
+        self.streams.push(stream);
         Ok(())
     }
 
-    /// Checks that the attached lines have all changes of the source, and ends the others.
+    /// Checks that the attached streams have all changes of the source, and ends the others.
     fn check_lines(&mut self) -> Flow {
-        let attached = || self.lines.iter().filter(|line| line.is_attached());
+        let attached = || self.streams.iter().filter(|stream| stream.is_attached());
         let missing =
-            attached().fold(self.slots.clone(), |missing, line| missing.minus(&line.last.entry.own));
-        let is_known = |id: &String| attached().any(|line| line.last.node_id == *id);
-        let has_gap = self.lines.iter().any(|line| !line.is_of_cluster && !line.is_attached());
-        if has_gap || !missing.is_empty() || !attached().flat_map(|line| &line.last.targets).all(is_known) {
+            attached().fold(self.slots.clone(), |missing, stream| missing.minus(&stream.last.entry.own));
+        let is_known = |id: &String| attached().any(|stream| stream.last.node_id == *id);
+        let has_gap = self.streams.iter().any(|stream| !stream.is_of_cluster && !stream.is_attached());
+        if has_gap || !missing.is_empty() || !attached().flat_map(|stream| &stream.last.targets).all(is_known)
+        {
             return Err(ErrorKind::Server
                 .error("A shard of the source has no primary that can be read.")
                 .into());
         }
-        for (index, line) in
-            self.lines.iter_mut().enumerate().filter(|(_, line)| !line.is_attached() && !line.has_ended())
+        for (index, stream) in self
+            .streams
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, stream)| !stream.is_attached() && !stream.has_ended())
         {
-            if !line.end(&self.parts[line.part].servers.access) {
+            if !stream.end(&self.parts[stream.part].servers.access) {
                 return Err(Halt::Lost(
                     "a shard has left the source with changes that were not read".to_owned(),
                 ));
             }
             self.pending.retain(|round| {
-                round.entries.get(index).is_none_or(|entry| entry.offset <= line.spool.end())
+                round.entries.get(index).is_none_or(|entry| entry.offset <= stream.spool.end())
             });
         }
         Ok(())
@@ -329,9 +337,9 @@ impl Watcher {
 
     fn send_rounds(&mut self, mailbox: &Mailbox) {
         let is_ready = |round: &mut Round| {
-            self.lines.iter().zip(&round.entries).all(|(line, entry)| line.has(entry.offset))
+            self.streams.iter().zip(&round.entries).all(|(stream, entry)| stream.has(entry.offset))
         };
-        while !self.lines.iter().any(Line::is_held)
+        while !self.streams.iter().any(SourceStream::is_held)
             && let Some(round) = self.pending.pop_front_if(is_ready)
         {
             mailbox.send_round(round);
@@ -341,7 +349,9 @@ impl Watcher {
     /// Whether a node knows another number of primaries than the last survey.
     fn is_outdated(&self, part: &Part) -> bool {
         let count = part.view().map_or(0, |view| view.primaries.len());
-        self.lines.iter().any(|line| line.is_of_cluster && line.is_attached() && line.last.primaries != count)
+        self.streams
+            .iter()
+            .any(|stream| stream.is_of_cluster && stream.is_attached() && stream.last.primaries != count)
     }
 }
 

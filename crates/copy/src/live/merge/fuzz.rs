@@ -3,7 +3,7 @@
 use super::{Entry, Merger, Recorded, Round};
 use crate::choice::Choice;
 use crate::live::batch::{Batch, Filter};
-use crate::live::position::{Place, Position};
+use crate::live::position::{Position, StreamPosition};
 use crate::topology::Topology;
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
@@ -33,7 +33,8 @@ pub fn fuzz(bytes: &[u8]) {
     let mut merger = Merger::new(whole_filter(), true);
     let mut round = Round::default();
     for stream in pieces.take(STREAMS_MAX) {
-        let place = places.next().unwrap_or(Place { held: SlotRanges::all(), ..Place::default() });
+        let place =
+            places.next().unwrap_or(StreamPosition { held: SlotRanges::all(), ..StreamPosition::default() });
         round.entries.push(Entry {
             offset: stream.len() as u64,
             own: place.held.clone(),

@@ -22,8 +22,8 @@ mod walker;
 
 pub use fuzz::fuzz;
 
-use super::batch::{Batch, Filter, Flow, Halt, Step};
-use super::position::{Place, Position, Process, Size, SpanKey, span_key};
+use super::batch::{Batch, DestinationCommand, Filter, Flow, Halt};
+use super::position::{Position, Process, Size, SpanKey, StreamPosition, span_key};
 use scouts::{KeyScout, SpanScout};
 use shoal_protocol::SlotRanges;
 use shoal_source::{Fingerprint, Outcome};
@@ -84,7 +84,7 @@ pub(super) struct Merger {
 }
 
 struct Stream {
-    place: Place,
+    place: StreamPosition,
     recorded: Arc<dyn Recorded>,
     walker: Walker,
     /// The unit after the place, if it has had to wait.
@@ -100,7 +100,7 @@ struct Stream {
 /// The answer to the question whether a unit can be applied.
 enum Turn {
     /// The changes of these branches of other streams belong to it.
-    Now(Vec<(usize, Vec<Step>)>),
+    Now(Vec<(usize, Vec<DestinationCommand>)>),
     /// This stream must advance first.
     After(usize),
     /// Further rounds are needed.
@@ -120,7 +120,7 @@ impl Merger {
         Self { filter: Arc::new(filter), streams, rounds, passed, doubtful: is_whole.then(BTreeSet::new) }
     }
 
-    pub fn add_stream(&mut self, place: Place, recorded: Arc<dyn Recorded>) {
+    pub fn add_stream(&mut self, place: StreamPosition, recorded: Arc<dyn Recorded>) {
         let walker = Walker::new(&recorded, &self.filter, &place);
         self.streams.push(Stream {
             place,
@@ -310,7 +310,7 @@ impl Merger {
     fn earlier_owner(
         &mut self,
         own: usize,
-        steps: &[Step],
+        steps: &[DestinationCommand],
         arrives: bool,
         horizon: usize,
     ) -> Flow<Option<usize>> {
@@ -333,7 +333,11 @@ impl Merger {
         for step in std::mem::take(&mut unit.steps) {
             for (database, key) in step.keys() {
                 if self.other_with(own, &key, horizon, |arrives| arrives)?.is_none() {
-                    unit.steps.push(Step::of(step.command.id, database, &[step.call.words.get(0), &key]));
+                    unit.steps.push(DestinationCommand::of(
+                        step.command.id,
+                        database,
+                        &[step.call.words.get(0), &key],
+                    ));
                 }
             }
         }
@@ -362,7 +366,7 @@ impl Merger {
         &mut self,
         index: usize,
         mut unit: Unit,
-        branches: Vec<(usize, Vec<Step>)>,
+        branches: Vec<(usize, Vec<DestinationCommand>)>,
         batch: &mut Batch,
     ) -> Flow {
         let has_unmarked = || self.streams.iter().any(|stream| stream.place.counted.marked.is_none());
@@ -494,7 +498,7 @@ impl Stream {
     }
 }
 
-fn add_steps(place: &mut Place, mut steps: Vec<Step>, batch: &mut Batch) {
+fn add_steps(place: &mut StreamPosition, mut steps: Vec<DestinationCommand>, batch: &mut Batch) {
     if place.is_of_cluster {
         // A node without slots deletes and loads libraries while it joins.
         steps.retain(|step| !(step.is_of_library() || step.is_of_definition()) || !place.held.is_empty());

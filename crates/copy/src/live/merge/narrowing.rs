@@ -1,6 +1,6 @@
 //! Reduces a command to the chosen keys.
 
-use crate::live::batch::{Filter, Flow, Halt, Step};
+use crate::live::batch::{DestinationCommand, Filter, Flow, Halt};
 use shoal_protocol::command::KeyFlags;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Command, CommandId, Request, keys};
@@ -10,7 +10,7 @@ pub(super) enum Narrowed {
     Nothing,
     /// The command runs unchanged, in this database.
     Whole(u64),
-    Part(Step),
+    Part(DestinationCommand),
 }
 
 /// # Errors
@@ -44,7 +44,7 @@ pub(super) fn narrow(
     let step = |id: CommandId, width: usize, indexes: &mut dyn Iterator<Item = usize>| {
         let words = indexes.flat_map(|index| index..index + width).map(|index| request.argument(index));
         let words = Vec::from_iter([id.row().name.as_bytes()].into_iter().chain(words));
-        Ok(Narrowed::Part(Step::of(id, own.unwrap_or(0), &words)))
+        Ok(Narrowed::Part(DestinationCommand::of(id, own.unwrap_or(0), &words)))
     };
     match command.id {
         CommandId::Del | CommandId::Unlink => {

@@ -1,7 +1,7 @@
 //! Reads a stream ahead of its place, to find the changes that belong to those of another stream.
 
 use super::walker::{Kind, Walker};
-use crate::live::batch::{Flow, Halt, Step};
+use crate::live::batch::{DestinationCommand, Flow, Halt};
 use shoal_formats::crc64::crc64;
 use shoal_stream::CutEvent;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub(super) struct KeyScout {
 pub(super) struct SpanScout {
     walker: Walker,
     /// Each has the changes of its unit, if it ends a branch.
-    events: BTreeMap<CutEvent, Vec<Step>>,
+    events: BTreeMap<CutEvent, Vec<DestinationCommand>>,
 }
 
 impl KeyScout {
@@ -80,7 +80,7 @@ impl SpanScout {
         Ok(true)
     }
 
-    pub fn find(&self, event: CutEvent) -> Option<&[Step]> {
+    pub fn find(&self, event: CutEvent) -> Option<&[DestinationCommand]> {
         self.events.get(&event).map(Vec::as_slice)
     }
 

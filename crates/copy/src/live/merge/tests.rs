@@ -50,13 +50,20 @@ fn merged(is_marked: bool, streams: &[&str]) -> String {
             ..Entry::default()
         });
         merger.add_stream(
-            Place { is_of_cluster: true, held: all_if(index == 0), counted, ..Place::default() },
+            StreamPosition {
+                is_of_cluster: true,
+                held: all_if(index == 0),
+                counted,
+                ..StreamPosition::default()
+            },
             tape,
         );
     }
     merger.add_round(round.clone());
     merger.add_round(round);
-    let text = |step: &Step| Vec::from_iter(step.call.words.iter().map(String::from_utf8_lossy)).join(" ");
+    let text = |step: &DestinationCommand| {
+        Vec::from_iter(step.call.words.iter().map(String::from_utf8_lossy)).join(" ")
+    };
     match merger.next_batch(Batch::is_full) {
         Ok(batch) => Vec::from_iter(batch.steps.iter().map(text)).join("; "),
         Err(Halt::Failed(error)) => error.to_string(),
@@ -68,7 +75,7 @@ fn merged(is_marked: bool, streams: &[&str]) -> String {
 fn a_place_has_its_last_change_and_one_from_a_minute_before() {
     let mut merger = Merger::new(fuzz::whole_filter(), true);
     let tape = Arc::new(Tape::default());
-    merger.add_stream(Place::default(), tape.clone());
+    merger.add_stream(StreamPosition::default(), tape.clone());
     let ends = [("SET a 1", 0), ("SET a 2", 1), ("SET a 3", 2), ("PING", 2)].map(|(line, minute)| {
         tape.write_lines(line);
         let entries = vec![Entry { offset: tape.end(), ..Entry::default() }];

@@ -2,8 +2,8 @@
 
 use super::Recorded;
 use super::narrowing::{self, Narrowed};
-use crate::live::batch::{Filter, Flow, Halt, Step};
-use crate::live::position::{Counted, Place};
+use crate::live::batch::{DestinationCommand, Filter, Flow, Halt};
+use crate::live::position::{Counted, StreamPosition};
 use shoal_formats::mark::StreamTimestamp;
 use shoal_manager::definitions;
 use shoal_protocol::command::Properties;
@@ -25,7 +25,7 @@ pub(super) struct Unit {
     /// The offset of its last byte, and the database that is selected there.
     pub end: u64,
     pub database: u64,
-    pub steps: Vec<Step>,
+    pub steps: Vec<DestinationCommand>,
     pub event: Option<CutEvent>,
     /// The number of prepared branches, for a decision.
     pub branches: usize,
@@ -74,8 +74,8 @@ struct Sorter {
 
 impl Walker {
     /// The first unit is the one after the place.
-    pub fn new(recorded: &Arc<dyn Recorded>, filter: &Arc<Filter>, place: &Place) -> Self {
-        let &Place { part, is_of_cluster, offset, database, .. } = place;
+    pub fn new(recorded: &Arc<dyn Recorded>, filter: &Arc<Filter>, place: &StreamPosition) -> Self {
+        let &StreamPosition { part, is_of_cluster, offset, database, .. } = place;
         let filter = Arc::clone(filter);
         let counted = place.counted.clone();
         let unit = Unit::default();
@@ -136,7 +136,8 @@ impl Sorter {
             return Err(Halt::Lost("slots of the source were emptied".to_owned()));
         }
         if definitions::is_change(request.argument(0)) {
-            let step = |database| Step::of_definition(database, &Vec::from_iter(request.iter()));
+            let step =
+                |database| DestinationCommand::of_definition(database, &Vec::from_iter(request.iter()));
             self.unit.steps.extend(self.filter.database(self.database).map(step));
             return Ok(());
         }
@@ -172,23 +173,22 @@ impl Sorter {
                 return Err(Halt::Lost("the source has swapped two databases".to_owned()));
             }
             CommandId::FunctionLoad => {
-                self.unit.steps.push(Step::load_library(request.argument(request.len() - 1)));
+                self.unit.steps.push(DestinationCommand::load_library(request.argument(request.len() - 1)));
             }
             CommandId::FunctionRestore => {
                 self.unit.steps.extend(
-                    request
-                        .argument(3)
-                        .eq_ignore_ascii_case(b"FLUSH")
-                        .then(|| Step::of(CommandId::FunctionFlush, 0, &[b"FUNCTION", b"FLUSH"])),
+                    request.argument(3).eq_ignore_ascii_case(b"FLUSH").then(|| {
+                        DestinationCommand::of(CommandId::FunctionFlush, 0, &[b"FUNCTION", b"FLUSH"])
+                    }),
                 );
-                self.unit.steps.push(Step::of(
+                self.unit.steps.push(DestinationCommand::of(
                     command.id,
                     0,
                     &[b"FUNCTION", b"RESTORE", request.argument(2), b"REPLACE"],
                 ));
             }
             _ if command.parent == Some(CommandId::Function) => {
-                self.unit.steps.push(Step::new(command, SlotCommand::of(0, request)));
+                self.unit.steps.push(DestinationCommand::new(command, SlotCommand::of(0, request)));
             }
             _ if command.has(Properties::SCRIPT) => {
                 return Err(refusal(request, "The server sends its scripts instead of their effects").into());
@@ -205,7 +205,9 @@ impl Sorter {
     fn see_change(&mut self, command: &'static Command, request: Request<'_>) -> Flow {
         let mut step = match narrowing::narrow(&self.filter, self.part, self.database, command, request)? {
             Narrowed::Nothing => return Ok(()),
-            Narrowed::Whole(database) => Step::new(command, SlotCommand::of(database as usize, request)),
+            Narrowed::Whole(database) => {
+                DestinationCommand::new(command, SlotCommand::of(database as usize, request))
+            }
             Narrowed::Part(step) => step,
         };
         let slot = if self.is_of_cluster { step.slot } else { None };
@@ -277,7 +279,11 @@ impl Sorter {
         let database =
             if command.id == CommandId::Flushall { Some(0) } else { self.filter.database(self.database) };
         if let Some(database) = database {
-            self.unit.steps.push(Step::of(command.id, database, &[command.name.as_bytes(), b"ASYNC"]));
+            self.unit.steps.push(DestinationCommand::of(
+                command.id,
+                database,
+                &[command.name.as_bytes(), b"ASYNC"],
+            ));
             self.unit.kind = Kind::Flush;
         }
     }

@@ -26,7 +26,7 @@ struct World {
     position: String,
     is_whole: bool,
     /// The shards whose snapshots are still missing, and the places of the others.
-    snapshots: Option<(usize, Vec<Place>)>,
+    snapshots: Option<(usize, Vec<StreamPosition>)>,
     /// The round that is being read. Each shard gives its slots first, and its offset in a later step.
     probing: Option<(Round, Vec<u8>)>,
     /// The data of the source at each time.

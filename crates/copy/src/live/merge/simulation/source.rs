@@ -3,7 +3,7 @@
 
 use super::super::Entry;
 use super::super::tests::Tape;
-use crate::live::position::{Counted, Place, span_key};
+use crate::live::position::{Counted, StreamPosition, span_key};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
 use shoal_source::slots::Holding;
@@ -165,19 +165,19 @@ impl Source {
     }
 
     /// `None` while slots move.
-    pub fn snapshot(&self, index: usize) -> Option<(Place, Data)> {
+    pub fn snapshot(&self, index: usize) -> Option<(StreamPosition, Data)> {
         let Shard { tape, data, holding, .. } = &self.shards[index];
         let is_prepared = |span: &&Span| {
             let place = span.parts.iter().skip(1).position(|(tag, _)| self.owners[*tag].0 == index);
             place.is_some_and(|place| (place + 1..=place + span.parts.len()).contains(&span.stage))
         };
-        let place = Place {
+        let place = StreamPosition {
             is_of_cluster: true,
             offset: tape.end(),
             counted: Counted { marked: self.is_marked.then(|| holding.clone()), ..Counted::default() },
             held: holding.own.clone(),
             open: self.spans.iter().filter(is_prepared).map(|span| span_key(span.id)).collect(),
-            ..Place::default()
+            ..StreamPosition::default()
         };
         (self.moves.is_empty() && self.doomed.is_none()).then(|| (place, data.clone()))
     }

@@ -4,7 +4,7 @@ use super::reading::Reading;
 use super::recorder::Recorder;
 use super::spool::Spool;
 use crate::live::merge::Entry;
-use crate::live::position::Place;
+use crate::live::position::StreamPosition;
 use shoal_client::Address;
 use shoal_manager::Access;
 use shoal_source::probe::Probe;
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// It may be the new primary, without the later writes.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
-pub(super) struct Line {
+pub(super) struct SourceStream {
     pub part: usize,
     pub is_of_cluster: bool,
     /// The merger relies on its marks.
@@ -38,8 +38,8 @@ pub(super) struct Line {
     held_until: Option<Instant>,
 }
 
-impl Line {
-    pub fn new(place: &Place, directory: &Path) -> Self {
+impl SourceStream {
+    pub fn new(place: &StreamPosition, directory: &Path) -> Self {
         let entry = Entry {
             replication_id: place.replication_id.clone(),
             offset: place.offset,
@@ -89,7 +89,7 @@ impl Line {
             && (self.has_ended() || self.last.confirmed.is_none_or(|confirmed| confirmed >= offset))
     }
 
-    /// The recorder must write to the spool of this line.
+    /// The recorder must write to the spool of this stream.
     pub fn attach(&mut self, address: &Address, recorder: Recorder, reading: Reading) {
         self.address = Some(address.clone());
         self.recorder = Some(recorder);
@@ -139,7 +139,7 @@ impl Line {
         Ok(())
     }
 
-    /// Takes the answers, if [`Line::ask`] has sent questions.
+    /// Takes the answers, if [`SourceStream::ask`] has sent questions.
     pub fn answer(&mut self) -> Outcome {
         let Some((mut probe, address)) = self.probe.take().zip(self.address.clone()) else { return Ok(()) };
         let status =
