@@ -7,9 +7,6 @@
 //! All times are *steady times*. They never decrease, so they give the order of all that is stored.
 //! [`crate::labels`] turns them into the times of the clocks.
 
-use crate::save::retention;
-use crate::source::SourceId;
-use crate::{object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
@@ -23,7 +20,13 @@ use std::ops::Range;
 /// The maximum number of flushes that a timeline lists. The newest stay.
 const FLUSHES_MAX: usize = 1000;
 
+/// The maximum time between the marks of the old and the new owner of a slot. A restore looks this far ahead.
+pub(crate) const HANDOVER_MS: u64 = 5000;
+
 pub(crate) type TimelineId = u64;
+
+/// The number of a source in its catalog.
+pub(crate) type SourceId = u64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
@@ -328,12 +331,6 @@ impl Catalog {
         true
     }
 
-    /// The last known number of keys of the timelines that restore this time.
-    pub fn keys_at(&self, time_ms: u64) -> u64 {
-        let timelines = periods::timelines_at(self, time_ms).into_iter();
-        timelines.filter_map(|(_, timeline)| timeline.keys_at(time_ms)).fold(0, u64::saturating_add)
-    }
-
     pub fn unserved_at(&self, time_ms: u64) -> SlotRanges {
         slots_at(&self.unserved, time_ms).cloned().unwrap_or_default()
     }
@@ -359,7 +356,7 @@ impl Catalog {
             let newest_ms = newest.times_ms.map_or(0, |times| times.1);
             let has_gap =
                 earlier.usable_ms().is_some_and(|old| newest.usable_ms().is_none_or(|new| old.1 < new.0));
-            fits(earlier) && has_gap && newest_ms.saturating_sub(last_ms) <= periods::HANDOVER_MS
+            fits(earlier) && has_gap && newest_ms.saturating_sub(last_ms) <= HANDOVER_MS
         };
         earlier.filter(is_better).or(Some((id, newest)))
     }
@@ -620,33 +617,6 @@ pub(crate) fn union(ranges: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>>
 pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&SlotRanges> {
     let count = history.partition_point(|dated| dated.time_ms <= time_ms);
     history[..count].last().map(|dated| &dated.slots)
-}
-
-/// Reads the bytes as an object, as its compressed part and as its head.
-pub(crate) fn fuzz(bytes: &[u8]) {
-    let mut catalog = serde_json::from_slice(bytes).unwrap_or_else(|_| Catalog {
-        timelines: [(
-            0,
-            Timeline {
-                snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
-                ..Timeline::default()
-            },
-        )]
-        .into(),
-        ..Catalog::default()
-    });
-    let objects = [object::decode(0, bytes), object::decode(0, &object::seal(bytes))].into_iter().flatten();
-    for (batch, data) in
-        objects.chain(serde_json::from_slice::<Batch>(bytes).map(|batch| (batch, Vec::new())))
-    {
-        drop(batch.with_data(&data));
-        batch.chunks.iter().for_each(|chunk| catalog.apply(0, chunk));
-    }
-    drop((crate::labels::spans(&catalog, &periods::of(&catalog)), crate::flushes::of(&catalog)));
-    drop(catalog.needed_batches());
-    let plan = retention::plan(&catalog, retention::Keep { time_ms: 0, states_max: 1 }, |_| false);
-    catalog.set_aside = plan.set_aside;
-    retention::remove(&mut catalog, &plan.obsolete);
 }
 
 /// Stores a lineage as its text. A text that cannot be parsed proves nothing.

@@ -1,7 +1,7 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::catalog::{Catalog, Chunk, SetAside, Snapshot, TimelineId, UnknownCommand};
+use crate::catalog::{Catalog, Chunk, HANDOVER_MS, SetAside, Snapshot, TimelineId, UnknownCommand};
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
 use crate::restore::{directory_of_manager, replay_check};
@@ -231,9 +231,8 @@ fn show_times(operator: &Operator, catalog: &Catalog, spans: &[Span]) {
         None => {}
     }
     let whole_ms = previous.map_or(0, |newest| newest.steady_ms.1);
-    if let Some((_, last_ms)) = periods::of_any_shard(catalog)
-        .pop()
-        .filter(|last| last.1 > whole_ms.saturating_add(periods::HANDOVER_MS))
+    if let Some((_, last_ms)) =
+        periods::of_any_shard(catalog).pop().filter(|last| last.1 > whole_ms.saturating_add(HANDOVER_MS))
     {
         operator.print(&format!(
             "Some shards reach {}. `shoal restore --partial` takes them.",

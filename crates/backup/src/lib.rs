@@ -25,6 +25,7 @@ mod bridges;
 mod catalog;
 mod flushes;
 pub mod for_manager;
+mod fuzzing;
 pub mod inspect;
 mod labels;
 mod losses;
@@ -40,6 +41,6 @@ pub use target::{Target, TargetOptions};
 
 /// Passes any bytes to the readers of stored objects and of streams. It must not panic.
 pub fn fuzz(bytes: &[u8]) {
-    catalog::fuzz(bytes);
+    fuzzing::read_object(bytes);
     save::fuzz(bytes);
 }

@@ -3,8 +3,8 @@
 //! A lineage shows lost writes. It cannot show a flush between two backups, or much about Redis.
 //! So a sudden fall of the number of keys counts too. Such a number never permits a removal.
 
-use crate::catalog::{Catalog, Fall, Flush, Timeline, TimelineId};
-use crate::periods::{self, HANDOVER_MS, Period};
+use crate::catalog::{Catalog, Fall, Flush, HANDOVER_MS, Timeline, TimelineId};
+use crate::periods::{self, Period};
 use crate::source;
 use crate::succession::{Break, Succession};
 use shoal_formats::mark::STEP_MS;
@@ -118,9 +118,9 @@ fn of_break<'a>(catalog: &'a Catalog, periods: &[Period], found: &Break) -> Opti
     // The keys can return to any shard, so those of all shards count.
     let is_open = is_whole_shard
         && periods.last().is_some_and(|newest| {
-            let before =
-                periods::last_up_to(periods, found.time_ms).map_or(0, |time_ms| catalog.keys_at(time_ms));
-            catalog.keys_at(newest.1).saturating_add(keys / 2) < before
+            let before = periods::last_up_to(periods, found.time_ms)
+                .map_or(0, |time_ms| periods::keys_at(catalog, time_ms));
+            periods::keys_at(catalog, newest.1).saturating_add(keys / 2) < before
         });
     Some(Loss {
         times_ms: (

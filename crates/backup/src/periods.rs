@@ -1,12 +1,9 @@
 //! The times that a catalog can restore.
 
-use crate::catalog::{Catalog, Timeline, TimelineId, slots_at};
+use crate::catalog::{Catalog, HANDOVER_MS, Timeline, TimelineId, slots_at};
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
 use std::collections::BTreeSet;
-
-/// The maximum time between the marks of the old and the new owner of a slot. A restore looks this far ahead.
-pub(crate) const HANDOVER_MS: u64 = 5000;
 
 /// The first and the last time, both steps of the marks.
 pub(crate) type Period = (u64, u64);
@@ -36,6 +33,12 @@ pub(crate) fn slots_at_time(catalog: &Catalog, time_ms: u64) -> SlotRanges {
         .filter_map(|(_, timeline)| slots_at(&timeline.owned, time_ms))
         .for_each(|slots| all.add(slots));
     all
+}
+
+/// The last known number of keys of the timelines that restore this time.
+pub(crate) fn keys_at(catalog: &Catalog, time_ms: u64) -> u64 {
+    let timelines = timelines_at(catalog, time_ms).into_iter();
+    timelines.filter_map(|(_, timeline)| timeline.keys_at(time_ms)).fold(0, u64::saturating_add)
 }
 
 fn join(pieces: impl Iterator<Item = Period>) -> Vec<Period> {

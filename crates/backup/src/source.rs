@@ -4,14 +4,11 @@
 //! only [`crate::succession`] can permit a removal.
 
 use crate::Target;
-use crate::catalog::{Catalog, Timeline};
+use crate::catalog::{Catalog, SourceId, Timeline};
 use shoal_manager::Operator;
 use shoal_source::Fingerprint;
 use shoal_source::view::SourceView;
 use std::collections::BTreeSet;
-
-/// The number of a source in its catalog.
-pub(crate) type SourceId = u64;
 
 /// Chooses the source for a process that starts with this view, and warns if the target has others.
 pub(crate) fn choose_at_start(

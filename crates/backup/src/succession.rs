@@ -4,8 +4,8 @@
 //! A timeline leaves data behind at its end, when slots leave it, and when it abandons an import.
 //! Each of these places is a [`DataPoint`], and any timeline that reaches a later time can contain it.
 
-use crate::catalog::{Catalog, Departure, Timeline, TimelineId};
-use crate::periods::{self, HANDOVER_MS, Period};
+use crate::catalog::{Catalog, Departure, HANDOVER_MS, Timeline, TimelineId};
+use crate::periods::{self, Period};
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, Lineage, Proof, ReplicationId, Successor, Verdict, compare};
 use shoal_source::tap::Contents;

@@ -1,9 +1,9 @@
 //! Turns the wish of the user into the steady time to restore.
 //! It refuses a wish that is unclear or probably a mistake.
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, HANDOVER_MS};
 use crate::labels::{self, Span};
-use crate::periods::{self, HANDOVER_MS, Period};
+use crate::periods::{self, Period};
 use crate::{flushes, losses, source};
 use shoal_formats::mark::STEP_MS;
 use shoal_source::{Outcome, fail, time};

@@ -1,7 +1,6 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
-use crate::catalog::{Catalog, Chunk, Point, Timeline, TimelineId, union};
-use crate::periods::HANDOVER_MS;
+use crate::catalog::{Catalog, Chunk, HANDOVER_MS, Point, Timeline, TimelineId, union};
 use crate::{Target, archive, batches, bridges, labels};
 use shoal_config::RenamedCommand;
 use shoal_manager::operator::Unit;

@@ -4,7 +4,7 @@
 use super::commands;
 use super::cut::Event;
 use super::download::LocalTimeline;
-use crate::periods::HANDOVER_MS;
+use crate::catalog::HANDOVER_MS;
 use shoal_formats::crc64::crc64;
 use shoal_formats::rdb::{ModuleId, RdbEvent};
 use shoal_manager::restore::read_events;

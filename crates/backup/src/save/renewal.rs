@@ -1,8 +1,7 @@
 //! Decides when a shard gets a new snapshot, and when the reader of its old timeline can end.
 
 use super::journal::Journal;
-use crate::catalog::{Timeline, TimelineId};
-use crate::periods::HANDOVER_MS;
+use crate::catalog::{HANDOVER_MS, Timeline, TimelineId};
 use shoal_stream::ReaderId;
 
 /// The greatest age of a snapshot whose stream has a command that a restore does not know.

@@ -170,7 +170,7 @@ fn states(catalog: &Catalog) -> Vec<State> {
             facts: SetAside {
                 time_ms,
                 address: timeline.address.clone(),
-                keys: catalog.keys_at(time_ms),
+                keys: periods::keys_at(catalog, time_ms),
                 is_certain,
             },
             endangered: BTreeSet::new(),
