@@ -133,7 +133,7 @@ impl Watcher {
         );
         let answered = Vec::from_iter(self.streams.iter_mut().map(SourceStream::answer));
         asked.into_iter().chain(answered).collect::<Outcome>()?;
-        let complete = self.check_lines();
+        let complete = self.check_streams();
         if let Err(Halt::Failed(error)) = complete {
             return Err(trouble.unwrap_or(error).into());
         }
@@ -240,7 +240,7 @@ impl Watcher {
         };
         let Some(index) = self.streams.iter().position(is_its) else {
             return match (serves(primary), reading.entry.keys) {
-                (false, 0) => self.add_line(part, primary, mailbox),
+                (false, 0) => self.add_stream(part, primary, mailbox),
                 (false, _) => Ok(()),
                 (true, _) if is_overdue => {
                     Err(Halt::Lost(format!("{address} has a stream that the copy does not know")))
@@ -278,7 +278,7 @@ impl Watcher {
     }
 
     /// Begins the stream of a new shard, which must not have got slots yet.
-    fn add_line(&mut self, part: usize, primary: &Primary, mailbox: &Mailbox) -> Flow {
+    fn add_stream(&mut self, part: usize, primary: &Primary, mailbox: &Mailbox) -> Flow {
         let access = &self.parts[part].servers.access;
         let mut recorder = Recorder::start(access, &primary.address, StreamRequest::Empty)?;
         let start = recorder.await_start()?;
@@ -305,7 +305,7 @@ impl Watcher {
     }
 
     /// Checks that the attached streams have all changes of the source, and ends the others.
-    fn check_lines(&mut self) -> Flow {
+    fn check_streams(&mut self) -> Flow {
         let attached = || self.streams.iter().filter(|stream| stream.is_attached());
         let missing =
             attached().fold(self.slots.clone(), |missing, stream| missing.minus(&stream.last.entry.own));
