@@ -122,7 +122,7 @@ impl Archive {
     }
 }
 
-/// The time in the name helps a person who looks for a file.
+/// The name of a snapshot's object. It includes the time, to help a person who looks for a file.
 pub(crate) fn snapshot_name(timeline: TimelineId, time_ms: u64) -> String {
     let time = time::show(time_ms).replace(['-', ':'], "");
     format!("{}-{}Z.rdb", SNAPSHOTS.name(timeline), time.split('.').next().unwrap_or_default())

@@ -14,7 +14,7 @@ use std::ops::{ControlFlow, Range};
 /// The number of batches that the search for the last whole point of a timeline reads at a time.
 const SEARCH_BATCHES: u64 = 64;
 
-/// The question of an audit.
+/// The objects that an audit checks.
 pub(crate) struct Audit {
     pub timelines: Vec<(TimelineId, Timeline)>,
     /// The batches to look for. All must have been stored.
@@ -78,7 +78,7 @@ impl Audit {
         }
     }
 
-    /// Uses the harmed timelines again that are whole.
+    /// Puts the harmed timelines back into use if all their parts exist again.
     pub fn revive(self, target: &Target, catalog: &mut Catalog) -> Outcome {
         if !self.harmed.is_empty() {
             self.run(target)?
@@ -215,8 +215,8 @@ impl Audit {
 }
 
 impl Findings {
-    /// Takes from the timelines what cannot be restored, and keeps their earlier form.
-    /// Returns the faults, each once.
+    /// Cuts the parts that cannot be restored from the timelines, and keeps the earlier form of these
+    /// timelines. Returns the faults, each once.
     pub fn apply(&self, catalog: &mut Catalog, now_ms: u64) -> Vec<Error> {
         let mut faults = Vec::new();
         for Harm { timeline: id, fault, batch, last_whole } in &self.harms {

@@ -137,7 +137,8 @@ pub(crate) fn merge(target: &Target, numbers: Range<u64>) -> Outcome<Merged> {
     Ok(merged)
 }
 
-/// Readers find a pack only in listings, which lag at some stores. Its batches must stay until then.
+/// Waits until a listing shows the pack. Readers find a pack only in listings, which lag at some stores. So
+/// its batches must stay until then.
 fn wait_for_listing(target: &Target, pack: &Range<u64>) -> Outcome {
     for _ in 0..LISTINGS_MAX {
         if packs(target, pack.start)?.contains(pack) {

@@ -21,8 +21,8 @@ pub(crate) fn predecessor<'a>(
         .then_some((earlier_id, earlier))
 }
 
-/// Uses the timelines again that lack only their snapshot, and have a predecessor.
-/// Returns whether there was one.
+/// Puts the timelines back into use that lack only their snapshot, and have a predecessor. Returns whether
+/// there was one.
 pub(crate) fn build(catalog: &mut Catalog) -> bool {
     let mut lost = catalog.harmed.clone();
     lost.retain(|harmed| harmed.batch.is_none());

@@ -111,8 +111,8 @@ pub(crate) fn round(lead_ms: i64) -> i64 {
     lead_ms.saturating_add(step_ms / 2).div_euclid(step_ms).saturating_mul(step_ms)
 }
 
-/// The time of a clock with which at least one other and more than half of all agree.
-/// The own one is preferred, because its reading has no delay.
+/// The time of a clock with which at least one other clock, and more than half of all clocks, agree. This
+/// machine's clock is preferred, because its reading has no delay.
 fn majority(own_ms: u64, primaries_ms: &[u64]) -> Option<u64> {
     let all = || [own_ms].into_iter().chain(primaries_ms.iter().copied());
     let support = |one_ms: &u64| all().filter(|other_ms| one_ms.abs_diff(*other_ms) <= AGREEMENT_MS).count();

@@ -2,14 +2,17 @@
 //! `docs/development/backup.md` has the format and the reasons.
 //!
 //! ```text
-//!  primaries ── PSYNC ─▶ save ─▶ snapshots, batches, catalogs ─▶ restore ─▶ RDB files ─▶ the manager ─▶ any cluster
-//!                                   (a directory or S3)
+//!  primaries ── PSYNC ─▶ save ─▶ snapshots, batches, catalogs (in a directory or in S3)
+//!                                             │
+//!                                             ▼
+//!                                          restore ─▶ RDB files ─▶ the manager ─▶ any cluster
 //! ```
 //!
 //! | modules | concern |
 //! |---|---|
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
-//! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
+//! | `periods`, `labels` | the times that a catalog can restore, and their names by the clocks |
+//! | `flushes`, `losses` | the mistakes that have removed keys within these times |
 //! | `succession` | whether later timelines provably contain an earlier one |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |

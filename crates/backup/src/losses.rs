@@ -10,7 +10,7 @@ use crate::succession::{Break, Succession};
 use shoal_formats::mark::STEP_MS;
 use std::collections::BTreeSet;
 
-/// Fewer keys must vanish completely to count as a loss.
+/// With fewer keys than this, only the disappearance of all keys counts as a loss.
 const KEYS_MIN: u64 = 10;
 /// A FLUSHDB that repeats within this time explains no loss. It probably empties another, small database.
 const ROUTINE_MS: u64 = 600_000;

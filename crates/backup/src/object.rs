@@ -48,7 +48,8 @@ pub(crate) fn decode<T: DeserializeOwned>(number: u64, bytes: &[u8]) -> Outcome<
         return Err(damaged("its checksum is wrong"));
     }
     if !(1..=VERSION).contains(&version) {
-        // A writer would replace a damaged catalog, and then delete what only that one names.
+        // This must not count as damage. A writer would replace a damaged catalog, and then delete the
+        // objects that only this catalog names.
         fail!(Refused: "has the format {version}, which needs a newer Shoal");
     }
     let mut plain = Vec::new();

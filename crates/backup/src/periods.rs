@@ -82,7 +82,8 @@ pub(crate) fn timelines_at(catalog: &Catalog, time_ms: u64) -> Vec<(TimelineId, 
     usable().filter(|(id, _)| !replaced.contains(id)).map(|(&id, timeline)| (id, timeline)).collect()
 }
 
-/// It only subtracts slots, because a union of the many ranges of a reshard costs far more.
+/// Whether the timelines of this time have all served slots. The check only subtracts slots, because a union
+/// of the many ranges of a reshard costs far more.
 fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
     let timelines = timelines_at(catalog, time_ms);
     let mut missing = SlotRanges::all().minus(&catalog.unserved_at(time_ms));

@@ -31,7 +31,7 @@ pub struct Admission {
     pub held: Held,
     /// All its shards have the same position in the streams.
     pub can_resume: bool,
-    /// Redis does not.
+    /// Whether the destination can load snapshots. Redis cannot.
     pub takes_snapshots: bool,
 }
 

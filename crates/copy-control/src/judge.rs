@@ -11,7 +11,7 @@ pub enum Held {
     Nothing,
     /// The user has given them up, or has saved them.
     GivenUp,
-    /// They have come from these places. Without any, their origin is unknown.
+    /// The data have come from these positions of the source. If the list is empty, their origin is unknown.
     Data(Vec<Origin>),
 }
 
@@ -35,7 +35,7 @@ pub struct Primary {
     pub part: usize,
     /// Outside a cluster, it has all slots.
     pub slots: SlotRanges,
-    /// It includes the present stream.
+    /// Its lineage, which includes the present stream.
     pub lineage: Lineage,
     pub run: u64,
     pub address: u64,

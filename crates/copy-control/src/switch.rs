@@ -22,9 +22,9 @@ pub enum SwitchStep {
     /// Compares the keys that have changed, and repairs differences.
     Verify,
     Close,
-    /// It follows the closing, so no write is lost even if the pause has ended early.
+    /// Drains again after the source is closed, so no write is lost even if the pause has ended early.
     LastDrain,
-    /// Checks that the closed servers are still the primaries, or that the user's writers rest.
+    /// Checks that the closed servers are still the primaries, or that the user's writers have stopped.
     Confirm,
     /// Makes the source follow the destination.
     Reverse,

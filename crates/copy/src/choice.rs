@@ -11,9 +11,9 @@ pub(crate) type Key = (u64, Vec<u8>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
-    /// Only keys that match one of these count. None means all.
+    /// Only keys that match one of these patterns are chosen. An empty list chooses all keys.
     pub patterns: Vec<String>,
-    /// None means all.
+    /// The chosen databases. An empty list chooses all.
     pub databases: Vec<u64>,
 }
 

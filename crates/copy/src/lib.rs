@@ -5,8 +5,9 @@
 //! |---|---|
 //! | `live`, `compare` | `shoal copy` and `shoal compare` |
 //! | `choice`, `scan`, `questions` | the chosen keys, their list, and their values |
-//! | `topology`, `pool` | the parts of a side, and the part that has a key; the file of a proxy as such parts |
-//! | `side`, `links` | the present primaries of a side, and requests that follow its failovers and moving slots |
+//! | `topology` | the parts of a side, and the part that has a key |
+//! | `pool` | the file of a proxy as such parts |
+//! | `side`, `links` | the present primaries of a side, and requests that follow failovers and moving slots |
 //!
 //! `shoal-source` finds and reads the primaries, and has the errors. `shoal-stream` assigns the readers, and
 //! interprets their streams.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const COMPATIBILITY: &str = "rdb-version-compat";
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// DUMP of a huge key takes seconds.
+/// The time limit for a reply. It is long because DUMP of a huge key takes seconds.
 const REPLY_LIMIT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Link {
@@ -28,7 +28,7 @@ pub(crate) struct Link {
 #[derive(Default)]
 pub(crate) struct Links {
     open: BTreeMap<String, Link>,
-    /// Replaces both usual limits.
+    /// If set, this time limit replaces the usual ones for connecting and for replies.
     limit: Option<Duration>,
 }
 
@@ -56,7 +56,7 @@ impl Links {
 }
 
 impl Link {
-    /// Its `rdb-version-compat`, if it shows one.
+    /// The server's `rdb-version-compat`, if it has that directive.
     pub fn compatibility(&mut self) -> Outcome<Option<u16>> {
         let reply = self.client.call(&["CONFIG", "GET", COMPATIBILITY])?;
         Ok(reply.field(COMPATIBILITY).and_then(|value| value.as_text()?.parse().ok()))

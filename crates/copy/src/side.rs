@@ -108,7 +108,7 @@ impl Side {
         &self.reserves
     }
 
-    /// When it grows, later answers can come from a restarted server.
+    /// The number of retries so far. When it has grown, later answers can come from a restarted server.
     pub fn retries(&self) -> u64 {
         self.retries
     }
@@ -268,8 +268,8 @@ impl Side {
     }
 }
 
-/// Sends the requests for some keys to one server, and takes their answers.
-/// Returns the keys that its ASK has sent further.
+/// Sends the requests for some keys to one server, and takes their answers. Returns the keys that the server
+/// has redirected with ASK.
 fn exchange<Q: Question>(
     link: &mut Link,
     address: &Address,

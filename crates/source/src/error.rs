@@ -63,7 +63,7 @@ impl Error {
         matches!(self.kind, ErrorKind::Missing | ErrorKind::Damaged)
     }
 
-    /// One error with a timeline for each of several. It has the kind of the first.
+    /// Joins several errors into one, with a line for each. The result has the kind of the first error.
     pub fn join(errors: &[Self]) -> Option<Self> {
         let texts: Vec<&str> = errors.iter().map(|error| error.text.as_str()).collect();
         Some(errors.first()?.kind.error(texts.join("\n")))

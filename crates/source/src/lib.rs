@@ -27,7 +27,7 @@ pub mod view;
 pub use error::{Error, ErrorKind, Outcome};
 pub use fingerprint::Fingerprint;
 
-/// Such as `1 key` or `2 keys`.
+/// Formats a count with its noun, for example `1 key` or `2 keys`.
 pub fn count_text(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

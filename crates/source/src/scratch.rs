@@ -65,7 +65,8 @@ impl Scratch {
     }
 }
 
-/// A container can lack the usual directory. Its working directory serves then.
+/// The directory for temporary files. A container can lack the usual one, and then the working directory is
+/// used.
 pub fn temporary_directory() -> PathBuf {
     let usual = std::env::temp_dir();
     if usual.is_dir() || std::env::var_os("TMPDIR").is_some() { usual } else { ".".into() }
@@ -84,7 +85,8 @@ fn remove_abandoned(parent: &Path) {
     }
 }
 
-/// A handler would end a process that `nohup` has started. Only Linux shows the ignored signals in a file.
+/// Whether SIGHUP ends this process. If `nohup` has started it, the signal is ignored, and must get no
+/// handler. Only Linux shows the ignored signals in a file.
 fn ends_at_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored =

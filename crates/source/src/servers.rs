@@ -83,7 +83,8 @@ impl Surveyor {
         surveyor
     }
 
-    /// It does not read the shared settings of a cluster, so its user needs fewer rights.
+    /// Creates a surveyor that does not read the shared settings of a cluster, so its user needs fewer
+    /// permissions.
     pub fn without_settings(servers: Servers) -> Self {
         Self { reads_settings: false, ..Self::new(servers) }
     }
@@ -203,12 +204,13 @@ impl Surveyor {
             next = answer.as_deref().and_then(primary_in);
         }
         let is_silent = answer.is_none();
-        // A wrong REPLICAOF gives the address of the user other data. So only the primary counts.
+        // After a wrong REPLICAOF, the server that the user has named has other data. So only the primary
+        // counts.
         let mut fingerprint = Fingerprint::default();
         fingerprint.add_server(&address.to_string());
         fingerprint.add_stream(answer.as_deref().unwrap_or(info));
-        // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that
-        // wakes up.
+        // A primary that does not answer gives no new facts. The replica may be promoted, or the primary may
+        // be an unrelated server that answers again later.
         if is_silent
             && let Some(last) = self.filter.fingerprint()
             && last.matches(&fingerprint)
@@ -228,7 +230,8 @@ impl Surveyor {
         Ok(Answer { view, peers: Vec::new() })
     }
 
-    /// The address of the user always stays, because its name can lead to new servers.
+    /// Remembers further servers to ask. The address that the user has named always stays, because its DNS
+    /// name can lead to new servers.
     fn learn(&mut self, addresses: Vec<Address>) {
         self.known.retain(|known| *known == self.servers.address || addresses.contains(known));
         for address in addresses {

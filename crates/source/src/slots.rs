@@ -16,7 +16,7 @@ pub struct Holding {
 }
 
 impl Holding {
-    /// That of a server outside a cluster.
+    /// The slots of a server outside a cluster, which has all of them.
     pub fn everything() -> Self {
         Self { own: SlotRanges::all(), ..Self::default() }
     }

@@ -41,7 +41,7 @@ pub fn duration_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The time by which the first one is ahead.
+/// The time by which `one_ms` is ahead of `other_ms`.
 pub fn lead_ms(one_ms: u64, other_ms: u64) -> i64 {
     one_ms.wrapping_sub(other_ms).cast_signed()
 }

@@ -28,8 +28,8 @@ pub struct Scanner {
 pub struct Found<'a> {
     /// In capitals. Empty if it is long.
     pub name: &'a [u8],
-    /// The scanner drops arguments. So it gives no number of a database, and the record of a span is another
-    /// text for it.
+    /// The meaning of the command. The scanner drops arguments, so the event has no number of a database, and
+    /// the record of a span appears as [`StreamEvent::OtherText`].
     pub event: StreamEvent<'a>,
 }
 

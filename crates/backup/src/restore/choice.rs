@@ -154,7 +154,8 @@ fn occurrences(spans: &[Span], clock_ms: u64) -> Vec<u64> {
     with_it.map(|span| span.steady_ms.0 + (clock_ms - span.clock_ms.0)).collect()
 }
 
-/// The timelines of healthy shards end at slightly different times.
+/// The time near the end of a period at which the most slots can be restored. It can be before the end,
+/// because the timelines of healthy shards end at slightly different times.
 fn newest_of_most(catalog: &Catalog, period: Period) -> u64 {
     let (first_ms, last_ms) = period;
     let times = (first_ms.max(last_ms.saturating_sub(HANDOVER_MS))..=last_ms).step_by(STEP_MS as usize);

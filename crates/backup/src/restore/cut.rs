@@ -94,7 +94,7 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
     })
 }
 
-/// Each place with a place that must be included with it.
+/// Pairs of offsets. A cut that includes the first offset of a pair must also include the second.
 fn needs(timelines: &[History<'_>]) -> Vec<(TimelineOffset, TimelineOffset)> {
     let events = || {
         timelines

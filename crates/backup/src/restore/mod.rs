@@ -1,7 +1,8 @@
 //! `shoal restore`. It makes local files of the wanted time first, so a damaged backup changes nothing.
 //!
 //! ```text
-//!  choice ─▶ download ─▶ first pass ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard ─▶ the plan ─▶ RESTORE, by the manager
+//!  choice ─▶ download ─▶ first pass ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard
+//!                                                         └─▶ the plan ─▶ RESTORE, by the manager
 //! ```
 
 mod census;
@@ -48,7 +49,7 @@ pub struct RestoreOptions {
     /// The database that the address names.
     pub database_of_address: Option<u64>,
     pub existing: Existing,
-    /// The `rename-command` timelines of the saved servers.
+    /// The `rename-command` lines of the saved servers.
     pub renamed: Vec<RenamedCommand>,
     /// Also restores the shared directives and the users.
     pub has_settings: bool,
@@ -60,7 +61,7 @@ pub struct RestoreOptions {
 
 /// The content of a backup at one time.
 pub(crate) struct Content {
-    /// By the clocks. `None` for a backup of the cluster manager.
+    /// The restored time, as the clocks showed it. `None` for a backup of the cluster manager.
     time_ms: Option<u64>,
     /// The slots that a partial restore lacks.
     missing: SlotRanges,

@@ -31,7 +31,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 pub(super) struct Replay {
-    /// That of the snapshot.
+    /// The RDB version of the snapshot.
     version: u16,
     keys: Keyspace,
     options: StoreOptions,
@@ -236,7 +236,8 @@ impl Replay {
         self.execute(command, request, true)
     }
 
-    /// An effect sees expired keys, because the stream has their deletion.
+    /// Runs a command. With `is_effect`, the command sees expired keys, because the stream deletes them
+    /// explicitly.
     fn execute(&mut self, command: &Command, request: Request<'_>, is_effect: bool) -> Outcome {
         let id = if command.id == CommandId::RestoreAsking { CommandId::Restore } else { command.id };
         let handler = shoal_commands::handler(id).ok_or_else(|| refusal("a restore cannot run it"))?;

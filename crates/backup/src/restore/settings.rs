@@ -35,7 +35,8 @@ pub(super) fn require_room<'a>(
     Ok(())
 }
 
-/// The users come last, because they can end the rights of this connection.
+/// Restores the shared settings. The users come last, because they can remove the permissions of this
+/// connection.
 pub(super) fn restore(servers: &Servers, settings: &Settings) -> Outcome {
     let mut client = servers.access.connect(&servers.address, Timeouts::all(ANSWER_LIMIT))?;
     if !settings.directives.is_empty() {

@@ -47,7 +47,7 @@ pub(crate) struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// Only then does it want the libraries, which all databases share.
+    /// Whether all keys are selected. Only then are the libraries restored, because all databases share them.
     pub fn has_all_keys(self) -> bool {
         self.patterns.is_empty() && self.database.is_none() && self.into.is_none()
     }
@@ -280,8 +280,8 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
     Ok(())
 }
 
-/// A move of slots leaves copies for a while. But after a cancelled move by keys, the wrong node has the only
-/// ones.
+/// Warns about keys that exist only on a node that does not own their slot. A move of slots leaves harmless
+/// copies for a while. But after a cancelled move by keys, the wrong node can have the only copy.
 fn warn_of_strays(operator: &Operator, staged: &[Staged], mut strays: BTreeSet<Vec<u8>>) -> Outcome {
     for shard in staged {
         if !strays.is_empty() {

@@ -63,7 +63,7 @@ pub(super) enum Job {
     Upkeep(Upkeep),
 }
 
-/// What has become of an old state without a proven successor.
+/// A change in the fate of an old state that has no proven successor.
 #[derive(Debug)]
 pub(super) enum StateNews {
     SetAside(SetAside),
@@ -206,7 +206,7 @@ impl Journal {
         (journal, faults)
     }
 
-    /// It includes the batch that is being filled.
+    /// The present catalog, which includes the batch that is being filled.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -240,7 +240,7 @@ impl Journal {
         std::mem::take(&mut self.news)
     }
 
-    /// The catalog must name a timeline before a batch does.
+    /// Adds a timeline. The catalog must name a timeline before a batch does.
     pub fn add_timeline(&mut self, timeline: Timeline) -> Outcome<TimelineId> {
         self.seal()?;
         let id = self.catalog.next_timeline;
@@ -342,7 +342,8 @@ impl Journal {
                 time_ms
             };
             if self.catalog.settings.len() >= SETTINGS_MAX {
-                // The times of the dropped versions must not get the first one.
+                // The times of the dropped versions get empty settings. Otherwise the first version would
+                // apply to them.
                 self.catalog.settings.remove(2);
                 self.catalog.settings[1].1 = Settings::default();
             }

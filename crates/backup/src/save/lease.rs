@@ -139,7 +139,7 @@ impl Lease {
                 _ => _ = seen.insert(name, (bytes, clock())),
             }
         }
-        // A key may lack the right to delete. A dead claim then only delays each start.
+        // The credentials may lack the permission to delete. A dead claim then only delays each start.
         _ = target.delete(&dead);
         let is_alone = seen.is_empty();
         self.seen.retain(|name, _| dead.contains(name));

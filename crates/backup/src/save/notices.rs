@@ -85,7 +85,7 @@ impl Notices {
         self.open.retain(|subject, _| !subject.contains(':') || is_needed(subject));
     }
 
-    /// A wrong clock is never the reason of a failure.
+    /// The oldest open fault. Wrong clocks are left out, because they are never the reason for a failure.
     pub fn oldest(&self) -> Option<&Error> {
         let faults = self.open.iter().filter(|(subject, _)| *subject != "clocks").map(|(_, notice)| notice);
         faults.min_by_key(|notice| notice.since_ms).map(|notice| &notice.last)

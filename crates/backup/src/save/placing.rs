@@ -5,9 +5,12 @@
 //! failover, or a step of the clock:
 //!
 //! ```text
-//!  ──────┤  ├────┤  ├─────┤  ├──────▶ probe      with the same lead and no step back, all these marks keep their times
-//!  placed    held                    otherwise only the last run has a known lead, and the others are undated
+//!  ──────┤  ├────┤  ├─────┤  ├──────▶ probe
+//!  placed    held
 //! ```
+//!
+//! If the probe shows the same lead and no step back, all held marks keep their times. Otherwise only the
+//! last run of marks has a known lead, and the others are undated.
 
 use crate::catalog::Point;
 use crate::labels;

@@ -1,7 +1,8 @@
 //! The control of one backup process. It has no thread, socket or clock, so the simulator runs it too.
 //!
 //! ```text
-//!  surveys, reports of readers, news of uploads, the time ─▶ Recorder ─▶ orders for readers, jobs for the target
+//!  surveys, reports of readers, ─▶ Recorder ─▶ orders for readers,
+//!  news of uploads, the time                   jobs for the target
 //!
 //!  Recording ─┬─ a single backup has its moment, or the credentials stay refused ─┬─▶ Closing ─▶ the end
 //!             └─ a signal ─▶ Stopping: reads the writes up to the signal ─────────┘

@@ -140,7 +140,8 @@ fn own_process() -> Process {
     Process { host, space: space().unwrap_or_default(), id: std::process::id() }
 }
 
-/// A writer that was killed on this machine needs no wait.
+/// Whether the process of another writer has certainly ended. A new writer does not have to wait for one that
+/// was killed on this machine.
 fn has_ended(other: &Process, own: &Process) -> bool {
     let id = i32::try_from(other.id).ok().and_then(Pid::from_raw);
     !own.space.is_empty()

@@ -175,7 +175,8 @@ impl Worker {
                     })?;
                     self.tell(News::Snapshot(timeline, snapshot))?;
                 }
-                // It is not repeated here. A key without the right to delete must not stop the snapshots.
+                // A failed upkeep is not repeated here, because credentials without the permission to delete
+                // must not stop the snapshots.
                 SlowWork::Upkeep(upkeep) => {
                     self.insist(|| self.history.check(&self.target).and_then(|()| self.gate.check()))?;
                     self.tell(News::Upkept(upkeep.run(&self.target)))?;

@@ -82,7 +82,8 @@ impl Target {
         self.store.path()
     }
 
-    /// The directory for the temporary files of a reader. It may lack the right to write to the target.
+    /// The directory for the temporary files of a reader, which may lack the permission to write to the
+    /// target.
     pub(crate) fn scratch(&self) -> PathBuf {
         self.spool.clone().unwrap_or_else(temporary_directory)
     }

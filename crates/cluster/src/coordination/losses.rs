@@ -15,8 +15,8 @@ pub(super) struct Losses {
     suspected_since: BTreeMap<NodeId, Monotonic>,
     /// The last time at which a node was lost or has returned.
     changed_at: Monotonic,
-    /// The lost nodes whose loss this node has seen beside most primaries.
-    /// Otherwise it may be cut off itself.
+    /// The nodes that this node has seen as lost while it could reach most primaries. Without that majority,
+    /// this node may be the one that is cut off.
     certain: BTreeSet<NodeId>,
     setbacks: Setbacks,
 }

@@ -19,7 +19,7 @@ use crate::{LogLevel, NodeStatus, SafeSlots, SlotSet};
 use shoal_state_machine::{Monotonic, record_situation};
 use std::cmp::Reverse;
 
-/// The delay for each replica that comes first. That replica may be unable to stand.
+/// The delay for each replica that ranks before this one. That replica may be unable to run for election.
 const RANK_DELAY_MS: u64 = 1000;
 /// An attempt ends after this time without members, or as a leader without safe slots.
 /// The provisional primary then rests as long.
@@ -28,7 +28,7 @@ const ATTEMPT_MS: u64 = 2000;
 /// See the module's comment.
 #[derive(Debug, Default)]
 pub(super) struct ProvisionalPrimary {
-    /// The time since which this replica could have stood.
+    /// The time since which this replica could have run for election.
     ready_since: Option<Monotonic>,
     /// The last time at which the attempt of this node made progress, or ended.
     progress_at: Option<Monotonic>,
@@ -110,7 +110,8 @@ impl ProvisionalPrimary {
         is_due
     }
 
-    /// A copy of newer data can take any time.
+    /// Whether the attempt of this node continues. An attempt that makes progress has no time limit, because
+    /// copying newer data can take any time.
     fn continues(&mut self, state: &State, status: &NodeStatus) -> bool {
         let is_stuck = status.is_unable || status.safe_slots.is_none();
         let is_over = is_stuck && state.ms_since(self.progress_at) >= ATTEMPT_MS;

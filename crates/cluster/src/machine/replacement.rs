@@ -30,7 +30,7 @@ impl Replacement {
         self.is_wanted
     }
 
-    /// Updates the own wish, and tells the replicas of the shard about a change.
+    /// Decides whether this node wants another primary, and tells the replicas of the shard about a change.
     pub fn review(&mut self, state: &mut State, status: &NodeStatus, status_at: Monotonic) -> Vec<Effect> {
         let (has_trouble, wait_ms) = match state.my_primary_node() {
             Some(primary) => {

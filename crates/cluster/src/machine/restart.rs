@@ -320,7 +320,8 @@ fn is_cut_off(state: &State) -> bool {
     is_guarded(state) && heard.count() < state.nodes().quorum()
 }
 
-/// A replica that may not take over keeps only an empty primary waiting, until an operator decides.
+/// Whether the primary must wait for this replica. A replica that may not take over counts only for an empty
+/// primary, which then waits until an operator decides.
 fn counts(state: &State, replica: &Node, is_empty: bool) -> bool {
     !replica.flags.has(NodeFlags::NO_FAILOVER) || is_empty && is_guarded(state)
 }

@@ -60,7 +60,7 @@ impl ClusterMachine {
         }
     }
 
-    /// Makes this provisional primary a provisional primary.
+    /// Promotes this replica to a provisional primary, after the members of its shard have elected it.
     pub(super) fn promote_provisional_primary(&mut self, safe: &SafeSlots) {
         let state = &mut self.state;
         let Some(claimed) = provisional_primary::slots_to_claim(state, safe) else { return };

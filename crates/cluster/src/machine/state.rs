@@ -199,7 +199,7 @@ impl State {
         self.epochs.saved = Some(epoch);
     }
 
-    /// CLUSTER RESET HARD, which is the only way back for epochs.
+    /// Sets the epochs to zero for CLUSTER RESET HARD. Nothing else lowers an epoch.
     pub fn reset_epochs(&mut self) {
         self.epochs.current = 0;
         self.epochs.last_vote = 0;

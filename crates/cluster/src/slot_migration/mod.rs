@@ -1,16 +1,17 @@
 //! Atomic slot migration. A primary gives slots with all their keys to another primary in one step.
 //!
 //! ```text
-//!  source (Export)                                      target (Import)
+//!  source (Export)                                             target (Import)
 //!   connecting … reading-establish-response  ── ESTABLISH ──▶  waiting-for-ack
-//!   waiting-to-snapshot                      ──── ACK ──────▶  receiving-snapshot
-//!   snapshotting                             ══ snapshot ═══▶
-//!   replicating                              ─ SNAPSHOT-EOF ▶  its replicas have that, a majority votes for it, then
-//!   waiting-to-pause                         ◀ REQUEST-PAUSE ─  waiting-for-paused
-//!   failover-paused   (writes wait)          ══ changes, PAUSED ▶  its replicas have everything, then
-//!                                            ◀ REQUEST-FAILOVER ─  failover-requested
-//!   failover-granted  (reads wait, too)      ─ FAILOVER-GRANTED ▶  claims the slots, saves, informs all nodes
-//!   success           ◀───────────── the cluster bus ────────────  success
+//!   waiting-to-snapshot                ──────── ACK ────────▶  receiving-snapshot
+//!   snapshotting                       ═════ snapshot ══════▶
+//!   replicating                        ─── SNAPSHOT-EOF ────▶  its replicas have that,
+//!                                                              a majority votes for it, then
+//!   waiting-to-pause                   ◀─── REQUEST-PAUSE ───  waiting-for-paused
+//!   failover-paused  (writes wait)     ══ changes, PAUSED ══▶  its replicas have everything, then
+//!                                      ◀─ REQUEST-FAILOVER ──  failover-requested
+//!   failover-granted (reads wait, too) ── FAILOVER-GRANTED ─▶  claims the slots, saves, informs all nodes
+//!   success                            ◀── the cluster bus ──  success
 //! ```
 //!
 //! The messages and the names of the states are those of Valkey 9. Source and target are state machines

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  SCAN of the source ──────▶ versions of both sides ──┐ differ
-//!  SCAN of the destination ─▶ existence in the source ─┴───────▶ suspects ── read again in rounds ──▶ findings
+//!  SCAN of the destination ─▶ existence in the source ─┴─▶ suspects ── read again in rounds ──▶ findings
 //! ```
 //!
 //! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to
@@ -75,7 +75,7 @@ pub enum Difference {
     Definition,
 }
 
-/// Something that is not known to be equal.
+/// A key, library or search definition that differs, or whose comparison had no clear result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// `None` for a library.
@@ -87,7 +87,7 @@ pub struct Finding {
     pub difference: Option<Difference>,
 }
 
-/// The numbers at the end. Under writes, a key can count twice among the compared ones.
+/// The totals of a comparison. If clients write meanwhile, a key can be counted twice as compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub keys: u64,
@@ -245,7 +245,8 @@ fn read(
     Ok(source.into_iter().zip(destination).map(<[_; 2]>::from).collect())
 }
 
-/// A comparison of data with themselves would always succeed.
+/// Fails if both sides have a server in common, because a comparison of data with themselves would always
+/// succeed.
 fn refuse_same_data(sides: &mut [Side; 2]) -> Outcome {
     let processes = [sides[0].processes()?, sides[1].processes()?];
     let [source, destination] = sides.each_ref().map(|side| &side.topology);
@@ -290,7 +291,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// A key that has changed on both sides gets a second wait. It may have come to rest with a difference.
+    /// Reads the suspects again, and reports those that differ. A key that has changed on both sides gets a
+    /// second wait, because its two values may have stopped changing while they differ.
     fn judge_suspects(&mut self) -> Outcome {
         let mut keys = Vec::from_iter(std::mem::take(&mut self.suspects));
         self.suspect_bytes = 0;

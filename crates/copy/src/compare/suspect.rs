@@ -46,7 +46,7 @@ impl Suspect {
         is_same(versions[0], versions[1])
     }
 
-    /// Call it after the wait, for a key that was never equal.
+    /// Judges a key that was never equal on both sides. Call it after the wait.
     pub fn verdict(&self, tolerance_ms: u64) -> Verdict {
         let last = self.seen.each_ref().map(|seen| seen.last().copied().flatten());
         let has_rested = self.seen.iter().any(|seen| seen.len() == 1);

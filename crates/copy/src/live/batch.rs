@@ -8,7 +8,8 @@ use shoal_protocol::{Command, CommandId, keys};
 use shoal_source::Error;
 use shoal_spanning::SlotCommand;
 
-/// The sizes from which a batch takes no further transaction. Readers of the destination wait for each batch.
+/// A batch that has reached one of these sizes takes no further transaction, because clients that read from
+/// the destination wait for each batch.
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_STEPS: usize = 10_000;
 /// A command with keys of several slots can need round trips of its own.
@@ -16,7 +17,7 @@ const BATCH_SPLIT_STEPS: usize = 256;
 
 pub(super) type Flow<T = ()> = Result<T, Halt>;
 
-/// The reason why the copy cannot continue from its place.
+/// The reason why the copy cannot continue from its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Halt {
     /// The changes cannot be followed, so all keys must be copied again. The text continues "because".
@@ -49,15 +50,16 @@ pub(super) struct Batch {
     pub has_open_spans: bool,
 }
 
-/// The origin of batches.
+/// A producer of batches. It reads either the replication streams or the results of SCAN.
 pub(super) trait Supply {
-    /// Waits a moment if nothing has changed. `position` becomes the one after the batch.
+    /// Returns the next batch, and waits a moment if nothing has changed. `position` becomes the position
+    /// after the batch.
     fn next(&mut self, position: &mut Position) -> Flow<Batch>;
 
     /// The destination has the last batch, so its changes are not needed any more.
     fn release(&mut self) {}
 
-    /// A supply in a hurry looks at the source more often.
+    /// While `_is_hurried` is true, the supply polls the source more often.
     fn hurry(&mut self, _is_hurried: bool) {}
 
     /// The reason why the supply does not advance.
@@ -100,7 +102,8 @@ impl DestinationCommand {
         Self::of(CommandId::FunctionLoad, 0, &[b"FUNCTION", b"LOAD", b"REPLACE", code])
     }
 
-    /// Each primary needs such a step, and may get it twice.
+    /// Whether this command changes a function library. Each primary needs such a command, and may get it
+    /// twice.
     pub fn is_of_library(&self) -> bool {
         self.command.parent == Some(CommandId::Function)
     }
@@ -153,7 +156,8 @@ impl Filter {
         self.topology.databases.at_clients(database).filter(|database| self.choice.has_database(*database))
     }
 
-    /// A server of a pool can have keys that clients would seek at another one. These do not count.
+    /// Whether a key of this part is copied. A server of a pool can have keys that clients would look for on
+    /// another server. Such keys are left out.
     pub fn has_key(&self, part: usize, key: &[u8]) -> bool {
         self.choice.has_key(key) && self.topology.part_of(key) == part
     }

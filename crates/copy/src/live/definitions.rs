@@ -141,7 +141,8 @@ fn equalise(side: &mut Side, database: u64) -> Outcome<Catalogue> {
     Ok(all)
 }
 
-/// The inner error is a refusal. The connection then keeps its claim. Batches need database 0 selected.
+/// Runs a command in a database. The inner error is a refusal by the server, after which the connection keeps
+/// its claim. Database 0 is selected again afterwards, because batches rely on that.
 fn call(
     side: &mut Side,
     shard: &Shard,

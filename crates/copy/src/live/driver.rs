@@ -44,7 +44,7 @@ pub(super) struct Driver<'a> {
     troubles: Troubles,
 }
 
-/// The things that one action leaves for a later one. Each admission drops them.
+/// The results that one action keeps for a later action. Each admission drops them.
 #[derive(Default)]
 struct Product {
     look: SourceState,

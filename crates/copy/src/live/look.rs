@@ -14,9 +14,10 @@ use shoal_source::probe::{has_past, keys_in, myself_in};
 /// The answers of all primaries.
 #[derive(Default)]
 pub(super) struct SourceState {
-    /// Their lineages name only the present stream and the one before it, until [`SourceState::with_lineages`].
+    /// The lineage of each primary names only the present stream and the one before it, unless the value
+    /// comes from [`SourceState::with_lineages`].
     pub primaries: Vec<Primary>,
-    /// These places include all that was read before the look.
+    /// These positions include all changes that were read from the source before these answers.
     pub points: Vec<StreamPosition>,
     pub sizes: Vec<Size>,
 }

@@ -16,7 +16,8 @@ pub struct SwitchOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Request {
     pub id: u64,
-    /// It grows while the command waits. So the request of one that was interrupted does nothing.
+    /// A counter that grows while the command waits. The request of an interrupted command does not change
+    /// any more, and so is ignored.
     pub beat: u64,
     pub options: SwitchOptions,
 }

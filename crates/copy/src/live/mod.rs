@@ -115,7 +115,7 @@ pub fn run(topologies: [Topology; 2], options: &CopyOptions, operator: &Operator
     }
 }
 
-/// Opens a side. A failover that is in progress gets its time.
+/// Opens a side, and waits for the end of a failover that is in progress.
 fn reach(topology: Topology) -> Outcome<Side> {
     let mut side = Side::of_primaries(topology);
     match side.survey() {

@@ -5,7 +5,7 @@ use shoal_manager::Operator;
 use shoal_source::time;
 use std::time::Duration;
 
-/// A shorter trouble is not shown.
+/// A failure that ends within this time is not shown.
 const QUIET_MS: u64 = 1000;
 /// The least time between two lines about a trouble, and the time after which the same line is repeated.
 const CHANGE_MS: u64 = 5000;
@@ -28,7 +28,7 @@ pub(super) fn warn(operator: &Operator, text: &str) {
     operator.warn(&format!("{} {text}", time::show(time::now_ms())));
 }
 
-/// Such as `0.25 s`.
+/// Formats a duration, for example as `0.25 s`.
 pub(super) fn seconds_text(duration_ms: u64) -> String {
     format!("{}.{:02} s", duration_ms / 1000, duration_ms % 1000 / 10)
 }

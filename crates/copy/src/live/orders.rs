@@ -22,7 +22,8 @@ const LOOK_TIME: Duration = Duration::from_millis(50);
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The wait for the last answer after the destination has opened.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(5);
-/// The time of a standby that does not advance for this long has reached the last write that it can get.
+/// If the time of a standby's data does not advance for this long, the standby has the last write that it can
+/// get.
 const STANDSTILL_TIME: Duration = Duration::from_millis(1500);
 /// The time in which a source that still works replies.
 const SOURCE_LIMIT: Duration = Duration::from_secs(1);

@@ -61,7 +61,7 @@ pub(super) struct Position {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MinReplicas(pub BTreeMap<String, u64>);
 
-/// The place in the stream of one shard.
+/// The position of the copy in the replication stream of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct StreamPosition {
@@ -138,7 +138,7 @@ impl Process {
         }
     }
 
-    /// Whether a restart or a failover has come between both.
+    /// Whether a restart or a failover has replaced the process `before` with this one.
     pub fn replaces(self, before: Self) -> bool {
         before.run != 0 && self.run != before.run
     }
@@ -217,14 +217,14 @@ impl Position {
 }
 
 impl MinReplicas {
-    /// A server that has joined since then gets the lowest value.
+    /// The stored value for a server. A server that has joined later gets the lowest stored value.
     pub fn of(&self, address: &Address) -> u64 {
         self.0.get(&address.to_string()).or(self.0.values().min()).copied().unwrap_or(0)
     }
 }
 
 impl StreamPosition {
-    /// A place without an offset, in the stream of a shard whose slots rest.
+    /// A position without an offset, in the stream of a shard whose slots are not moving.
     pub fn of_shard(shard: &Shard, is_marked: bool) -> Self {
         let marked_slots = if is_marked { shard.slots.clone() } else { None };
         let marked = marked_slots.map(|own| Holding { own, ..Holding::default() });
@@ -237,7 +237,7 @@ impl StreamPosition {
         }
     }
 
-    /// The same place at the beginning of a stream, with all data before this offset.
+    /// The same position at the beginning of a stream, with all data before this offset.
     pub fn at(self, replication_id: String, offset: u64) -> Self {
         Self { replication_id, offset, changed: offset, ..self }
     }
@@ -276,7 +276,7 @@ impl Counted {
                 .is_none_or(|marked| marked.own.contains(slot) || marked.importing.contains(slot))
     }
 
-    /// Those of these slots that the shard owns at this place of its stream, as far as the stream shows that.
+    /// The subset of `slots` that the shard owns at this position, as far as its stream shows that.
     pub fn owned(&self, slots: &SlotRanges) -> SlotRanges {
         let is_own = |slot| self.marked.as_ref().is_none_or(|marked| marked.own.contains(slot));
         slots.iter().filter(|&slot| is_own(slot) && !self.imported.contains(slot)).collect()

@@ -69,17 +69,17 @@ pub(super) struct Scanning {
     /// So the data are only as new as that pass.
     is_deaf: bool,
     pass_began_ms: u64,
-    /// The numbers of such calls at the last survey.
+    /// The numbers of flushes, of writes without events, and of changes of libraries at the last survey.
     flushes: u64,
     silent_writes: u64,
     library_changes: Option<u64>,
 }
 
-/// What the primaries show in one survey.
+/// The answers of the primaries in one survey.
 struct Answers {
     look: SourceState,
     lacks_events: bool,
-    /// The numbers of such calls so far.
+    /// The numbers of writes without events, of flushes, and of changes of libraries so far.
     silent_writes: u64,
     flushes: u64,
     library_changes: u64,
@@ -227,8 +227,8 @@ fn calls(source: &mut Side, names: &[&str]) -> Outcome<u64> {
 }
 
 impl Answers {
-    /// After a failure, all questions must be asked again.
-    /// Otherwise the look could be of a process that has ended.
+    /// Asks the primaries. After a failure, all questions must be asked again. Otherwise `look` could
+    /// describe a process that has ended.
     fn of(source: &mut Side) -> Outcome<Self> {
         source.survey()?;
         Ok(Self {

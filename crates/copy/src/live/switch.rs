@@ -43,12 +43,12 @@ struct Switcher<'a, 'b> {
     paused_at: Option<Instant>,
 }
 
-/// The things that one step leaves for a later one.
+/// The results that one step keeps for a later step.
 struct Product {
     verification: Verification,
-    /// The writer for the way back.
+    /// The writer for a rollback, which copies from the destination to the source.
     back: Option<Writer>,
-    /// It waits here until the switch is noted.
+    /// The fence stays here until the destination has stored the note about the switch.
     fence: Option<Fence>,
     /// The uptime before the pause.
     paused_ms: u64,
@@ -447,7 +447,7 @@ impl Switcher<'_, '_> {
     fn say(&mut self, line: &str) {
         tell(&self.writer().operator, line);
         self.answer.lines.push(line.to_owned());
-        // A note would lengthen the pause.
+        // Writing the answer to the destination would lengthen the pause of the clients.
         if self.fence.is_none() {
             self.leave_answer();
         }
@@ -461,7 +461,8 @@ impl Switcher<'_, '_> {
         self.leave_answer();
     }
 
-    /// The command also reads the record, so it ends without an answer too.
+    /// Stores the answer for `shoal copy switch` at the destination. An error is ignored, because that
+    /// command also reads the record, and so ends even without an answer.
     fn leave_answer(&mut self) {
         _ = self.follower.writer.destination.leave_note(Note::Answer, &mail::text(&self.answer));
     }

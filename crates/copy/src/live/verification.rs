@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 /// The maximum number of keys that a switch copies again.
 const DIFFERENT_MAX: usize = 100_000;
-/// The changed keys are compared under writes until this few are left, but at most this often.
+/// While clients still write, the changed keys are compared again until only this many are left, but at most
+/// `ROUNDS_MAX` times.
 const FEW_KEYS: usize = 2000;
 const ROUNDS_MAX: usize = 5;
 /// The time of the pause that changed keys may take, if their changes were applied exactly.
@@ -196,7 +197,7 @@ impl Verification {
     }
 }
 
-/// The switch corrects the libraries in any case.
+/// Compares all keys. Differences of libraries are ignored, because the switch corrects them in any case.
 fn compare_all(sides: &mut [Side; 2], choice: Choice, wait: Duration) -> Outcome<Found> {
     let options = CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO };
     let mut found = Found::default();

@@ -22,7 +22,7 @@ pub(super) struct Writer {
     pub destination: Destination,
     /// As of the last read or batch.
     pub stored: Stored,
-    /// The next batch stores these two.
+    /// The next batch stores `position` and `peer`.
     pub position: Position,
     pub peer: String,
     /// The time for which a batch is repeated. `None` has no end.
@@ -41,7 +41,7 @@ pub(super) fn can_pass(error: &Error) -> bool {
 }
 
 impl Writer {
-    /// The side must have had a survey.
+    /// Call [`Side::survey`] first, so that the side knows its primaries.
     pub fn open(side: Side, operator: &Operator) -> Outcome<Self> {
         let (stored, position, peer) = Default::default();
         let destination = Destination::open(side)?;

@@ -160,7 +160,8 @@ impl Identity {
         due.map(|(host, bus_port)| Effect::Probe(host.into(), bus_port)).collect()
     }
 
-    /// Returns what to do instead, if the state machine must not handle this message.
+    /// Returns `None` if the state machine may handle this message. Otherwise it returns the effects that
+    /// replace the handling.
     pub fn screen(
         &mut self,
         state: &mut State,

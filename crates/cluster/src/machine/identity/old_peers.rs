@@ -54,7 +54,7 @@ struct Known {
 pub(super) enum Finding {
     Open,
     Admitted,
-    /// The node is admitted at a new place.
+    /// The node is admitted at a new address.
     Moved,
     /// The reason why this node waits.
     Copy(String),

@@ -24,10 +24,10 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The time that a participant waits for this process, beyond the usual.
-/// Its readers wait too if this machine fails.
+/// The additional time that a participant waits for this process. If this machine fails, clients that read
+/// from the participant wait as long.
 const SILENCE_MS: u64 = 2000;
-/// The bytes of large values that take one further millisecond.
+/// That time grows by one millisecond for this many bytes of large values.
 const BYTES_PER_MS: u64 = 20_000;
 /// From this size on, a value stays at its node, and the other operands travel there.
 const LARGE_OPERAND_BYTES: u64 = 16 * 1024;
@@ -113,7 +113,7 @@ fn owner(members: &[Member], slot: u16) -> Option<Peer> {
     members.iter().find(|member| member.slots.contains(slot)).map(|member| member.peer)
 }
 
-/// SORT with a pattern and a flush are such steps.
+/// Whether a command uses keys that its arguments do not name, as a flush or SORT with a pattern does.
 fn uses_unnamed_keys(step: &DestinationCommand) -> bool {
     uses_all_keys(step.command) || reads_other_keys(step.command, &step.call.words.request())
 }

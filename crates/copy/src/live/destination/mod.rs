@@ -80,7 +80,7 @@ pub(super) struct Status {
 /// The answers of all primaries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stored {
-    /// That of the primary with the first slot, but with the newest record of all.
+    /// The status of the primary with the first slot, but with the newest record of all primaries.
     pub status: Status,
     /// No shard has lost a batch, and all are open or all are closed.
     pub is_agreed: bool,
@@ -119,7 +119,7 @@ pub(super) fn status_of(link: &mut Link) -> Outcome<Option<Status>> {
     }
 }
 
-/// The record of a side that may be no destination, without a lock.
+/// Reads the record of a side without taking a lock. The side does not have to be a destination.
 pub(super) fn record_of(side: &mut Side) -> Option<CopyRecord> {
     let shard = side.serving().into_iter().next()?;
     if side.topology.parts.len() != 1 {
@@ -129,7 +129,7 @@ pub(super) fn record_of(side: &mut Side) -> Option<CopyRecord> {
     side.at(&shard, read).ok().map(|status| status.record)
 }
 
-/// Makes a connection one of the writer's.
+/// Registers a connection as one of the writer with this token. With `is_forced`, it replaces another writer.
 pub(super) fn claim(link: &mut Link, token: u64, is_forced: bool) -> Outcome {
     if !link.is_claimed || is_forced {
         let token = token.to_string();
@@ -147,7 +147,7 @@ pub(super) fn new_token() -> u64 {
 }
 
 impl Destination {
-    /// The side must have had a survey.
+    /// Call [`Side::survey`] first, so that the side knows its primaries.
     pub fn open(mut side: Side) -> Outcome<Self> {
         let name = side.topology.name.clone();
         let first = first_shard(&side)?;
@@ -203,7 +203,8 @@ impl Destination {
         }
     }
 
-    /// After an error, the batch may be applied. Another call then finds its record.
+    /// Applies a batch. The batch may have been applied even if this returns an error. A repeated call then
+    /// finds the batch's record.
     pub fn commit(&mut self, change: Change<'_>) -> Outcome<Committed> {
         self.claim(false)?;
         self.require_database(change.steps.iter().map(|step| step.call.database as u64).max().unwrap_or(0))?;
@@ -228,7 +229,8 @@ impl Destination {
         Ok(committed)
     }
 
-    /// The places from which its own streams can be read. No batch may change keys after this.
+    /// The positions from which the destination's own streams can be read. No batch may change keys after
+    /// this call.
     pub fn origins(&mut self) -> Outcome<Vec<StreamPosition>> {
         let is_foreign = self.is_foreign();
         let origin = |link: &mut Link| {
@@ -295,7 +297,7 @@ impl Destination {
         if self.is_foreign() { self.side.at(&first_shard(&self.side)?, foreign::forget) } else { Ok(()) }
     }
 
-    /// A closed Shoal evicts nothing, but Redis would.
+    /// Checks that the destination cannot evict keys. A closed Shoal evicts nothing, but Redis would.
     pub fn require_no_eviction(&mut self) -> Outcome {
         if self.is_foreign() {
             self.side.at(&first_shard(&self.side)?, foreign::require_no_eviction)
@@ -400,7 +402,7 @@ impl Destination {
 }
 
 impl Status {
-    /// Its clock at an uptime of this process.
+    /// The time that this primary's clock shows at an uptime of this process.
     pub fn clock_ms(&self, uptime_ms: u64) -> u64 {
         uptime_ms.saturating_add_signed(self.lead_ms)
     }

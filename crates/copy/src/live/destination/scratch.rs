@@ -20,7 +20,7 @@ pub(super) struct EmptyKeys {
 }
 
 impl EmptyKeys {
-    /// It has the databases up to this one.
+    /// Creates a keyspace with the databases from 0 up to and including `database`.
     pub fn new(database: usize) -> Self {
         Self { databases: database.min(DATABASES_MAX) + 1, keys: None }
     }

@@ -32,7 +32,7 @@ use watcher::Watcher;
 /// The longest wait for a round.
 const WAIT_TIME: Duration = Duration::from_millis(50);
 
-/// Its threads end soon after it is dropped.
+/// The supply that reads the source's replication streams. Its threads end soon after it is dropped.
 pub(super) struct Feed {
     merger: Merger,
     spools: Vec<Arc<Spool>>,
@@ -159,7 +159,7 @@ impl Mailbox {
         self.arrival.notify_all();
     }
 
-    /// Must precede the cut of the spool.
+    /// Announces that a stream's bytes after `offset` are replaced. Call it before the spool is cut.
     fn send_cut(&self, index: usize, offset: u64) {
         let mut mail = self.open();
         mail.rounds.retain(|round| round.entries.get(index).is_none_or(|entry| entry.offset <= offset));

@@ -36,7 +36,7 @@ pub(super) struct Start {
     pub is_marked: bool,
 }
 
-/// The thread ends soon after this is dropped.
+/// The handle of a thread that records one replication stream. The thread ends soon after this is dropped.
 pub(super) struct Recorder {
     starts: Receiver<Start>,
     spools: SyncSender<Arc<Spool>>,
@@ -119,7 +119,7 @@ impl Recipient for Recording {
     type Handshake = ();
     type Sink = SpoolSink;
 
-    /// A probe has examined the primary already.
+    /// There is nothing to check, because a probe has examined the primary already.
     fn inspect(&self, _: &mut Client) -> Outcome {
         Ok(())
     }

@@ -24,11 +24,11 @@ use std::time::Duration;
 pub(in crate::live) struct Snapshots {
     feed: Feed,
     pub files: Vec<Snapshot>,
-    /// They are parsed while they arrive.
+    /// Whether the snapshots are parsed while they arrive.
     pub is_checked: bool,
 }
 
-/// Its file is deleted with it.
+/// The snapshot of one primary. Dropping this value deletes its file.
 pub(in crate::live) struct Snapshot {
     pub path: PathBuf,
     pub place: StreamPosition,

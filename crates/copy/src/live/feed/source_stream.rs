@@ -14,8 +14,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The time for which no round counts after a replica has left.
-/// It may be the new primary, without the later writes.
+/// The time for which no round counts after a replica has left. That replica may have become the new primary,
+/// and would then lack the later writes.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
 pub(super) struct SourceStream {
@@ -26,7 +26,7 @@ pub(super) struct SourceStream {
     pub spool: Arc<Spool>,
     /// The last answer about this stream.
     pub last: Reading,
-    /// The primary that has given it.
+    /// The primary that has given that answer.
     pub address: Option<Address>,
     /// The number of the recorder in the assignment of its part. It stays until the watcher has reported the
     /// recorder's end.
@@ -89,7 +89,8 @@ impl SourceStream {
             && (self.has_ended() || self.last.confirmed.is_none_or(|confirmed| confirmed >= offset))
     }
 
-    /// The recorder must write to the spool of this stream.
+    /// Makes the primary at `address` the provider of this stream. The recorder must write to this stream's
+    /// spool.
     pub fn attach(&mut self, address: &Address, recorder: Recorder, reading: Reading) {
         self.address = Some(address.clone());
         self.recorder = Some(recorder);
@@ -148,7 +149,8 @@ impl SourceStream {
         self.probe = Some(probe);
         let is_other = reading.entry.replication_id != self.id();
         if let Some(reason) = reading.obstacle.or(is_other.then_some("it has another stream now")) {
-            // Redis waits for each replica that has not confirmed all, and this one never does.
+            // A Redis that shuts down waits for each replica that has not acknowledged the whole stream, and
+            // a copy never acknowledges it. So the recorder disconnects as soon as it has all bytes.
             if !reading.is_shutting_down || self.spool.end() >= reading.entry.offset {
                 self.detach();
             }

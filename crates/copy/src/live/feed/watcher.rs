@@ -28,7 +28,8 @@ use std::time::Duration;
 /// The time between two rounds, usually and in a hurry.
 const ROUND_TIME: Duration = Duration::from_millis(50);
 const HURRIED_ROUND_TIME: Duration = Duration::from_millis(5);
-/// The time between two surveys of a part while something changes, and the number of such steps otherwise.
+/// The time between two surveys of a part while something changes. Otherwise the time is `CALM_SURVEY_STEPS`
+/// times as long.
 const SURVEY_STEP: Duration = Duration::from_millis(100);
 const CALM_SURVEY_STEPS: u32 = 10;
 /// The time in which a primary with another stream may still give way to a replica with the known one.
@@ -58,7 +59,8 @@ struct PartReaders {
     failures: BTreeMap<String, Error>,
 }
 
-/// A thread of its own surveys each part, because a server that is cut off holds up a survey.
+/// The state of one part of the source. Each part is surveyed by its own thread, because an unreachable
+/// server delays a survey.
 struct Part {
     servers: Servers,
     view: Mutex<Option<Outcome<SourceView>>>,
@@ -189,8 +191,8 @@ impl Watcher {
         }
     }
 
-    /// An attempt can take the stream of another primary. It can also leave its own primary without a stream, and
-    /// not fail.
+    /// Tells the assignment the result of an attempt to read a primary. An attempt can take over the stream
+    /// of another primary. It can also end without an error and still leave its own primary without a stream.
     fn report_attempt(&mut self, part: usize, reader: ReaderId, address: &Address, failure: Option<Error>) {
         self.report_detached(part);
         let PartReaders { assignment, failures } = &mut self.readers[part];

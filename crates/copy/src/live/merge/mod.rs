@@ -5,11 +5,11 @@
 //! causes of a change in one round lie within the next round, which is its *horizon*. The streams advance
 //! round by round, with these exceptions:
 //!
-//! | change | waits for |
-//! |---|---|
-//! | a key that arrives, or one in a slot that the stream does not hold yet | the changes of that key in other streams, up to the horizon |
-//! | the decision of a span | its prepared branches. Their changes are then read ahead, and applied with it |
-//! | the end of a branch | the decision |
+//! - A key that arrives, or one in a slot that the stream does not hold yet, waits for the changes of that
+//!   key in other streams, up to the horizon.
+//! - The decision of a span waits for its prepared branches. Their changes are then read ahead, and applied
+//!   with the decision.
+//! - The end of a branch waits for the decision.
 
 mod fuzz;
 mod narrowing;
@@ -35,7 +35,7 @@ use walker::{Kind, Unit, Walker};
 
 /// The maximum length of a queue of rounds. A further round replaces the last one.
 const ROUNDS_MAX: usize = 4096;
-/// A usual failover undoes the writes of a shorter time.
+/// The assumed limit for the age of the writes that a usual failover undoes.
 const UNDOABLE_MS: u64 = 60_000;
 
 /// The bytes of a stream.
@@ -97,9 +97,9 @@ struct Stream {
     spans: Option<SpanScout>,
 }
 
-/// The answer to the question whether a unit can be applied.
+/// Whether a unit can be applied now, or what it waits for.
 enum Turn {
-    /// The changes of these branches of other streams belong to it.
+    /// The unit can be applied, together with the changes of these branches in other streams.
     Now(Vec<(usize, Vec<DestinationCommand>)>),
     /// This stream must advance first.
     After(usize),
@@ -327,8 +327,8 @@ impl Merger {
         Ok(None)
     }
 
-    /// Leaves out the deletion of keys that another shard has got.
-    /// So they are never missing, and their arrival replaces them.
+    /// Leaves out the deletion of keys that have moved to another shard. So the destination never lacks these
+    /// keys, and their arrival at the other shard overwrites them.
     fn keep_moving_keys(&mut self, own: usize, unit: &mut Unit, horizon: usize) -> Flow {
         for step in std::mem::take(&mut unit.steps) {
             for (database, key) in step.keys() {
@@ -452,7 +452,7 @@ impl Round {
 }
 
 impl Stream {
-    /// Moves the place behind a unit.
+    /// Advances the position past a unit.
     fn pass(&mut self, unit: Unit, batch: &mut Batch) {
         let place = &mut self.place;
         place.offset = unit.end;

@@ -34,7 +34,7 @@ pub(super) struct Unit {
     /// The time of a mark.
     pub time_ms: Option<u64>,
     pub kind: Kind,
-    /// The copy cannot pass it.
+    /// The reason why the copy cannot continue past this unit.
     pub halt: Option<Halt>,
 }
 
@@ -267,7 +267,8 @@ impl Sorter {
         Ok(())
     }
 
-    /// Modules name their key first, so the user can leave their commands out.
+    /// Handles a command that Shoal does not know. Commands of modules name their key first, so the user can
+    /// skip them by leaving that key out of the copy.
     fn see_unknown(&self, request: Request<'_>) -> Flow {
         if self.filter.database(self.database).is_none() || !self.filter.choice.has_key(request.argument(1)) {
             return Ok(());
