@@ -19,7 +19,8 @@ pub(crate) const SNAPSHOTS: Folder = Folder("snapshots");
 /// The present state of a target.
 #[derive(Default)]
 pub(crate) struct Archive {
-    /// The newest readable catalog, with the batches that follow it, and the harmed timelines that are whole again.
+    /// The newest readable catalog, with the batches that follow it, and the harmed timelines that are whole
+    /// again.
     pub catalog: Catalog,
     /// The numbers after those of all objects.
     pub next_catalog: u64,
@@ -100,7 +101,8 @@ impl Archive {
             }
             Ok(ControlFlow::Break(()))
         })?;
-        // A catalog names each timeline before a batch does. A running writer may have stored it since the listing.
+        // A catalog names each timeline before a batch does.
+        // A running writer may have stored it since the listing.
         if next_timeline > catalog.next_timeline && CATALOGS.list(target, archive.next_catalog)?.is_empty() {
             archive.faults.push(target.missing(&CATALOGS.name(archive.next_catalog)));
         }
@@ -120,7 +122,7 @@ impl Archive {
     }
 }
 
-/// The time in the name helps a person who looks for a file.
+/// The name of a snapshot's object. It includes the time, to help a person who looks for a file.
 pub(crate) fn snapshot_name(timeline: TimelineId, time_ms: u64) -> String {
     let time = time::show(time_ms).replace(['-', ':'], "");
     format!("{}-{}Z.rdb", SNAPSHOTS.name(timeline), time.split('.').next().unwrap_or_default())
@@ -156,7 +158,8 @@ pub(crate) fn read_snapshot(
     snapshot: &Snapshot,
     mut take: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome {
-    let (mut bytes, mut checksum) = (0, Xxh3::new());
+    let mut bytes = 0;
+    let mut checksum = Xxh3::new();
     target.read_pieces(&snapshot.name, |piece| {
         bytes += piece.len() as u64;
         checksum.update(piece);

@@ -1,7 +1,8 @@
-//! Compares a catalog with the objects of its target. A person, or a lifecycle rule of a bucket, may have deleted some.
+//! Compares a catalog with the objects of its target.
+//! A person, or a lifecycle rule of a bucket, may have deleted some.
 //!
-//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen timelines. The listings of some stores lag, so
-//! an object is missing only if it cannot be read either.
+//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen timelines.
+//! The listings of some stores lag, so an object is missing only if it cannot be read either.
 
 use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{Catalog, Chunk, Harmed, Timeline, TimelineId, union};
@@ -13,7 +14,7 @@ use std::ops::{ControlFlow, Range};
 /// The number of batches that the search for the last whole point of a timeline reads at a time.
 const SEARCH_BATCHES: u64 = 64;
 
-/// The question of an audit.
+/// The objects that an audit checks.
 pub(crate) struct Audit {
     pub timelines: Vec<(TimelineId, Timeline)>,
     /// The batches to look for. All must have been stored.
@@ -50,7 +51,8 @@ pub(crate) struct Harm {
     pub fault: Error,
     /// The missing or damaged batch.
     pub batch: Option<u64>,
-    /// The last chunk with a point before the missing part, and its batch. Without it, nothing of the timeline can be restored.
+    /// The last chunk with a point before the missing part, and its batch.
+    /// Without it, nothing of the timeline can be restored.
     pub last_whole: Option<(u64, Chunk)>,
 }
 
@@ -76,7 +78,7 @@ impl Audit {
         }
     }
 
-    /// Uses the harmed timelines again that are whole.
+    /// Puts the harmed timelines back into use if all their parts exist again.
     pub fn revive(self, target: &Target, catalog: &mut Catalog) -> Outcome {
         if !self.harmed.is_empty() {
             self.run(target)?
@@ -213,7 +215,8 @@ impl Audit {
 }
 
 impl Findings {
-    /// Takes from the timelines what cannot be restored, and keeps their earlier form. Returns the faults, each once.
+    /// Cuts the parts that cannot be restored from the timelines, and keeps the earlier form of these
+    /// timelines. Returns the faults, each once.
     pub fn apply(&self, catalog: &mut Catalog, now_ms: u64) -> Vec<Error> {
         let mut faults = Vec::new();
         for Harm { timeline: id, fault, batch, last_whole } in &self.harms {
@@ -280,7 +283,8 @@ fn last_whole(
     let ranges: Vec<Range<u64>> = timeline.batches().map(|range| range.start..range.end.min(lost)).collect();
     for mut range in ranges.into_iter().rev() {
         while !range.is_empty() {
-            let (first, mut last) = (range.start.max(range.end.saturating_sub(SEARCH_BATCHES)), None);
+            let first = range.start.max(range.end.saturating_sub(SEARCH_BATCHES));
+            let mut last = None;
             batches::for_each(target, first..range.end, |number, found| {
                 let Ok((batch, _)) = found.and_then(|found| found.decode()) else {
                     return Ok(ControlFlow::Break(()));

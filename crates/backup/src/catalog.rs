@@ -1,14 +1,12 @@
 //! The heads of catalogs and batches.
 //!
-//! A *timeline* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of all timelines. A *catalog*
-//! describes all timelines, up to one batch. Offsets are those of replication, and name the last byte that is included.
+//! A *timeline* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of
+//! all timelines. A *catalog* describes all timelines, up to one batch. Offsets are those of replication, and
+//! name the last byte that is included.
 //!
-//! All times are *steady times*. They never decrease, so they give the order of all that is stored. [`crate::labels`] turns them into
-//! the times of the clocks.
+//! All times are *steady times*. They never decrease, so they give the order of all that is stored.
+//! [`crate::labels`] turns them into the times of the clocks.
 
-use crate::save::retention;
-use crate::source::SourceId;
-use crate::{object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
@@ -22,7 +20,13 @@ use std::ops::Range;
 /// The maximum number of flushes that a timeline lists. The newest stay.
 const FLUSHES_MAX: usize = 1000;
 
+/// The maximum time between the marks of the old and the new owner of a slot. A restore looks this far ahead.
+pub(crate) const HANDOVER_MS: u64 = 5000;
+
 pub(crate) type TimelineId = u64;
+
+/// The number of a source in its catalog.
+pub(crate) type SourceId = u64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
@@ -44,7 +48,8 @@ pub(crate) struct Catalog {
     /// The random number of the process that has written this catalog. It is 0 in version 1.
     #[serde(default)]
     pub writer: u64,
-    /// The timelines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
+    /// The timelines as they were before an audit has cut or removed them.
+    /// Their objects stay, because the missing ones can return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmed: Vec<Harmed>,
     /// The clusters and servers that have timelines here. Earlier catalogs lack them.
@@ -79,7 +84,8 @@ pub(crate) struct Harmed {
     pub since_ms: u64,
     /// The first batch that was missing or damaged.
     pub batch: Option<u64>,
-    /// The batches after the last catalog that a starting writer could not add, because the first one was missing or damaged.
+    /// The batches after the last catalog that a starting writer could not add, because the first one was
+    /// missing or damaged.
     pub unread: Range<u64>,
     /// The snapshot exists, but had wrong bytes. Only reading it shows a repair.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -111,7 +117,8 @@ pub(crate) struct Timeline {
     pub replication_id: String,
     pub first_batch: u64,
     pub last_batch: u64,
-    /// The difference between the clocks of the primaries. The timeline cannot restore this much time at each of its ends.
+    /// The difference between the clocks of the primaries.
+    /// The timeline cannot restore this much time at each of its ends.
     pub margin_ms: u64,
     /// The times of the first and the last point.
     pub times_ms: Option<(u64, u64)>,
@@ -128,18 +135,22 @@ pub(crate) struct Timeline {
     /// The numbers of keys at the snapshot and at the end. Version 1 lacks them.
     #[serde(default)]
     pub keys: Option<(u64, u64)>,
-    /// The snapshot was taken while the stream of the earlier timeline was being read. So that timeline has all changes before it.
+    /// The snapshot was taken while the stream of the earlier timeline was being read.
+    /// So that timeline has all changes before it.
     #[serde(default)]
     pub is_renewal: bool,
     #[serde(default)]
     pub falls: Vec<Fall>,
-    /// The batches that the timeline does not use, in their order. It had no reader then, or it has read their changes again.
+    /// The batches that the timeline does not use, in their order.
+    /// It had no reader then, or it has read their changes again.
     #[serde(default)]
     pub skipped: Vec<Range<u64>>,
-    /// The history of the data before the present stream, as far as earlier timelines need it. Earlier releases have stored none.
+    /// The history of the data before the present stream, as far as earlier timelines need it.
+    /// Earlier releases have stored none.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "lineage_text")]
     pub lineage: Option<Lineage>,
-    /// The snapshot has the right checksum, but justifies no removal. This release cannot parse it, or a copy was filling its server.
+    /// The snapshot has the right checksum, but justifies no removal.
+    /// This release cannot parse it, or a copy was filling its server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unread_snapshot: bool,
     /// The offset of the last change of data. Earlier releases have stored none.
@@ -173,7 +184,8 @@ pub(crate) struct UnknownCommand {
     pub name: String,
 }
 
-/// Slots have left a timeline. A handover includes the whole stream before it, so any one between these offsets has their data.
+/// Slots have left a timeline. A handover includes the whole stream before it, so any one between these
+/// offsets has their data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Departure {
     /// The stream and the offset of [`Timeline::last_gain`] at that time.
@@ -245,8 +257,8 @@ pub(crate) struct Chunk {
     pub keys: Option<u64>,
 }
 
-/// A place between two transactions. The changes before it are older than its time, or than the next step of the marks. The later
-/// ones are not older.
+/// A place between two transactions. The changes before it are older than its time, or than the next step of
+/// the marks. The later ones are not older.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Point {
     pub offset: u64,
@@ -291,8 +303,8 @@ impl Catalog {
         self.timelines.iter().map(|(id, timeline)| (*id, timeline)).chain(harmed)
     }
 
-    /// Uses a harmed timeline again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
-    /// With a `lost_batch`, the timeline also stays among the harmed ones.
+    /// Uses a harmed timeline again, unless its stream was read again meanwhile. Returns whether the catalog
+    /// has changed. With a `lost_batch`, the timeline also stays among the harmed ones.
     pub fn revive(&mut self, harmed: &Harmed, lost_batch: Option<u64>) -> bool {
         let Harmed { id, timeline, .. } = harmed;
         // A restore must not get one shard from two timelines.
@@ -319,12 +331,6 @@ impl Catalog {
         true
     }
 
-    /// The last known number of keys of the timelines that restore this time.
-    pub fn keys_at(&self, time_ms: u64) -> u64 {
-        let timelines = periods::timelines_at(self, time_ms).into_iter();
-        timelines.filter_map(|(_, timeline)| timeline.keys_at(time_ms)).fold(0, u64::saturating_add)
-    }
-
     pub fn unserved_at(&self, time_ms: u64) -> SlotRanges {
         slots_at(&self.unserved, time_ms).cloned().unwrap_or_default()
     }
@@ -334,8 +340,8 @@ impl Catalog {
         (*settings != Settings::default()).then_some(settings)
     }
 
-    /// The newest timeline that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot
-    /// can leave a gap before it. Then the earlier timeline is the better one.
+    /// The newest timeline that a primary with these replication IDs can continue. A reader that has ended
+    /// just after a new snapshot can leave a gap before it. Then the earlier timeline is the better one.
     pub fn timeline_to_continue(&self, ids: &[String]) -> Option<(TimelineId, &Timeline)> {
         let may_be_own = |timeline: &Timeline| {
             timeline.source == self.source || !self.sources.contains_key(&timeline.source)
@@ -346,11 +352,11 @@ impl Catalog {
         let (&id, newest) = self.timelines.iter().rfind(|(_, timeline)| fits(timeline))?;
         let earlier = newest.replaces.and_then(|id| Some((id, self.timelines.get(&id)?)));
         let is_better = |(_, earlier): &(TimelineId, &Timeline)| {
-            let (last_ms, newest_ms) =
-                (earlier.times_ms.map_or(0, |times| times.1), newest.times_ms.map_or(0, |times| times.1));
+            let last_ms = earlier.times_ms.map_or(0, |times| times.1);
+            let newest_ms = newest.times_ms.map_or(0, |times| times.1);
             let has_gap =
                 earlier.usable_ms().is_some_and(|old| newest.usable_ms().is_none_or(|new| old.1 < new.0));
-            fits(earlier) && has_gap && newest_ms.saturating_sub(last_ms) <= periods::HANDOVER_MS
+            fits(earlier) && has_gap && newest_ms.saturating_sub(last_ms) <= HANDOVER_MS
         };
         earlier.filter(is_better).or(Some((id, newest)))
     }
@@ -375,13 +381,15 @@ impl Catalog {
 impl Timeline {
     /// The first and the last time that the timeline can restore.
     pub fn usable_ms(&self) -> Option<(u64, u64)> {
-        let (first, last) = self.times_ms.filter(|_| self.snapshot.is_some())?;
+        self.snapshot.as_ref()?;
+        let (first, last) = self.times_ms?;
         let margin_ms = self.margin_ms;
         Some((first.saturating_add(margin_ms), last.saturating_sub(margin_ms)))
             .filter(|(first, last)| first <= last)
     }
 
-    /// The last time that it can restore. A timeline that is too short for its margins has the time of its last point.
+    /// The last time that it can restore. A timeline that is too short for its margins has the time of its
+    /// last point.
     pub fn last_ms(&self) -> u64 {
         self.usable_ms().or(self.times_ms).map_or(0, |(_, last_ms)| last_ms)
     }
@@ -460,9 +468,12 @@ impl Timeline {
 
     /// Ends the timeline at the last point of this chunk, which is in the batch with this number.
     pub fn cut(&mut self, batch: u64, chunk: &Chunk) {
-        let (Some(point), Some((first_ms, _))) = (chunk.points.last(), self.times_ms) else { return };
+        let Some(point) = chunk.points.last() else { return };
+        let Some((first_ms, _)) = self.times_ms else { return };
         let last_ms = point.time_ms.max(first_ms);
-        (self.last_batch, self.end, self.times_ms) = (batch, point.offset, Some((first_ms, last_ms)));
+        self.last_batch = batch;
+        self.end = point.offset;
+        self.times_ms = Some((first_ms, last_ms));
         self.replication_id.clone_from(&chunk.replication_id);
         self.skipped.retain(|skipped| skipped.start < batch);
         self.owned.retain(|dated| dated.time_ms <= last_ms);
@@ -526,7 +537,9 @@ impl Timeline {
             }
             self.holding = holding.clone();
         }
-        if let Some(name) = point.unknown.as_ref().filter(|_| self.unknown.is_none()) {
+        if let Some(name) = &point.unknown
+            && self.unknown.is_none()
+        {
             self.unknown =
                 Some(UnknownCommand { time_ms: previous_ms.unwrap_or(time_ms), name: name.clone() });
         }
@@ -564,8 +577,8 @@ impl UnknownCommand {
 }
 
 impl Chunk {
-    /// Checks that the chunk continues a stream. `ends` has the offsets of its last point and of its last byte, and gets the new
-    /// ones. The error continues a sentence that begins with the name of the batch.
+    /// Checks that the chunk continues a stream. `ends` has the offsets of its last point and of its last
+    /// byte, and gets the new ones. The error continues a sentence that begins with the name of the batch.
     pub fn follow(&self, ends: &mut (u64, u64)) -> Outcome {
         let end = self.start.saturating_add(self.bytes);
         let offsets = [ends.0].into_iter().chain(self.points.iter().map(|point| point.offset)).chain([end]);
@@ -582,9 +595,10 @@ impl Batch {
     pub fn with_data<'a>(&'a self, mut data: &'a [u8]) -> Outcome<Vec<(&'a Chunk, &'a [u8])>> {
         let take = |chunk: &'a Chunk| Some((chunk, data.split_off(..usize::try_from(chunk.bytes).ok()?)?));
         let chunks: Option<Vec<_>> = self.chunks.iter().map(take).collect();
-        chunks
-            .filter(|_| data.is_empty())
-            .ok_or_else(|| ErrorKind::Damaged.error("is damaged: its chunks have another size"))
+        match chunks {
+            Some(chunks) if data.is_empty() => Ok(chunks),
+            _ => Err(ErrorKind::Damaged.error("is damaged: its chunks have another size")),
+        }
     }
 }
 
@@ -603,33 +617,6 @@ pub(crate) fn union(ranges: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>>
 pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&SlotRanges> {
     let count = history.partition_point(|dated| dated.time_ms <= time_ms);
     history[..count].last().map(|dated| &dated.slots)
-}
-
-/// Reads the bytes as an object, as its compressed part and as its head.
-pub(crate) fn fuzz(bytes: &[u8]) {
-    let mut catalog = serde_json::from_slice(bytes).unwrap_or_else(|_| Catalog {
-        timelines: [(
-            0,
-            Timeline {
-                snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
-                ..Timeline::default()
-            },
-        )]
-        .into(),
-        ..Catalog::default()
-    });
-    let objects = [object::decode(0, bytes), object::decode(0, &object::seal(bytes))].into_iter().flatten();
-    for (batch, data) in
-        objects.chain(serde_json::from_slice::<Batch>(bytes).map(|batch| (batch, Vec::new())))
-    {
-        drop(batch.with_data(&data));
-        batch.chunks.iter().for_each(|chunk| catalog.apply(0, chunk));
-    }
-    drop((crate::labels::spans(&catalog, &periods::of(&catalog)), crate::flushes::of(&catalog)));
-    drop(catalog.needed_batches());
-    let plan = retention::plan(&catalog, retention::Keep { time_ms: 0, states_max: 1 }, |_| false);
-    catalog.set_aside = plan.set_aside;
-    retention::remove(&mut catalog, &plan.obsolete);
 }
 
 /// Stores a lineage as its text. A text that cannot be parsed proves nothing.

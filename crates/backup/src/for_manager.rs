@@ -1,4 +1,5 @@
-//! `--cluster backup` and `--cluster restore`. Their files stay those of `redis-cli`, but have one moment for all shards.
+//! `--cluster backup` and `--cluster restore`. Their files stay those of `redis-cli`, but have one moment for
+//! all shards.
 
 use crate::archive::Archive;
 use crate::restore::stage::{self, Selection};
@@ -27,7 +28,8 @@ pub fn backup(command: &Backup, context: &Context) -> shoal_manager::Outcome<i32
 /// # Errors
 /// Those of the manager's command.
 pub fn restore(command: &Restore, context: &Context) -> shoal_manager::Outcome<i32> {
-    let (directory, operator) = (&command.directory, &context.operator);
+    let directory = &command.directory;
+    let operator = &context.operator;
     let has_catalogs = directory.join(crate::archive::CATALOGS.0).exists();
     if directory.join(NODES_FILE).exists() || !has_catalogs {
         if has_catalogs {

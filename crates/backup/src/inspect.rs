@@ -1,7 +1,7 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::catalog::{Catalog, Chunk, SetAside, Snapshot, TimelineId, UnknownCommand};
+use crate::catalog::{Catalog, Chunk, HANDOVER_MS, SetAside, Snapshot, TimelineId, UnknownCommand};
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
 use crate::restore::{directory_of_manager, replay_check};
@@ -45,7 +45,8 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
     }
     let (catalog, faults) = check(target, |catalog| bridges::audit(target, catalog))?;
     let periods = periods::of(&catalog);
-    let (spans, mistakes) = (labels::spans(&catalog, &periods), mistakes(&catalog, &periods));
+    let spans = labels::spans(&catalog, &periods);
+    let mistakes = mistakes(&catalog, &periods);
     if is_json {
         operator.print(&format!("{:#}", as_json(&catalog, &spans, &mistakes, &faults)));
     } else {
@@ -158,7 +159,8 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
         let mut fields =
             json!({"command": command, "at": time::show(at_ms), "at_ms": at_ms, "primaries": primaries});
         if let Some((before, after)) = keys {
-            (fields["keys_before"], fields["keys_after"]) = (json!(before), json!(after));
+            fields["keys_before"] = json!(before);
+            fields["keys_after"] = json!(after);
         }
         fields
     };
@@ -229,9 +231,8 @@ fn show_times(operator: &Operator, catalog: &Catalog, spans: &[Span]) {
         None => {}
     }
     let whole_ms = previous.map_or(0, |newest| newest.steady_ms.1);
-    if let Some((_, last_ms)) = periods::of_any_shard(catalog)
-        .pop()
-        .filter(|last| last.1 > whole_ms.saturating_add(periods::HANDOVER_MS))
+    if let Some((_, last_ms)) =
+        periods::of_any_shard(catalog).pop().filter(|last| last.1 > whole_ms.saturating_add(HANDOVER_MS))
     {
         operator.print(&format!(
             "Some shards reach {}. `shoal restore --partial` takes them.",

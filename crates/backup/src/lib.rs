@@ -1,15 +1,18 @@
-//! Backups with one moment for all shards, and their restore to a time. `docs/development/backup.md` has the format and the
-//! reasons.
+//! Backups with one moment for all shards, and their restore to a time.
+//! `docs/development/backup.md` has the format and the reasons.
 //!
 //! ```text
-//!  primaries ── PSYNC ─▶ save ─▶ snapshots, batches, catalogs ─▶ restore ─▶ RDB files ─▶ the manager ─▶ any cluster
-//!                                   (a directory or S3)
+//!  primaries ── PSYNC ─▶ save ─▶ snapshots, batches, catalogs (in a directory or in S3)
+//!                                             │
+//!                                             ▼
+//!                                          restore ─▶ RDB files ─▶ the manager ─▶ any cluster
 //! ```
 //!
 //! | modules | concern |
 //! |---|---|
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
-//! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
+//! | `periods`, `labels` | the times that a catalog can restore, and their names by the clocks |
+//! | `flushes`, `losses` | the mistakes that have removed keys within these times |
 //! | `succession` | whether later timelines provably contain an earlier one |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |
@@ -25,6 +28,7 @@ mod bridges;
 mod catalog;
 mod flushes;
 pub mod for_manager;
+mod fuzzing;
 pub mod inspect;
 mod labels;
 mod losses;
@@ -40,6 +44,6 @@ pub use target::{Target, TargetOptions};
 
 /// Passes any bytes to the readers of stored objects and of streams. It must not panic.
 pub fn fuzz(bytes: &[u8]) {
-    catalog::fuzz(bytes);
+    fuzzing::read_object(bytes);
     save::fuzz(bytes);
 }

@@ -1,16 +1,16 @@
 //! Finds the losses that `list` shows, and about which a restore warns.
 //!
-//! A lineage shows lost writes. It cannot show a flush between two backups, or much about Redis. So a sudden fall of the number of
-//! keys counts too. Such a number never permits a removal.
+//! A lineage shows lost writes. It cannot show a flush between two backups, or much about Redis.
+//! So a sudden fall of the number of keys counts too. Such a number never permits a removal.
 
-use crate::catalog::{Catalog, Fall, Flush, Timeline, TimelineId};
-use crate::periods::{self, HANDOVER_MS, Period};
+use crate::catalog::{Catalog, Fall, Flush, HANDOVER_MS, Timeline, TimelineId};
+use crate::periods::{self, Period};
 use crate::source;
 use crate::succession::{Break, Succession};
 use shoal_formats::mark::STEP_MS;
 use std::collections::BTreeSet;
 
-/// Fewer keys must vanish completely to count as a loss.
+/// With fewer keys than this, only the disappearance of all keys counts as a loss.
 const KEYS_MIN: u64 = 10;
 /// A FLUSHDB that repeats within this time explains no loss. It probably empties another, small database.
 const ROUTINE_MS: u64 = 600_000;
@@ -22,8 +22,8 @@ pub(crate) struct Loss<'a> {
     /// The numbers of keys before and after. `None` if most keys are still there, but with older values.
     pub keys: Option<(u64, u64)>,
     pub address: &'a str,
-    /// The timeline with the keys, and the one that follows it. Without such a timeline, both are the first. `None` if commands have
-    /// removed the keys.
+    /// The timeline with the keys, and the one that follows it. Without such a timeline, both are the first.
+    /// `None` if commands have removed the keys.
     pub timelines: Option<[TimelineId; 2]>,
     /// The shard has not had half of these keys since then.
     pub is_open: bool,
@@ -118,9 +118,9 @@ fn of_break<'a>(catalog: &'a Catalog, periods: &[Period], found: &Break) -> Opti
     // The keys can return to any shard, so those of all shards count.
     let is_open = is_whole_shard
         && periods.last().is_some_and(|newest| {
-            let before =
-                periods::last_up_to(periods, found.time_ms).map_or(0, |time_ms| catalog.keys_at(time_ms));
-            catalog.keys_at(newest.1).saturating_add(keys / 2) < before
+            let before = periods::last_up_to(periods, found.time_ms)
+                .map_or(0, |time_ms| periods::keys_at(catalog, time_ms));
+            periods::keys_at(catalog, newest.1).saturating_add(keys / 2) < before
         });
     Some(Loss {
         times_ms: (

@@ -12,7 +12,8 @@ use shoal_source::{ErrorKind, Outcome, fail};
 use std::io::{self, Read as _, Write as _};
 
 const MAGIC: &[u8; 8] = b"SHOALBAK";
-/// Version 2 has added labels, skipped batches and merged ones. A reader of version 1 would restore wrong data without them.
+/// Version 2 has added labels, skipped batches and merged ones.
+/// A reader of version 1 would restore wrong data without them.
 const VERSION: u8 = 2;
 /// The maximum size of an object, before and after its compression.
 pub(crate) const MAX_BYTES: u64 = 256 * 1024 * 1024;
@@ -47,7 +48,8 @@ pub(crate) fn decode<T: DeserializeOwned>(number: u64, bytes: &[u8]) -> Outcome<
         return Err(damaged("its checksum is wrong"));
     }
     if !(1..=VERSION).contains(&version) {
-        // A writer would replace a damaged catalog, and then delete what only that one names.
+        // This must not count as damage. A writer would replace a damaged catalog, and then delete the
+        // objects that only this catalog names.
         fail!(Refused: "has the format {version}, which needs a newer Shoal");
     }
     let mut plain = Vec::new();
@@ -58,7 +60,8 @@ pub(crate) fn decode<T: DeserializeOwned>(number: u64, bytes: &[u8]) -> Outcome<
     if own_number != number {
         return Err(damaged(&format!("it has the content of number {own_number}")));
     }
-    let (parsed, head_bytes) = (serde_json::from_slice(head), head.len());
+    let parsed = serde_json::from_slice(head);
+    let head_bytes = head.len();
     plain.drain(..12 + head_bytes);
     Ok((parsed.map_err(|error| damaged(&error.to_string()))?, plain))
 }

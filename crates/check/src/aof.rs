@@ -1,7 +1,7 @@
 //! `check-aof`, which checks every command of an append-only file and can cut off a damaged end.
 //!
-//! The text, the offsets and the exit codes are those of `redis-check-aof`. The exit code is 0 for valid or repaired files,
-//! and 1 otherwise. `--json` prints the same information for programs.
+//! The text, the offsets and the exit codes are those of `redis-check-aof`. The exit code is 0 for valid or
+//! repaired files, and 1 otherwise. `--json` prints the same information for programs.
 
 mod single;
 
@@ -115,9 +115,10 @@ pub fn check_aof_main(invoked: &str, arguments: &[OsString]) -> i32 {
             _ => return usage(invoked),
         }
     }
-    let Some(file) = file.filter(|_| !repair.fix || repair.to_timestamp.is_none()) else {
+    let Some(file) = file else { return usage(invoked) };
+    if repair.fix && repair.to_timestamp.is_some() {
         return usage(invoked);
-    };
+    }
     let code = i32::from(check(&mut report, file, repair).is_err());
     if report.as_json {
         let name = file.to_string_lossy();
@@ -136,7 +137,8 @@ fn usage(invoked: &str) -> i32 {
 }
 
 fn check(report: &mut Report, file: &OsStr, repair: Repair) -> Result<(), Aborted> {
-    let (path, name) = (Path::new(file), file.to_string_lossy().into_owned());
+    let path = Path::new(file);
+    let name = file.to_string_lossy().into_owned();
     let kind = find_kind(report, path)?;
     let mut checker = single::Checker::new(repair);
     if kind == Kind::Manifest {
@@ -214,7 +216,8 @@ fn read_manifest(report: &mut Report, path: &Path) -> Result<Manifest, Aborted> 
     let mut text = Vec::new();
     File::open(path).and_then(|file| file.take(MANIFEST_MAX_BYTES).read_to_end(&mut text)).map_err(
         |error| {
-            let (name, reason) = (path.display(), error_text(&error));
+            let name = path.display();
+            let reason = error_text(&error);
             report
                 .abort(&format!("Fatal error: can't open the AOF manifest file {name} for reading: {reason}"))
         },

@@ -8,13 +8,14 @@ const AGES: usize = 4;
 
 /// Primaries that report a node as unreachable.
 ///
-/// Most nodes have no reports, and every gossip entry checks this. Therefore the type has the size of one machine word.
+/// Most nodes have no reports, and every gossip entry checks this.
+/// Therefore the type has the size of one machine word.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailureReports(Option<Box<Reports>>);
 
-/// All reports about one node, as one bit per report. When half of a large cluster fails, each node keeps hundreds of
-/// reports about each of hundreds of nodes, and every message refers to all of them. Bits instead of timestamps keep the
-/// reports in the CPU cache.
+/// All reports about one node, as one bit per report. When half of a large cluster fails, each node keeps
+/// hundreds of reports about each of hundreds of nodes, and every message refers to all of them. Bits instead
+/// of timestamps keep the reports in the CPU cache.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Reports {
     /// The blocks in ascending order of their numbers. Neither the list nor any block is empty.
@@ -87,8 +88,8 @@ impl FailureReports {
         was_there
     }
 
-    /// Removes all reports that are older than `validity_ms` at the time `now`. It removes some reports earlier, by up to a
-    /// quarter of that time.
+    /// Removes all reports that are older than `validity_ms` at the time `now`.
+    /// It removes some reports earlier, by up to a quarter of that time.
     pub fn drop_old(&mut self, now: Monotonic, validity_ms: u64) {
         let Some(reports) = &mut self.0 else { return };
         let step_ms = (validity_ms / AGES as u64).max(1);
@@ -147,7 +148,8 @@ mod tests {
         let mut now_ms = 1;
         for _ in 0..20_000 {
             now_ms += rng.below(20);
-            let (now, reporter) = (Monotonic::from_ms(now_ms), rng.below(200) as u32);
+            let now = Monotonic::from_ms(now_ms);
+            let reporter = rng.below(200) as u32;
             let age_ms = |at: Option<&u64>| at.map_or(u64::MAX, |at| now_ms - at);
             let known_ms = age_ms(model.get(&reporter));
             if rng.chance(4, 5) {

@@ -10,12 +10,13 @@
 //!                                                         5 actions that waited for 3 and 4
 //! ```
 //!
-//! Each part owns its fields, and receives the shared [`State`]. Parts do not call each other; [`effects`] describes how they
-//! ask for work. This file only fixes the order of the parts, and collects their facts for messages, views and nodes.conf.
+//! Each part owns its fields, and receives the shared [`State`]. Parts do not call each other; [`effects`]
+//! describes how they ask for work. This file only fixes the order of the parts, and collects their facts for
+//! messages, views and nodes.conf.
 //!
-//! A node announces a change of its own state only after the change is saved and in force. Message headers follow the tables
-//! only after nodes.conf is on disk and the executor has confirmed the view. Votes, requests for votes and the announcement of
-//! a promotion wait for the same two events, as [`Action`]s.
+//! A node announces a change of its own state only after the change is saved and in force. Message headers
+//! follow the tables only after nodes.conf is on disk and the executor has confirmed the view. Votes,
+//! requests for votes and the announcement of a promotion wait for the same two events, as [`Action`]s.
 
 mod announce;
 mod commands;
@@ -147,8 +148,9 @@ impl Machine for ClusterMachine {
 }
 
 impl ClusterMachine {
-    /// Creates a state machine that continues from nodes.conf, or starts as a new node without it. The first view and the first
-    /// nodes.conf are outputs of the first call of [`Machine::handle`] or [`Machine::handle_timers`]. That call is due at once.
+    /// Creates a state machine that continues from nodes.conf, or starts as a new node without it. The first
+    /// view and the first nodes.conf are outputs of the first call of [`Machine::handle`] or
+    /// [`Machine::handle_timers`]. That call is due at once.
     pub fn new(now: Now, mut rng: Rng, config: Arc<ClusterConfig>, saved: Option<&NodesConf>) -> Self {
         let mut state = State::new(now, &mut rng, config.clone(), saved);
         let found =
@@ -185,7 +187,8 @@ impl ClusterMachine {
         self.state.current_epoch()
     }
 
-    /// Does the work that can follow any input, in an order that keeps the invariants. See the module's comment.
+    /// Does the work that can follow any input, in an order that keeps the invariants.
+    /// See the module's comment.
     fn settle(&mut self, outputs: &mut Vec<Output>) {
         let pongs = self.failure_detector.spread_suspicions(&mut self.state, &mut self.rng);
         self.carry_out(pongs);
@@ -294,8 +297,8 @@ impl ClusterMachine {
                 let request = self.election.request_votes(&mut self.state, epoch);
                 self.carry_out(request);
             }
-            // A vote carries the epoch in which it was given, even if this node knows a newer one now. A later election of the
-            // same replica must not count it.
+            // A vote carries the epoch in which it was given, even if this node knows a newer one now.
+            // A later election of the same replica must not count it.
             Action::Vote { replica, epoch } => {
                 let header = Header { current_epoch: epoch, ..self.header() };
                 self.send(self.state.link_to(replica), header, Body::AuthAck);
@@ -354,7 +357,8 @@ impl ClusterMachine {
             return self.state.output(Output::Send { link, message });
         }
         let node = self.links.node(link).and_then(|key| self.state.node(key));
-        // A handshake sends one message on each link. So it needs another link, if this node may not send now.
+        // A handshake sends one message on each link.
+        // So it needs another link, if this node may not send now.
         if self.state.is_silent() && node.is_some_and(Node::is_in_handshake) {
             return self.links.close(&mut self.state, link);
         }
@@ -394,7 +398,10 @@ impl ClusterMachine {
                 let links = Vec::from_iter(state.link_to(node));
                 self.send(links, self.header(), Body::Publish(publication));
             }
-            NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
+            NodeMessage::Sealed { to, bytes } => {
+                let links = links::for_sealed(state, &to);
+                self.send(links, self.header(), Body::Sealed(bytes));
+            }
             NodeMessage::Coordination { to, bytes } => {
                 self.send(self.state.links_to(&to), self.header(), Body::Coordination(bytes));
             }
@@ -468,13 +475,7 @@ impl ClusterMachine {
         } else if let Some(sender) = sender.filter(|&sender| sender != self.state.myself()) {
             self.on_message_of(sender, header, body);
         } else {
-            let id = header.sender;
-            let ignored = match body {
-                Body::Fail { node } => format!("FAIL message from unknown node {id} about {node}"),
-                Body::AuthRequest => format!("vote request from unknown node {id}"),
-                _ => return,
-            };
-            self.state.log(LogLevel::Notice, format!("Ignoring {ignored}"));
+            links::log_unknown_sender(&mut self.state, header.sender, body);
         }
     }
 
@@ -484,7 +485,8 @@ impl ClusterMachine {
         match body {
             Body::Fail { node } => failure::on_fail(state, header.sender, *node),
             Body::Publish(publication) | Body::PublishShard(publication) => {
-                let (publication, sharded) = (publication.clone(), matches!(body, Body::PublishShard(_)));
+                let publication = publication.clone();
+                let sharded = matches!(body, Body::PublishShard(_));
                 state.tell_executor(MachineMessage::DeliverPublish { publication, sharded });
             }
             Body::Sealed(_) | Body::Coordination(_) | Body::Handover(_) => {
@@ -521,9 +523,11 @@ impl ClusterMachine {
         self.election.record_paused_primary(state, sender, header);
     }
 
-    /// Answers PING and MEET, and continues a handshake. Returns the sender, if it is another node of this cluster.
+    /// Answers PING and MEET, and continues a handshake.
+    /// Returns the sender, if it is another node of this cluster.
     fn greet(&mut self, link: LinkId, sender: Option<NodeKey>, message: &Message) -> Option<NodeKey> {
-        let (state, header) = (&mut self.state, &message.header);
+        let state = &mut self.state;
+        let header = &message.header;
         if !matches!(message.body, Body::Pong(_)) {
             let is_meet = matches!(message.body, Body::Meet(_));
             self.links.record_own_address(state, link, sender.is_some(), is_meet);
@@ -550,7 +554,8 @@ impl ClusterMachine {
 
     /// Handles the header of PING, PONG or MEET.
     fn learn_about_sender(&mut self, link: LinkId, sender: NodeKey, message: &Message) {
-        let (state, header) = (&mut self.state, &message.header);
+        let state = &mut self.state;
+        let header = &message.header;
         match (&message.body, link.is_accepted()) {
             (Body::Ping(_) | Body::Pong(_), true) => self.links.update_address(state, link, sender, header),
             (Body::Pong(_), false) => {
@@ -659,8 +664,8 @@ impl ClusterMachine {
         }
     }
 
-    /// Replaces the primary of this node. The caller has obtained the votes and set the config epoch. Other nodes learn about
-    /// it once it is saved and the executor serves the slots.
+    /// Replaces the primary of this node. The caller has obtained the votes and set the config epoch.
+    /// Other nodes learn about it once it is saved and the executor serves the slots.
     fn replace_primary(&mut self) {
         let state = &mut self.state;
         let Some(old) = state.my_primary() else { return };
@@ -702,7 +707,8 @@ impl ClusterMachine {
     }
 
     fn send_gossip(&mut self, link: LinkId, body: fn(messages::Gossip) -> Body, entries: Vec<GossipEntry>) {
-        let (state, target) = (&self.state, self.links.node(link));
+        let state = &self.state;
+        let target = self.links.node(link);
         let mut extensions = self.gossip.extensions_for(state, &mut self.rng, target);
         self.identity.sign(&mut extensions, target.and_then(|key| state.node(key)));
         if let Some(key) = target
@@ -717,32 +723,21 @@ impl ClusterMachine {
             }
             if node.is_shoal() {
                 self.election.add_extensions(state, key, self.health.status(), &mut extensions);
+                extensions.is_provisional =
+                    state.me().is_provisional || state.provisional_primary() == Some(state.myself());
+                extensions.pause_ms = self.hand_over.pause_ms_for(key);
+                if target == state.my_primary() {
+                    extensions.copy = self.health.own_copy();
+                }
             }
-            extensions.is_provisional = node.is_shoal()
-                && (state.me().is_provisional || state.provisional_primary() == Some(state.myself()));
-            extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal());
-            extensions.copy =
-                self.health.own_copy().filter(|_| node.is_shoal() && target == state.my_primary());
         }
-        // Redis 7.2 sends its own extensions only to nodes that set this flag. Redis 7.0 understands the flag correctly.
+        // Redis 7.2 sends its own extensions only to nodes that set this flag.
+        // Redis 7.0 understands the flag correctly.
         let mut header = Header { extensions_understood: true, ..self.header() };
         if extensions.copy.is_some() {
             header.replication_offset = self.health.offset_of_copy();
         }
         self.send(Some(link), header, body(messages::Gossip { entries, extensions }));
-    }
-
-    fn send_sealed(&mut self, receivers: &[NodeId], bytes: Arc<[u8]>) {
-        let mut links = Vec::new();
-        for &id in receivers {
-            let Some(key) = self.state.nodes().find(&id) else { continue };
-            if self.state.node(key).is_some_and(|node| node.capabilities.lacks(Capability::Sealed)) {
-                self.state.tell_executor(MachineMessage::Sealed { from: id, bytes: Arc::default() });
-            } else {
-                links.extend(self.state.link_to(key));
-            }
-        }
-        self.send(links, self.header(), Body::Sealed(bytes));
     }
 
     fn send(&mut self, links: impl IntoIterator<Item = LinkId>, header: Header, body: Body) {
@@ -765,7 +760,8 @@ impl ClusterMachine {
     }
 
     fn view(&self, version: u64) -> ClusterView {
-        let (state, counts) = (&self.state, self.links.counts());
+        let state = &self.state;
+        let counts = self.links.counts();
         let offset = self.health.status().replication_offset;
         let mut nodes: Vec<_> =
             state.nodes().iter().map(|(key, node)| views::node_facts(state, key, node, offset)).collect();

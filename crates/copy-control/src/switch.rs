@@ -1,7 +1,8 @@
 //! The order of the steps that move the clients' writes from the source to the destination.
 //!
-//! At most one side takes writes, wherever the process ends. The source is closed only while the destination has a note of that,
-//! and one batch both removes the note and opens the destination. So a new process that finds the note can reopen the source.
+//! At most one side takes writes, wherever the process ends. The source is closed only while the destination
+//! has a note of that, and one batch both removes the note and opens the destination. So a new process that
+//! finds the note can reopen the source.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SwitchStep {
@@ -21,9 +22,9 @@ pub enum SwitchStep {
     /// Compares the keys that have changed, and repairs differences.
     Verify,
     Close,
-    /// It follows the closing, so no write is lost even if the pause has ended early.
+    /// Drains again after the source is closed, so no write is lost even if the pause has ended early.
     LastDrain,
-    /// Checks that the closed servers are still the primaries, or that the user's writers rest.
+    /// Checks that the closed servers are still the primaries, or that the user's writers have stopped.
     Confirm,
     /// Makes the source follow the destination.
     Reverse,
@@ -80,7 +81,8 @@ impl Switch {
 
     /// The present step has failed, but may have had its effect.
     pub fn fail(&mut self) {
-        // Only the destination knows whether it has opened. So the source stays closed until the record is read again.
+        // Only the destination knows whether it has opened.
+        // So the source stays closed until the record is read again.
         if self.is_noted && self.step() != Some(SwitchStep::Open) {
             *self = Self::interrupted();
         } else {

@@ -1,11 +1,13 @@
-//! Work on two sets of servers at once. Each of them is a *side*: one server, a Sentinel group, a cluster, or the pool of a proxy.
+//! Work on two sets of servers at once. Each of them is a *side*: one server, a Sentinel group, a cluster, or
+//! the pool of a proxy.
 //!
 //! | modules | concern |
 //! |---|---|
 //! | `live`, `compare` | `shoal copy` and `shoal compare` |
 //! | `choice`, `scan`, `questions` | the chosen keys, their list, and their values |
-//! | `topology`, `pool` | the parts of a side, and the part that has a key; the file of a proxy as such parts |
-//! | `side`, `links` | the present primaries of a side, and requests that follow its failovers and moving slots |
+//! | `topology` | the parts of a side, and the part that has a key |
+//! | `pool` | the file of a proxy as such parts |
+//! | `side`, `links` | the present primaries of a side, and requests that follow failovers and moving slots |
 //!
 //! `shoal-source` finds and reads the primaries, and has the errors. `shoal-stream` assigns the readers, and
 //! interprets their streams.

@@ -1,4 +1,5 @@
-//! Lists all keys of a side with SCAN. A cursor belongs to one process, and slots can move to a shard that is done.
+//! Lists all keys of a side with SCAN. A cursor belongs to one process, and slots can move to a shard that is
+//! done.
 
 use crate::choice::Choice;
 use crate::links::Link;
@@ -32,11 +33,11 @@ pub(crate) struct Scan {
     /// The shards that this pass has begun.
     begun: Vec<Shard>,
     passes: usize,
-    place: Option<Place>,
+    place: Option<ShardCursor>,
 }
 
 /// The position in one shard.
-struct Place {
+struct ShardCursor {
     shard: Shard,
     run_id: String,
     databases: VecDeque<u64>,
@@ -87,7 +88,8 @@ impl Scan {
         if let Some(shard) = open.iter().find(is_new) {
             return Ok(Some((*shard).clone()));
         }
-        (self.passes, self.begun) = (self.passes + 1, Vec::new());
+        self.passes += 1;
+        self.begun = Vec::new();
         if self.passes > PASSES_MAX && !open.is_empty() {
             let name = &side.topology.name;
             return Err(ErrorKind::Refused
@@ -96,14 +98,14 @@ impl Scan {
         Ok(open.first().copied().cloned())
     }
 
-    fn begin(&self, side: &mut Side, shard: Shard) -> Outcome<Place> {
+    fn begin(&self, side: &mut Side, shard: Shard) -> Outcome<ShardCursor> {
         let visible = side.topology.databases;
         let is_wanted =
             |number: &u64| visible.at_clients(*number).is_some_and(|number| self.choice.has_database(number));
         let (run_id, info) =
             side.at(&shard, |link| Ok((link.run_id.clone(), link.client.text(&["INFO", "keyspace"])?)))?;
         let databases = database_sizes(&info).map(|(number, _)| number).filter(is_wanted).collect();
-        Ok(Place { shard, run_id, databases, cursor: "0".to_owned() })
+        Ok(ShardCursor { shard, run_id, databases, cursor: "0".to_owned() })
     }
 
     /// Only the slots that the shard has had before and after its scan are done.
@@ -119,7 +121,7 @@ impl Scan {
     }
 }
 
-impl Place {
+impl ShardCursor {
     fn read(&mut self, link: &mut Link, database: u64) -> Outcome<Vec<Vec<u8>>> {
         if link.run_id != self.run_id || !link.select(database)? {
             return Err(ErrorKind::Server.error("it has restarted"));

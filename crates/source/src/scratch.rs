@@ -1,5 +1,5 @@
-//! A private directory for large temporary files. It is removed at its end, also if a signal ends the process.
-//! After a crash, the next one in the same place removes it.
+//! A private directory for large temporary files. It is removed at its end, also if a signal ends the
+//! process. After a crash, the next one in the same place removes it.
 
 use crate::{Error, Outcome};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -34,8 +34,10 @@ impl Scratch {
             let mut builder = tempfile::Builder::new();
             let directory =
                 builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
-            let (path, signal) = (directory.path().to_owned(), Arc::new(AtomicUsize::new(0)));
-            // The file gets its name after its lock, so no other process takes a new directory for an abandoned one.
+            let path = directory.path().to_owned();
+            let signal = Arc::new(AtomicUsize::new(0));
+            // The file gets its name after its lock, so no other process takes a new directory for an
+            // abandoned one.
             let owner = File::create(path.join("new"))?;
             if owner.try_lock().is_ok() {
                 fs::rename(path.join("new"), path.join(OWNER_FILE))?;
@@ -63,7 +65,8 @@ impl Scratch {
     }
 }
 
-/// A container can lack the usual directory. Its working directory serves then.
+/// The directory for temporary files. A container can lack the usual one, and then the working directory is
+/// used.
 pub fn temporary_directory() -> PathBuf {
     let usual = std::env::temp_dir();
     if usual.is_dir() || std::env::var_os("TMPDIR").is_some() { usual } else { ".".into() }
@@ -82,7 +85,8 @@ fn remove_abandoned(parent: &Path) {
     }
 }
 
-/// A handler would end a process that `nohup` has started. Only Linux shows the ignored signals in a file.
+/// Whether SIGHUP ends this process. If `nohup` has started it, the signal is ignored, and must get no
+/// handler. Only Linux shows the ignored signals in a file.
 fn ends_at_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored =

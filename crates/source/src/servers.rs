@@ -1,4 +1,5 @@
-//! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one server.
+//! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one
+//! server.
 
 use crate::view::{Answer, Primary, Sender, Settings, SourceView, ViewFilter, tcp_address};
 use crate::{Error, ErrorKind, Fingerprint, Outcome, fail};
@@ -82,7 +83,8 @@ impl Surveyor {
         surveyor
     }
 
-    /// It does not read the shared settings of a cluster, so its user needs fewer rights.
+    /// Creates a surveyor that does not read the shared settings of a cluster, so its user needs fewer
+    /// permissions.
     pub fn without_settings(servers: Servers) -> Self {
         Self { reads_settings: false, ..Self::new(servers) }
     }
@@ -191,19 +193,24 @@ impl Surveyor {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
-        let (mut address, mut answer, mut next) = (own.clone(), Some(info.to_owned()), primary_in(info));
+        let mut address = own.clone();
+        let mut answer = Some(info.to_owned());
+        let mut next = primary_in(info);
         for _ in 0..CHAIN_MAX {
             let Some(primary) = next.take() else { break };
             let client = self.servers.access.connect(&primary, Timeouts::all(ANSWER_LIMIT));
             answer = client.ok().and_then(|mut client| client.text(&["INFO", "replication"]).ok());
-            (address, next) = (primary, answer.as_deref().and_then(primary_in));
+            address = primary;
+            next = answer.as_deref().and_then(primary_in);
         }
         let is_silent = answer.is_none();
-        // A wrong REPLICAOF gives the address of the user other data. So only the primary counts.
+        // After a wrong REPLICAOF, the server that the user has named has other data. So only the primary
+        // counts.
         let mut fingerprint = Fingerprint::default();
         fingerprint.add_server(&address.to_string());
         fingerprint.add_stream(answer.as_deref().unwrap_or(info));
-        // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that wakes up.
+        // A primary that does not answer gives no new facts. The replica may be promoted, or the primary may
+        // be an unrelated server that answers again later.
         if is_silent
             && let Some(last) = self.filter.fingerprint()
             && last.matches(&fingerprint)
@@ -223,7 +230,8 @@ impl Surveyor {
         Ok(Answer { view, peers: Vec::new() })
     }
 
-    /// The address of the user always stays, because its name can lead to new servers.
+    /// Remembers further servers to ask. The address that the user has named always stays, because its DNS
+    /// name can lead to new servers.
     fn learn(&mut self, addresses: Vec<Address>) {
         self.known.retain(|known| *known == self.servers.address || addresses.contains(known));
         for address in addresses {
@@ -234,9 +242,10 @@ impl Surveyor {
     }
 
     fn shared_settings(&mut self, client: &mut Client, info: &str) -> Result<Option<Settings>, ClientError> {
-        let Some(digest) = info_field(info, SETTINGS_DIGEST).filter(|_| self.reads_settings) else {
+        if !self.reads_settings {
             return Ok(None);
-        };
+        }
+        let Some(digest) = info_field(info, SETTINGS_DIGEST) else { return Ok(None) };
         if self.settings.as_ref().is_none_or(|(known, _)| known != digest) {
             let texts = |reply: Value| -> Vec<String> {
                 reply

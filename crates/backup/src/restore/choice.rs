@@ -1,8 +1,9 @@
-//! Turns the wish of the user into the steady time to restore. It refuses a wish that is unclear or probably a mistake.
+//! Turns the wish of the user into the steady time to restore.
+//! It refuses a wish that is unclear or probably a mistake.
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, HANDOVER_MS};
 use crate::labels::{self, Span};
-use crate::periods::{self, HANDOVER_MS, Period};
+use crate::periods::{self, Period};
 use crate::{flushes, losses, source};
 use shoal_formats::mark::STEP_MS;
 use shoal_source::{Outcome, fail, time};
@@ -59,7 +60,8 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
     if let Some(&(_, last_ms)) =
         any.last().filter(|last| wish.time_ms.is_none() && last.1 > time_ms.saturating_add(HANDOVER_MS))
     {
-        let (all, some) = (labels::show(catalog, time_ms), labels::show(catalog, last_ms));
+        let all = labels::show(catalog, time_ms);
+        let some = labels::show(catalog, last_ms);
         warnings.push(format!(
             "The backup has all shards only up to {all}, but some up to {some}. --partial restores these."
         ));
@@ -74,8 +76,10 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
 pub(crate) fn options_for(catalog: &Catalog, periods: &[Period], time_ms: u64) -> String {
     let clock_ms = labels::clock_ms(catalog, time_ms);
     let all = occurrences(&labels::spans(catalog, periods), clock_ms);
-    let index = all.iter().position(|other_ms| *other_ms == time_ms).filter(|_| all.len() > 1);
-    let occurrence = index.map_or_else(String::new, |index| format!(" --occurrence {}", index + 1));
+    let occurrence = match all.iter().position(|other_ms| *other_ms == time_ms) {
+        Some(index) if all.len() > 1 => format!(" --occurrence {}", index + 1),
+        _ => String::new(),
+    };
     format!("--at {}{occurrence}", time::show(clock_ms))
 }
 
@@ -150,8 +154,10 @@ fn occurrences(spans: &[Span], clock_ms: u64) -> Vec<u64> {
     with_it.map(|span| span.steady_ms.0 + (clock_ms - span.clock_ms.0)).collect()
 }
 
-/// The timelines of healthy shards end at slightly different times.
-fn newest_of_most(catalog: &Catalog, (first_ms, last_ms): Period) -> u64 {
+/// The time near the end of a period at which the most slots can be restored. It can be before the end,
+/// because the timelines of healthy shards end at slightly different times.
+fn newest_of_most(catalog: &Catalog, period: Period) -> u64 {
+    let (first_ms, last_ms) = period;
     let times = (first_ms.max(last_ms.saturating_sub(HANDOVER_MS))..=last_ms).step_by(STEP_MS as usize);
     times.max_by_key(|time_ms| periods::slots_at_time(catalog, *time_ms).len()).unwrap_or(last_ms)
 }

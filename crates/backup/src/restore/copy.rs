@@ -13,14 +13,16 @@ use std::path::Path;
 /// An RDB file that is being written.
 pub(super) type Output<'a> = RdbCopier<'a, Error>;
 
-/// `route` gets the database and the name of each key. It returns the index of an output and the database there.
+/// `route` gets the database and the name of each key.
+/// It returns the index of an output and the database there.
 pub(super) fn keys(
     operator: &Operator,
     path: &Path,
     outputs: &mut [Output<'_>],
     mut route: impl FnMut(u64, &[u8]) -> Option<(usize, u64)>,
 ) -> Outcome {
-    let (mut database, mut chosen) = (0, None);
+    let mut database = 0;
+    let mut chosen = None;
     read_events(path, Some(("Replaying", operator)), |event| {
         let key = match event {
             RdbEvent::Entry(entry) => Some(entry.key),

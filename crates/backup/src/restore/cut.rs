@@ -1,7 +1,7 @@
 //! Chooses the offset at which each timeline ends, and the timeline from which each slot is restored.
 //!
-//! The timelines first end at the wanted time. Their clocks can differ, so a timeline then advances until it has the causes of all that
-//! the others have.
+//! The timelines first end at the wanted time. Their clocks can differ, so a timeline then advances until it
+//! has the causes of all that the others have.
 
 use crate::catalog::Point;
 use shoal_protocol::SlotRanges;
@@ -39,7 +39,7 @@ pub(super) struct Cut {
 }
 
 /// The index of a timeline, and an offset in it.
-type Place = (usize, u64);
+type TimelineOffset = (usize, u64);
 
 /// # Errors
 /// No timeline has one of the slots, other than those that are `unserved`.
@@ -58,7 +58,8 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
         let mut has_advanced = false;
         for &((timeline, offset), (other, needed)) in &needs {
             if offsets[timeline] >= offset && offsets[other] < needed {
-                (offsets[other], has_advanced) = (needed, true);
+                offsets[other] = needed;
+                has_advanced = true;
             }
         }
         if !has_advanced {
@@ -93,8 +94,8 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
     })
 }
 
-/// Each place with a place that must be included with it.
-fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
+/// Pairs of offsets. A cut that includes the first offset of a pair must also include the second.
+fn needs(timelines: &[History<'_>]) -> Vec<(TimelineOffset, TimelineOffset)> {
     let events = || {
         timelines
             .iter()
@@ -122,9 +123,10 @@ fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
     needs
 }
 
-/// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one that another timeline has
-/// got. The new owner has all that the old one did, so the old one must reach that place.
-fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
+/// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one
+/// that another timeline has got. The new owner has all that the old one did, so the old one must reach that
+/// place.
+fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<TimelineOffset> {
     let own = owners(timelines, offsets);
     let missing = SlotRanges::all().minus(&union(&own));
     let ends = timelines.iter().enumerate().filter_map(|(index, timeline)| {

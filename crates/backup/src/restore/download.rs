@@ -1,7 +1,6 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
-use crate::catalog::{Catalog, Chunk, Point, Timeline, TimelineId, union};
-use crate::periods::HANDOVER_MS;
+use crate::catalog::{Catalog, Chunk, HANDOVER_MS, Point, Timeline, TimelineId, union};
 use crate::{Target, archive, batches, bridges, labels};
 use shoal_config::RenamedCommand;
 use shoal_manager::operator::Unit;
@@ -23,7 +22,8 @@ pub(super) struct LocalTimeline {
     /// The points near the wanted time, and all that have slots. Their times do not decrease.
     pub points: Vec<Point>,
     pub renamed: Vec<RenamedCommand>,
-    /// The replication ID that the next chunk must have, because it continues the stream of an earlier timeline.
+    /// The replication ID that the next chunk must have, because it continues the stream of an earlier
+    /// timeline.
     history: Option<String>,
     /// See [`crate::catalog::Chunk::follow`].
     ends: (u64, u64),
@@ -66,7 +66,8 @@ pub(super) fn timelines(
         };
         let mut fetched = LocalTimeline { snapshot, stream, origin, ..LocalTimeline::default() };
         for pair in chain.windows(2).rev() {
-            fetched.fetch_predecessor(target, pair[1], pair[0].1.origin)?;
+            let (id, predecessor) = pair[1];
+            fetched.fetch_predecessor(target, id, predecessor, pair[0].1.origin)?;
         }
         local.push(LocalTimeline { ends: (timeline.origin, timeline.origin), ..fetched });
     }
@@ -75,10 +76,12 @@ pub(super) fn timelines(
     Ok(local)
 }
 
-/// Gets the snapshot of a timeline, and its stream up to the snapshot of `next`. Also returns the file of that snapshot.
+/// Gets the snapshot of a timeline, and its stream up to the snapshot of `next`.
+/// Also returns the file of that snapshot.
 pub(super) fn up_to_next(
     target: &Target,
-    (id, timeline): (TimelineId, &Timeline),
+    id: TimelineId,
+    timeline: &Timeline,
     next: &Timeline,
     scratch: &Path,
 ) -> Outcome<(LocalTimeline, PathBuf)> {
@@ -89,7 +92,7 @@ pub(super) fn up_to_next(
     let points = vec![Point { offset: next.origin, ..Point::default() }];
     let mut local =
         LocalTimeline { snapshot, stream, origin: timeline.origin, points, ..LocalTimeline::default() };
-    local.fetch_predecessor(target, (id, timeline), next.origin)?;
+    local.fetch_predecessor(target, id, timeline, next.origin)?;
     Ok((local, fetch_snapshot(target, next, scratch.join("later"), &progress)?))
 }
 
@@ -168,7 +171,8 @@ impl LocalTimeline {
     fn fetch_predecessor(
         &mut self,
         target: &Target,
-        (id, timeline): (TimelineId, &Timeline),
+        id: TimelineId,
+        timeline: &Timeline,
         end: u64,
     ) -> Outcome {
         let mut history = None;
@@ -215,7 +219,8 @@ impl LocalTimeline {
         self.points.last().is_some_and(|last| last.time_ms > time_ms.saturating_add(HANDOVER_MS))
     }
 
-    /// Version 1 has stored the times of the marks unchanged. After a step back, they do not tell which changes a time has.
+    /// Version 1 has stored the times of the marks unchanged.
+    /// After a step back, they do not tell which changes a time has.
     fn check_order(&mut self, point: &Point, time_ms: u64) -> Outcome {
         if (1..time_ms).contains(&self.last_ms)
             && point.time_ms > time_ms.max(self.last_ms.saturating_add(HANDOVER_MS))
@@ -227,7 +232,8 @@ impl LocalTimeline {
             && sure_ms < time_ms
             && time_ms <= self.last_ms
         {
-            let (from, to) = (time::show(self.last_ms), time::show(point.time_ms));
+            let from = time::show(self.last_ms);
+            let to = time::show(point.time_ms);
             fail!(
                 Refused: "The clock of a primary went back from {from} to {to}, and an earlier release has stored these times. \
                  They cannot be restored. Choose a time before the error of the clock, or take a new backup."

@@ -31,7 +31,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 pub(super) struct Replay {
-    /// That of the snapshot.
+    /// The RDB version of the snapshot.
     version: u16,
     keys: Keyspace,
     options: StoreOptions,
@@ -79,8 +79,8 @@ impl Replay {
         time_ms: u64,
     ) -> Outcome<Self> {
         let random = |number: u8| RandomState::new().hash_one(number);
-        let (hasher, now) =
-            (Hasher::new(random(0), random(1)), Now::new(Monotonic(0), time_ms.saturating_mul(1000)));
+        let hasher = Hasher::new(random(0), random(1));
+        let now = Now::new(Monotonic(0), time_ms.saturating_mul(1000));
         let rdb_version = head.version.max(VERSION);
         let options = StoreOptions {
             rdb_version,
@@ -175,7 +175,10 @@ impl Replay {
         let is = |index: usize, word: &str| request.argument(index).eq_ignore_ascii_case(word.as_bytes());
         if is(0, "CLUSTER") || is(0, "TRIMSLOTS") || is(0, "SFLUSH") {
             let ends: Vec<usize> = if is(0, "CLUSTER") {
-                number(2).filter(|_| is(1, "FLUSHSLOT")).into_iter().flat_map(|slot| [slot, slot]).collect()
+                match number(2) {
+                    Some(slot) if is(1, "FLUSHSLOT") => vec![slot, slot],
+                    _ => Vec::new(),
+                }
             } else {
                 (if is(1, "RANGES") { 3 } else { 1 }..request.len()).map_while(number).collect()
             };
@@ -233,7 +236,8 @@ impl Replay {
         self.execute(command, request, true)
     }
 
-    /// An effect sees expired keys, because the stream has their deletion.
+    /// Runs a command. With `is_effect`, the command sees expired keys, because the stream deletes them
+    /// explicitly.
     fn execute(&mut self, command: &Command, request: Request<'_>, is_effect: bool) -> Outcome {
         let id = if command.id == CommandId::RestoreAsking { CommandId::Restore } else { command.id };
         let handler = shoal_commands::handler(id).ok_or_else(|| refusal("a restore cannot run it"))?;
@@ -271,7 +275,8 @@ impl Replay {
             // The handler has checked both.
             CommandId::Swapdb => {
                 self.rest.origins.swap(database(1), database(2));
-                let (one, other) = (database(1) as u64, database(2) as u64);
+                let one = database(1) as u64;
+                let other = database(2) as u64;
                 let moved =
                     [(other, self.definitions.0.remove(&one)), (one, self.definitions.0.remove(&other))];
                 self.definitions.0.extend(moved.into_iter().filter_map(|(place, own)| Some((place, own?))));
@@ -302,10 +307,15 @@ impl Replay {
         Ok(())
     }
 
-    /// Redis and Valkey delete whole slots. A search for their keys is slow, so it waits until a slot is used again.
+    /// Redis and Valkey delete whole slots. A search for their keys is slow, so it waits until a slot is used
+    /// again.
     fn delete_dropped(&mut self) -> Outcome {
-        let (dropped, selected) = (std::mem::take(&mut self.dropped), self.database);
-        for database in (0..self.keys.database_count()).filter(|_| !dropped.is_empty()) {
+        let dropped = std::mem::take(&mut self.dropped);
+        if dropped.is_empty() {
+            return Ok(());
+        }
+        let selected = self.database;
+        for database in 0..self.keys.database_count() {
             self.database = database;
             self.execute(CommandId::Keys.row(), OwnedRequest::new(["KEYS", "*"]).as_request(), true)?;
             let reply = self.reply.to_vec();

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// Checks that the `maxmemory` of the settings has room for the data of each primary. `primaries` has their addresses, each with the
-/// bytes that it is about to get.
+/// Checks that the `maxmemory` of the settings has room for the data of each primary.
+/// `primaries` has their addresses, each with the bytes that it is about to get.
 pub(super) fn require_room<'a>(
     servers: &Servers,
     settings: &Settings,
@@ -35,7 +35,8 @@ pub(super) fn require_room<'a>(
     Ok(())
 }
 
-/// The users come last, because they can end the rights of this connection.
+/// Restores the shared settings. The users come last, because they can remove the permissions of this
+/// connection.
 pub(super) fn restore(servers: &Servers, settings: &Settings) -> Outcome {
     let mut client = servers.access.connect(&servers.address, Timeouts::all(ANSWER_LIMIT))?;
     if !settings.directives.is_empty() {

@@ -47,7 +47,7 @@ pub(crate) struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// Only then does it want the libraries, which all databases share.
+    /// Whether all keys are selected. Only then are the libraries restored, because all databases share them.
     pub fn has_all_keys(self) -> bool {
         self.patterns.is_empty() && self.database.is_none() && self.into.is_none()
     }
@@ -76,7 +76,8 @@ pub(crate) fn at(
     let timelines = periods::timelines_at(catalog, time_ms);
     let mut local = download::timelines(operator, target, catalog, &timelines, time_ms, scratch)?;
     local.iter_mut().for_each(|timeline| timeline.renamed = selection.renamed.to_vec());
-    let (mut histories, mut used) = (Vec::new(), Vec::new());
+    let mut histories = Vec::new();
+    let mut used = Vec::new();
     for timeline in &local {
         let (events, keys) = first_pass::run(timeline, time_ms)?;
         histories.push(History { points: &timeline.points, events });
@@ -88,7 +89,8 @@ pub(crate) fn at(
     // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
     let mut libraries = Vec::new();
     let mut strays = BTreeSet::new();
-    let (mut staged, mut arrivals) = (Vec::new(), Vec::new());
+    let mut staged = Vec::new();
+    let mut arrivals = Vec::new();
     for (index, ((id, timeline), used)) in timelines.iter().zip(used).enumerate() {
         let path = scratch.join(format!("{id}.rdb"));
         let shard = Shard { timeline: &local[index], used, cut: &cut, index, clock_ms, selection };
@@ -142,8 +144,12 @@ pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, s
 
 /// Names the patterns and the database that have selected no key of these files. They are probably mistyped.
 pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: Selection<'_>) -> Outcome {
-    let (mut missed, mut is_empty) = (selection.patterns.to_vec(), true);
-    for file in files.iter().filter(|_| !selection.patterns.is_empty() || selection.database.is_some()) {
+    if selection.patterns.is_empty() && selection.database.is_none() {
+        return Ok(());
+    }
+    let mut missed = selection.patterns.to_vec();
+    let mut is_empty = true;
+    for file in files {
         copy::names(operator, file, |_, key| {
             is_empty = false;
             missed.retain(|pattern| !glob::matches(pattern.as_bytes(), key, Case::Sensitive));
@@ -152,7 +158,10 @@ pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: 
     missed
         .iter()
         .for_each(|pattern| operator.warn(&format!("No key of this time matches the pattern {pattern}.")));
-    if let Some(database) = selection.database.filter(|_| is_empty && missed.is_empty()) {
+    if let Some(database) = selection.database
+        && is_empty
+        && missed.is_empty()
+    {
         operator.warn(&format!("Database {database} has no keys at this time."));
     }
     Ok(())
@@ -177,8 +186,8 @@ struct Shard<'a> {
 }
 
 impl Shard<'_> {
-    /// Returns a second file if the shard has keys of importing slots. `known` has the libraries of the earlier shards.
-    /// `strays` gets keys of the slots of other shards.
+    /// Returns a second file if the shard has keys of importing slots.
+    /// `known` has the libraries of the earlier shards. `strays` gets keys of the slots of other shards.
     fn write(
         &self,
         operator: &Operator,
@@ -187,7 +196,8 @@ impl Shard<'_> {
         strays: &mut BTreeSet<Vec<u8>>,
     ) -> Outcome<Option<PathBuf>> {
         let Self { timeline, used, cut, .. } = self;
-        let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
+        let changed = path.with_extension("changed");
+        let arrived = path.with_extension("arrived");
         let head = head::read(&timeline.snapshot)?;
         let version = head.version;
         let mut replay = Replay::new(operator, timeline, head, used, self.clock_ms)?;
@@ -214,7 +224,8 @@ impl Shard<'_> {
         copy::keys(operator, &changed, &mut outputs, &mut route)?;
         copy::keys(operator, &timeline.snapshot, &mut outputs, |database, key| {
             let is_replayed = database < used.databases as u64 && used.contains(key);
-            route(replay.rest.place(database, key).filter(|_| !is_replayed)?, key)
+            let place = replay.rest.place(database, key)?;
+            if is_replayed { None } else { route(place, key) }
         })?;
         let [own, others] = outputs;
         own.finish()?;
@@ -243,11 +254,14 @@ fn agree(libraries: &mut [Vec<u8>], known: &mut Vec<Vec<u8>>) {
 
 /// Adds the keys of importing slots to the file of their shard, unless another shard has them too.
 fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
+    if arrivals.iter().all(Option::is_none) {
+        return Ok(());
+    }
     let mut wanted: BTreeSet<(u64, Vec<u8>)> = BTreeSet::new();
     for path in arrivals.iter().flatten() {
         copy::names(operator, path, |database, key| _ = wanted.insert((database, key.to_vec())))?;
     }
-    for shard in staged.iter().filter(|_| arrivals.iter().any(Option::is_some)) {
+    for shard in staged {
         copy::names(operator, &shard.path, |database, key| _ = wanted.remove(&(database, key.to_vec())))?;
     }
     for (shard, arrived) in
@@ -266,7 +280,8 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
     Ok(())
 }
 
-/// A move of slots leaves copies for a while. But after a cancelled move by keys, the wrong node has the only ones.
+/// Warns about keys that exist only on a node that does not own their slot. A move of slots leaves harmless
+/// copies for a while. But after a cancelled move by keys, the wrong node can have the only copy.
 fn warn_of_strays(operator: &Operator, staged: &[Staged], mut strays: BTreeSet<Vec<u8>>) -> Outcome {
     for shard in staged {
         if !strays.is_empty() {

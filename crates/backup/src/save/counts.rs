@@ -38,15 +38,17 @@ impl Counts {
             // The same fall continues. A queue that fills and empties quickly gets one entry in each window.
             let continues = peak <= fall.keys.1 && keys < fall.keys.1.div_ceil(2);
             if continues {
-                (fall.times_ms.1, fall.keys.1) = (time_ms, keys);
+                fall.times_ms.1 = time_ms;
+                fall.keys.1 = keys;
                 self.0.clear();
             }
             return continues;
         }
         let last_full = self.0.iter().rfind(|count| count.keys >= peak - peak / 100).map(|count| count.top);
-        let Some((full_ms, before)) = last_full.filter(|_| peak >= KEYS_MIN && keys < peak / 2) else {
+        let Some((full_ms, before)) = last_full else { return false };
+        if peak < KEYS_MIN || keys >= peak / 2 {
             return false;
-        };
+        }
         falls.push(Fall { times_ms: (full_ms / STEP_MS * STEP_MS, time_ms), keys: (before, keys) });
         falls.drain(..falls.len().saturating_sub(FALLS_MAX));
         self.0.clear();
@@ -70,7 +72,8 @@ mod tests {
     use super::*;
 
     fn falls(step_ms: u64, numbers: &[u64]) -> Vec<Fall> {
-        let (mut counts, mut falls) = (Counts::default(), Vec::new());
+        let mut counts = Counts::default();
+        let mut falls = Vec::new();
         (0..).zip(numbers).for_each(|(index, keys)| _ = counts.add(index * step_ms, *keys, &mut falls));
         falls
     }

@@ -1,6 +1,8 @@
-//! The catalog of a running backup, and the batch that is being filled. It decides all that is written, merged and deleted.
+//! The catalog of a running backup, and the batch that is being filled.
+//! It decides all that is written, merged and deleted.
 //!
-//! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as [`Job`]s.
+//! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as
+//! [`Job`]s.
 
 use super::counts::Counts;
 use super::retention::{self, Keep, Plan};
@@ -22,7 +24,8 @@ use std::ops::Range;
 
 /// The size at which a batch is complete.
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// The minimum time between two batches after the streams have had only marks for this time. Each batch is a request that S3 charges for.
+/// The minimum time between two batches after the streams have had only marks for this time.
+/// Each batch is a request that S3 charges for.
 const IDLE_MS: u64 = 5000;
 /// A reader of the target needs the batches after the last catalog, so their number has this bound.
 const BATCHES_PER_CATALOG: u64 = 300;
@@ -34,7 +37,8 @@ const PACK_MS: u64 = 60_000;
 const PACK_BATCHES: (u64, u64) = (60, 1200);
 /// The least and the greatest time between two audits. The second is also the pause after a failed merge.
 const AUDIT_MS: (u64, u64) = (1000, 20_000);
-/// A timeline that was read this recently counts as whole when others are deleted. The shards drop their timelines in turn.
+/// A timeline that was read this recently counts as whole when others are deleted.
+/// The shards drop their timelines in turn.
 const READ_VALID_MS: u64 = 3_600_000;
 /// A longer time without a point is a gap. The clocks may have stepped while no writer was running.
 const SILENCE_MAX_MS: u64 = 600_000;
@@ -52,13 +56,14 @@ pub(super) struct Rules {
 }
 
 pub(super) enum Job {
-    /// A batch or a catalog with its name. These must be stored in their order, each followed by [`Journal::see_stored`].
+    /// A batch or a catalog with its name. These must be stored in their order, each followed by
+    /// [`Journal::see_stored`].
     Store(String, Vec<u8>),
     /// Its result goes to [`Journal::see_upkept`].
     Upkeep(Upkeep),
 }
 
-/// What has become of an old state without a proven successor.
+/// A change in the fate of an old state that has no proven successor.
 #[derive(Debug)]
 pub(super) enum StateNews {
     SetAside(SetAside),
@@ -138,13 +143,16 @@ impl Journal {
     pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
         catalog.timelines.retain(|_, timeline| timeline.snapshot.is_some() && timeline.times_ms.is_some());
-        let (unread, last_ms) = (catalog.next_batch..next_batch, catalog.last_ms().unwrap_or(0));
+        let unread = catalog.next_batch..next_batch;
+        let last_ms = catalog.last_ms().unwrap_or(0);
         let is_recent =
             |timeline: &Timeline| timeline.times_ms.is_some_and(|times| last_ms - times.1 <= SILENCE_MAX_MS);
         for (&id, timeline) in
             catalog.timelines.iter().filter(|(_, timeline)| !unread.is_empty() && is_recent(timeline))
         {
-            let (timeline, batch, unread) = (timeline.clone(), Some(unread.start), unread.clone());
+            let timeline = timeline.clone();
+            let batch = Some(unread.start);
+            let unread = unread.clone();
             catalog.harmed.push(Harmed {
                 id,
                 timeline,
@@ -161,7 +169,9 @@ impl Journal {
             let harmed = catalog.harmed.iter_mut().map(|harmed| &mut harmed.timeline);
             catalog.timelines.values_mut().chain(harmed).for_each(|timeline| timeline.replication_id.clear());
         }
-        (catalog.next_batch, catalog.is_followed, catalog.writer) = (next_batch, rules.follows, rules.writer);
+        catalog.next_batch = next_batch;
+        catalog.is_followed = rules.follows;
+        catalog.writer = rules.writer;
         let mut journal = Self {
             rules,
             now_ms,
@@ -196,7 +206,7 @@ impl Journal {
         (journal, faults)
     }
 
-    /// It includes the batch that is being filled.
+    /// The present catalog, which includes the batch that is being filled.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -230,10 +240,11 @@ impl Journal {
         std::mem::take(&mut self.news)
     }
 
-    /// The catalog must name a timeline before a batch does.
+    /// Adds a timeline. The catalog must name a timeline before a batch does.
     pub fn add_timeline(&mut self, timeline: Timeline) -> Outcome<TimelineId> {
         self.seal()?;
-        let (id, batch) = (self.catalog.next_timeline, self.catalog.next_batch);
+        let id = self.catalog.next_timeline;
+        let batch = self.catalog.next_batch;
         self.catalog.next_timeline += 1;
         let earlier = timeline
             .replaces
@@ -254,7 +265,8 @@ impl Journal {
         self.catalog.timeline_to_continue(ids).filter(|(_, timeline)| timeline.skipped.len() < SKIPS_MAX)
     }
 
-    /// A reader continues the timeline after this offset. Returns false if the timeline does not end there any more.
+    /// A reader continues the timeline after this offset.
+    /// Returns false if the timeline does not end there any more.
     pub fn continue_timeline(&mut self, id: TimelineId, offset: u64) -> Outcome<bool> {
         self.seal()?;
         let Some(timeline) = self.catalog.timelines.get_mut(&id).filter(|timeline| timeline.end == offset)
@@ -292,16 +304,19 @@ impl Journal {
         self.is_changed = true;
     }
 
-    /// The snapshot of a timeline has arrived, before any of its stream. `contents` is `None` if it cannot be parsed.
+    /// The snapshot of a timeline has arrived, before any of its stream.
+    /// `contents` is `None` if it cannot be parsed.
     pub fn see_contents(&mut self, id: TimelineId, contents: Option<Contents>) {
         succession::record_contents(&mut self.catalog, id, contents);
     }
 
     pub fn set_snapshot(&mut self, id: TimelineId, snapshot: Snapshot, margin_ms: u64) {
         if let Some(timeline) = self.catalog.timelines.get_mut(&id) {
-            (timeline.snapshot, timeline.margin_ms) = (Some(snapshot), margin_ms);
+            timeline.snapshot = Some(snapshot);
+            timeline.margin_ms = margin_ms;
         }
-        (self.is_changed, self.must_clean) = (true, true);
+        self.is_changed = true;
+        self.must_clean = true;
     }
 
     /// Returns whether these are other servers than before.
@@ -327,7 +342,8 @@ impl Journal {
                 time_ms
             };
             if self.catalog.settings.len() >= SETTINGS_MAX {
-                // The times of the dropped versions must not get the first one.
+                // The times of the dropped versions get empty settings. Otherwise the first version would
+                // apply to them.
                 self.catalog.settings.remove(2);
                 self.catalog.settings[1].1 = Settings::default();
             }
@@ -336,7 +352,8 @@ impl Journal {
         }
     }
 
-    /// Takes the times by which the clocks are ahead of the steady time. Returns the size of a step that most have made.
+    /// Takes the times by which the clocks are ahead of the steady time.
+    /// Returns the size of a step that most have made.
     pub fn see_clocks(&mut self, own_lead_ms: i64, leads_ms: impl Iterator<Item = i64>) -> Option<i64> {
         let now_ms = self.now_ms;
         let primaries_ms: Vec<u64> = leads_ms.map(|lead_ms| now_ms.saturating_add_signed(lead_ms)).collect();
@@ -442,10 +459,11 @@ impl Journal {
             Upkept::Cleaned(_) => {}
             Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
             Upkept::Merged(Ok(merged), _) => {
-                (self.next_unmerged, self.merge_due_ms) =
-                    (self.next_unmerged.max(merged.end), Some(self.now_ms));
+                self.next_unmerged = self.next_unmerged.max(merged.end);
+                self.merge_due_ms = Some(self.now_ms);
                 if merged.is_lost {
-                    (self.damaged, self.audit_due_ms) = (Some(merged.end), self.now_ms);
+                    self.damaged = Some(merged.end);
+                    self.audit_due_ms = self.now_ms;
                 }
             }
             Upkept::Audited(findings) => {
@@ -485,7 +503,8 @@ impl Journal {
 
     /// Queues all that remains. [`Journal::tick`] must follow until all jobs are done.
     pub fn close(&mut self) -> Outcome {
-        (self.catalog.is_followed, self.is_changed) = (false, true);
+        self.catalog.is_followed = false;
+        self.is_changed = true;
         let mut plan = self.plan();
         let obsolete: BTreeSet<TimelineId> = std::mem::take(&mut plan.obsolete).into_keys().collect();
         self.carry_out(plan);
@@ -503,7 +522,8 @@ impl Journal {
 
     fn forget_old_harms(&mut self) {
         if self.rules.keep.is_some_and(|keep| retention::forget_old_harms(&mut self.catalog, keep.time_ms)) {
-            (self.is_changed, self.must_clean) = (true, true);
+            self.is_changed = true;
+            self.must_clean = true;
         }
     }
 
@@ -522,11 +542,13 @@ impl Journal {
         if !obsolete.is_empty() {
             assert!(obsolete.keys().all(|id| !self.live.contains_key(id)), "a timeline with a reader stays");
             retention::remove(&mut self.catalog, &obsolete);
-            (self.is_changed, self.must_clean) = (true, true);
+            self.is_changed = true;
+            self.must_clean = true;
         }
     }
 
-    /// No timeline is dropped before an audit has found all that stays. Other audits look only at the timelines that have a reader.
+    /// No timeline is dropped before an audit has found all that stays.
+    /// Other audits look only at the timelines that have a reader.
     fn begin_audit(&mut self, obsolete: BTreeSet<TimelineId>) {
         if self.auditing.is_some() {
             return;
@@ -624,14 +646,15 @@ impl Journal {
         let bytes =
             object::encode(number, &Batch { chunks }, &data.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
         // Without its catalog, the target does not know a new snapshot.
-        let newest_ms = self.newest_ms().filter(|_| !self.is_changed);
+        let newest_ms = if self.is_changed { None } else { self.newest_ms() };
         self.store(BATCHES.name(number), bytes, newest_ms, None);
         Ok(())
     }
 
     fn write_catalog(&mut self) -> Outcome {
         assert!(self.chunks.is_empty(), "a catalog describes no open batch");
-        let (number, catalog) = (self.next_catalog, &self.catalog);
+        let number = self.next_catalog;
+        let catalog = &self.catalog;
         let must_clean = std::mem::take(&mut self.must_clean)
             || number % CATALOGS_PER_CLEANING == CATALOGS_PER_CLEANING - 1;
         let needed = must_clean.then(|| {
@@ -649,13 +672,16 @@ impl Journal {
         });
         needed.iter().for_each(|needed| needed.assert_keeps(catalog));
         let bytes = object::encode(number, catalog, &[])?;
-        (self.next_catalog, self.catalogued, self.is_changed) = (number + 1, catalog.next_batch, false);
+        self.next_catalog = number + 1;
+        self.catalogued = catalog.next_batch;
+        self.is_changed = false;
         self.store(CATALOGS.name(number), bytes, self.newest_ms(), needed);
         Ok(())
     }
 
     fn store(&mut self, name: String, bytes: Vec<u8>, newest_ms: Option<u64>, needed: Option<Needed>) {
-        let (next_batch, next_catalog) = (self.catalog.next_batch, self.next_catalog);
+        let next_batch = self.catalog.next_batch;
+        let next_catalog = self.next_catalog;
         self.unstored.push_back(Unstored { newest_ms, next_batch, next_catalog, needed });
         self.jobs.push(Job::Store(name, bytes));
     }

@@ -1,10 +1,12 @@
 //! Keeps a target without locks to one writer. It needs no conditional writes, and no agreement of clocks.
 //!
-//! Each writer first writes a *claim* under a name of its own, and then lists all claims. So of two writers, at least one sees the
-//! other. A writer holds the lease once it sees no other living claim. It then changes its claim regularly. A claim is dead after it
-//! has not changed for [`DEATH_MS`], and its writer stops writing earlier than that.
+//! Each writer first writes a *claim* under a name of its own, and then lists all claims. So of two writers,
+//! at least one sees the other. A writer holds the lease once it sees no other living claim. It then changes
+//! its claim regularly. A claim is dead after it has not changed for [`DEATH_MS`], and its writer stops
+//! writing earlier than that.
 //!
-//! A holder that could not renew in time must win the lease again. It loses if another writer has stored a catalog meanwhile.
+//! A holder that could not renew in time must win the lease again.
+//! It loses if another writer has stored a catalog meanwhile.
 
 use crate::Target;
 use crate::archive::{self, CATALOGS};
@@ -111,7 +113,9 @@ impl Lease {
         clock: impl Fn() -> u64,
         has_ended: impl Fn(&Process) -> bool,
     ) -> Outcome<bool> {
-        let (mut earlier, mut dead, own_name) = (self.seen.clone(), Vec::new(), self.name());
+        let mut earlier = self.seen.clone();
+        let mut dead = Vec::new();
+        let own_name = self.name();
         let mut seen = BTreeMap::new();
         let is_other = |name: &String| *name != own_name && name.len() == own_name.len();
         for name in target.list(FOLDER, None)?.into_iter().filter(is_other) {
@@ -135,7 +139,7 @@ impl Lease {
                 _ => _ = seen.insert(name, (bytes, clock())),
             }
         }
-        // A key may lack the right to delete. A dead claim then only delays each start.
+        // The credentials may lack the permission to delete. A dead claim then only delays each start.
         _ = target.delete(&dead);
         let is_alone = seen.is_empty();
         self.seen.retain(|name, _| dead.contains(name));
@@ -172,7 +176,9 @@ mod tests {
     #[test]
     fn a_newcomer_is_refused_while_the_holder_lives() {
         let directory = tempfile::tempdir().unwrap();
-        let (target, mut holder, mut newcomer) = (&Target::at(directory.path()), lease(2), lease(1));
+        let target = &Target::at(directory.path());
+        let mut holder = lease(2);
+        let mut newcomer = lease(1);
         assert_eq!([renew(&mut holder, target, 0), renew(&mut newcomer, target, 0)], [Ok(true), Ok(false)]);
         assert_eq!(renew(&mut holder, target, RENEWAL_MS), Ok(true));
         assert_eq!(renew(&mut newcomer, target, RENEWAL_MS), Err(ErrorKind::Taken));
@@ -184,7 +190,9 @@ mod tests {
     #[test]
     fn a_silent_holder_is_replaced_and_cannot_return() {
         let directory = tempfile::tempdir().unwrap();
-        let (target, mut old, mut new) = (&Target::at(directory.path()), lease(1), lease(2));
+        let target = &Target::at(directory.path());
+        let mut old = lease(1);
+        let mut new = lease(2);
         assert_eq!(renew(&mut old, target, 0), Ok(true));
         old.set_predecessor(0);
         assert_eq!(

@@ -75,7 +75,8 @@ pub struct SaveOptions {
     pub snapshot_age: Duration,
     /// The time into the past that must stay restorable. `None` removes nothing.
     pub keep: Option<Duration>,
-    /// The number of older states that stay after certain losses, and the number of those whose successor is unknown.
+    /// The number of older states that stay after certain losses, and the number of those whose successor is
+    /// unknown.
     pub set_aside_max: usize,
 }
 
@@ -130,18 +131,20 @@ pub struct Status {
 }
 
 impl Status {
-    /// The age of the newest time that the target can restore. Without one, it counts from the start. No clock can falsify it.
+    /// The age of the newest time that the target can restore. Without one, it counts from the start.
+    /// No clock can falsify it.
     pub fn age_ms(&self) -> u64 {
         time::uptime_ms()
             .saturating_add_signed(self.newest_uptime_ms.load(Ordering::Relaxed).saturating_neg())
     }
 }
 
-/// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`]. Returns the newest time.
+/// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`].
+/// Returns the newest time.
 ///
 /// # Errors
-/// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target, or if
-/// its credentials are refused and it must end then.
+/// The servers or the target cannot be used at the start. Later, a follower ends only if another process
+/// writes to its target, or if its credentials are refused and it must end then.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.first_survey(Duration::from_millis(FAULT_LIMIT_MS))?;
@@ -178,9 +181,10 @@ pub(crate) fn fuzz(bytes: &[u8]) {
 /// A replica without its primary gives no stream.
 fn refuse_lone_replica(options: &SaveOptions, survey: &SourceView) -> Outcome {
     let Servers { address, access, .. } = &options.servers;
-    let Some(primary) = survey.primaries.first().filter(|_| survey.is_cut_off && !options.follows) else {
+    if !survey.is_cut_off || options.follows {
         return Ok(());
-    };
+    }
+    let Some(primary) = survey.primaries.first() else { return Ok(()) };
     let Err(error) = access.connect(&primary.address, Timeouts::all(CLOCK_LIMIT)) else { return Ok(()) };
     fail!(
         Server: "{address} is a replica, and its primary {} fails: {error}.\nTo save the replica, run BGSAVE there and copy the file; \
@@ -214,7 +218,8 @@ fn begin_clock(options: &SaveOptions, survey: &SourceView, catalog: &mut Catalog
             .ok()
     });
     let leads_ms: Vec<i64> = leads_ms.collect();
-    let (uptime_ms, own_ms) = (time::uptime_ms(), time::now_ms());
+    let uptime_ms = time::uptime_ms();
+    let own_ms = time::now_ms();
     let primaries_ms: Vec<u64> =
         leads_ms.iter().map(|lead_ms| uptime_ms.saturating_add_signed(*lead_ms)).collect();
     SteadyClock { lead_ms: time::lead_ms(labels::begin(catalog, own_ms, &primaries_ms), uptime_ms) }

@@ -85,13 +85,14 @@ impl Notices {
         self.open.retain(|subject, _| !subject.contains(':') || is_needed(subject));
     }
 
-    /// A wrong clock is never the reason of a failure.
+    /// The oldest open fault. Wrong clocks are left out, because they are never the reason for a failure.
     pub fn oldest(&self) -> Option<&Error> {
         let faults = self.open.iter().filter(|(subject, _)| *subject != "clocks").map(|(_, notice)| notice);
         faults.min_by_key(|notice| notice.since_ms).map(|notice| &notice.last)
     }
 
-    /// A refusal of the credentials that has lasted this long, and stops the saving. A missing right to delete does not.
+    /// A refusal of the credentials that has lasted this long, and stops the saving.
+    /// A missing right to delete does not.
     pub fn lasting_refusal(&self, limit_ms: u64) -> Option<&Error> {
         let vital = self
             .open
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn only_a_present_refusal_that_stops_the_saving_lasts() {
-        let (notices, refusal) = (&mut Notices::default(), Error::of_reply("WRONGPASS"));
+        let notices = &mut Notices::default();
+        let refusal = Error::of_reply("WRONGPASS");
         notices.begin("cleaning", &refusal);
         notices.begin("h:1", &refusal);
         notices.begin("h:1", &Error::of_reply("LOADING"));

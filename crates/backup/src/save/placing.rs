@@ -1,12 +1,16 @@
 //! Turns the times of a primary's marks into steady times.
 //!
-//! The *lead* is the time by which the clock of the primary is ahead. It holds while each mark continues the one before it. After a
-//! break, the marks wait for the next *probe* of the clock. A break can be a pause, a failover, or a step of the clock:
+//! The *lead* is the time by which the clock of the primary is ahead. It holds while each mark continues the
+//! one before it. After a break, the marks wait for the next *probe* of the clock. A break can be a pause, a
+//! failover, or a step of the clock:
 //!
 //! ```text
-//!  ──────┤  ├────┤  ├─────┤  ├──────▶ probe      with the same lead and no step back, all these marks keep their times
-//!  placed    held                    otherwise only the last run has a known lead, and the others are undated
+//!  ──────┤  ├────┤  ├─────┤  ├──────▶ probe
+//!  placed    held
 //! ```
+//!
+//! If the probe shows the same lead and no step back, all held marks keep their times. Otherwise only the
+//! last run of marks has a known lead, and the others are undated.
 
 use crate::catalog::Point;
 use crate::labels;
@@ -53,7 +57,8 @@ pub(super) struct Placing {
 }
 
 impl Placing {
-    /// `probe` is from before the stream was requested. `earlier` has the last time and the lead of a timeline that continues.
+    /// `probe` is from before the stream was requested.
+    /// `earlier` has the last time and the lead of a timeline that continues.
     pub fn new(probe: Probe, usual_lead_ms: i64, earlier: Option<(u64, i64)>) -> Self {
         let (last_ms, lead_ms) = earlier.unwrap_or((probe.at_ms, probe.lead_near(usual_lead_ms)));
         Self {
@@ -73,12 +78,14 @@ impl Placing {
         self.probe.get_or_insert(probe);
     }
 
-    /// Takes the point of the next mark, which arrives at the steady time `now_ms`. Returns the points that have their times now.
+    /// Takes the point of the next mark, which arrives at the steady time `now_ms`.
+    /// Returns the points that have their times now.
     pub fn add(&mut self, point: Point, now_ms: u64) -> Vec<Point> {
         let mark_ms = point.time_ms;
         // The clock may have stepped again since the probe.
         let fits = |probe: &Probe| {
-            let (time_ms, error_ms) = (steady(mark_ms, probe.lead_ms), TOLERANCE_MS + probe.doubt_ms);
+            let time_ms = steady(mark_ms, probe.lead_ms);
+            let error_ms = TOLERANCE_MS + probe.doubt_ms;
             time_ms.saturating_add(error_ms) >= probe.at_ms && time_ms <= now_ms + error_ms
         };
         let probe = self.probe.take_if(|probe| point.offset > probe.offset).filter(fits);
@@ -140,12 +147,12 @@ impl Placing {
 }
 
 impl Probe {
-    /// `clock_ms` was read between the two steady times.
-    pub fn new(steady_ms: (u64, u64), clock_ms: u64, offset: u64) -> Self {
-        let at_ms = steady_ms.0.midpoint(steady_ms.1);
+    /// `clock_ms` was read between the steady times `asked_ms` and `answered_ms`.
+    pub fn new(asked_ms: u64, answered_ms: u64, clock_ms: u64, offset: u64) -> Self {
+        let at_ms = asked_ms.midpoint(answered_ms);
         Self {
             at_ms,
-            doubt_ms: steady_ms.1.saturating_sub(at_ms),
+            doubt_ms: answered_ms.saturating_sub(at_ms),
             lead_ms: time::lead_ms(clock_ms, at_ms),
             offset,
         }
@@ -184,9 +191,10 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    /// A timeline has ended at 1000. These marks follow, and a probe at 9000 is before the last one. `~` is an undated time.
+    /// A timeline has ended at 1000. These marks follow, and a probe at 9000 is before the last one.
+    /// `~` is an undated time.
     fn placed(marks_ms: &[u64], clock_ms: u64) -> String {
-        let probe = Probe::new((9000, 9000), clock_ms, marks_ms.len() as u64 - 1);
+        let probe = Probe::new(9000, 9000, clock_ms, marks_ms.len() as u64 - 1);
         let mut placing = Placing::new(probe, 0, Some((1000, 0)));
         let add = |(offset, &time_ms)| placing.add(Point { offset, time_ms, ..Point::default() }, 9100);
         let text = |point: Point| format!("{}{}", if point.ends_undated { "~" } else { "" }, point.time_ms);

@@ -1,4 +1,5 @@
-//! The right of this process to write to its target: the lock of a directory, or a lease with a thread that renews it.
+//! The right of this process to write to its target: the lock of a directory, or a lease with a thread that
+//! renews it.
 
 use super::lease::{DEATH_MS, Lease, Process, RENEWAL_MS};
 use crate::Target;
@@ -40,15 +41,17 @@ impl Tenure {
     /// # Errors
     /// Another process writes to the target, or the target cannot be used.
     pub fn win(target: &Arc<Target>, must_stop: &AtomicBool, operator: &Operator) -> Outcome<Self> {
-        let (writer, own) = (RandomState::new().hash_one(0).max(1), own_process());
+        let writer = RandomState::new().hash_one(0).max(1);
+        let own = own_process();
         let tenure = Self { writer, gate: Arc::default(), lease: Arc::default(), target: Arc::clone(target) };
         if target.lock()? {
             tenure.gate.open_until_ms.store(u64::MAX, Ordering::SeqCst);
             return Ok(tenure);
         }
         *lock(&tenure.lease) = Some(Lease::new(writer, own.clone()));
-        let (lease, gate, own_target) =
-            (Arc::clone(&tenure.lease), Arc::clone(&tenure.gate), Arc::clone(target));
+        let lease = Arc::clone(&tenure.lease);
+        let gate = Arc::clone(&tenure.gate);
+        let own_target = Arc::clone(target);
         let renew = move || {
             let mut lease = lock(&lease);
             let Some(lease) = lease.as_mut() else { fail!(Interrupted: "The backup has ended.") };
@@ -102,7 +105,10 @@ impl Drop for Tenure {
         let lease = self.lease.try_lock().ok().and_then(|mut lease| lease.take());
         self.gate.open_until_ms.store(0, Ordering::SeqCst);
         let can_release = lock(&self.gate.fault).as_ref().is_none_or(|fault| fault.kind == ErrorKind::Taken);
-        if let Some(lease) = lease.filter(|_| can_release && !self.gate.is_writing.load(Ordering::SeqCst)) {
+        if let Some(lease) = lease
+            && can_release
+            && !self.gate.is_writing.load(Ordering::SeqCst)
+        {
             lease.release(&self.target);
         }
     }
@@ -134,7 +140,8 @@ fn own_process() -> Process {
     Process { host, space: space().unwrap_or_default(), id: std::process::id() }
 }
 
-/// A writer that was killed on this machine needs no wait.
+/// Whether the process of another writer has certainly ended. A new writer does not have to wait for one that
+/// was killed on this machine.
 fn has_ended(other: &Process, own: &Process) -> bool {
     let id = i32::try_from(other.id).ok().and_then(Pid::from_raw);
     !own.space.is_empty()

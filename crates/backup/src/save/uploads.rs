@@ -1,5 +1,5 @@
-//! Two threads that do the jobs of the journal. One keeps the order of batches and catalogs, and repeats what fails. The other has the
-//! slow work: snapshots and upkeep.
+//! Two threads that do the jobs of the journal. One keeps the order of batches and catalogs, and repeats what
+//! fails. The other has the slow work: snapshots and upkeep.
 
 use super::history::History;
 use super::journal::Job;
@@ -41,7 +41,8 @@ pub(super) struct Uploads {
     spool_bytes: u64,
     has_full_disk: bool,
     waiting: usize,
-    /// The number of open tasks of the slow thread. Each has a timeline or a catalog, or is the one audit or merge.
+    /// The number of open tasks of the slow thread.
+    /// Each has a timeline or a catalog, or is the one audit or merge.
     slow_tasks: usize,
     queue: Sender<(String, Content)>,
     slow_queue: Sender<SlowWork>,
@@ -51,11 +52,14 @@ pub(super) struct Uploads {
 impl Uploads {
     pub fn start(target: &Arc<Target>, gate: &Arc<Gate>, history: History) -> Outcome<Self> {
         let spool = Arc::new(target.spool_file()?);
-        let ((queue, queued), (slow_queue, slow_queued)) = (mpsc::channel(), mpsc::channel());
+        let (queue, queued) = mpsc::channel();
+        let (slow_queue, slow_queued) = mpsc::channel();
         let (sender, news) = mpsc::channel();
         let worker =
             || Worker { target: Arc::clone(target), gate: Arc::clone(gate), history, news: sender.clone() };
-        let (ordered, slow, own_spool) = (worker(), worker(), Arc::clone(&spool));
+        let ordered = worker();
+        let slow = worker();
+        let own_spool = Arc::clone(&spool);
         shoal_source::spawn("upload", move || _ = ordered.store_in_order(&queued, &own_spool))?;
         shoal_source::spawn("upload-slow", move || _ = slow.do_slow_work(&slow_queued))?;
         Ok(Self {
@@ -81,7 +85,8 @@ impl Uploads {
         };
         if self.waiting == 0 && (self.spool_bytes > 0 || self.has_full_disk) {
             self.spool.set_len(0).map_err(Error::of_spool)?;
-            (self.spool_bytes, self.has_full_disk) = (0, false);
+            self.spool_bytes = 0;
+            self.has_full_disk = false;
         }
         let content = match self.spool.write_all_at(&bytes, self.spool_bytes) {
             Ok(()) => Content::Spooled(self.spool_bytes, bytes.len()),
@@ -170,7 +175,8 @@ impl Worker {
                     })?;
                     self.tell(News::Snapshot(timeline, snapshot))?;
                 }
-                // It is not repeated here. A key without the right to delete must not stop the snapshots.
+                // A failed upkeep is not repeated here, because credentials without the permission to delete
+                // must not stop the snapshots.
                 SlowWork::Upkeep(upkeep) => {
                     self.insist(|| self.history.check(&self.target).and_then(|()| self.gate.check()))?;
                     self.tell(News::Upkept(upkeep.run(&self.target)))?;

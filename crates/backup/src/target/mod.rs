@@ -1,4 +1,5 @@
-//! The place of a backup: a directory, or a prefix in a bucket of S3. Objects are written once, whole or not at all.
+//! The place of a backup: a directory, or a prefix in a bucket of S3.
+//! Objects are written once, whole or not at all.
 
 mod credentials;
 mod directory;
@@ -81,15 +82,18 @@ impl Target {
         self.store.path()
     }
 
-    /// The directory for the temporary files of a reader. It may lack the right to write to the target.
+    /// The directory for the temporary files of a reader, which may lack the permission to write to the
+    /// target.
     pub(crate) fn scratch(&self) -> PathBuf {
         self.spool.clone().unwrap_or_else(temporary_directory)
     }
 
     /// A file without a name, for data on their way to the target.
     pub(crate) fn spool_file(&self) -> Outcome<File> {
-        let directory =
-            self.path().filter(|_| self.spool.is_none()).map_or_else(|| self.scratch(), Path::to_owned);
+        let directory = match self.path() {
+            Some(path) if self.spool.is_none() => path.to_owned(),
+            _ => self.scratch(),
+        };
         tempfile::tempfile_in(directory).map_err(Error::of_spool)
     }
 

@@ -197,7 +197,8 @@ impl Checker {
         let line = source.line(NUMBER_LINE_MAX_BYTES)?;
         let first = *line.first().ok_or(Stop::End)?;
         if first != prefix {
-            let (wanted, found) = (char::from(prefix), char::from(first));
+            let wanted = char::from(prefix);
+            let found = char::from(first);
             return Err(self.complain(&format!("Expected prefix '{wanted}', got: '{found}'")));
         }
         let (number, rest) = leading_number(&line[1..]);
@@ -241,11 +242,14 @@ impl Checker {
         size: u64,
         sound_bytes: u64,
     ) -> Result<Finding, Aborted> {
-        let (name, bad_bytes) = (target.name, size.saturating_sub(sound_bytes));
+        let name = target.name;
+        let bad_bytes = size.saturating_sub(sound_bytes);
         let note = |report: &mut Report, status: &str| {
             report.files.push(self.to_json(name, size, sound_bytes, status));
         };
-        if let Some(timestamp) = self.repair.to_timestamp.filter(|_| bad_bytes == 0) {
+        if let Some(timestamp) = self.repair.to_timestamp
+            && bad_bytes == 0
+        {
             report.say(&format!("Truncate nothing in AOF {name} to timestamp {timestamp}"));
             note(report, "valid");
             return Ok(Finding::Valid);
@@ -320,7 +324,8 @@ fn check_preamble(report: &mut Report, target: &Target<'_>, file: &File) -> Resu
     Ok(checked.bytes)
 }
 
-/// Parses the number at the beginning of the text, as `strtol` of C does. Returns the number and the rest of the text.
+/// Parses the number at the beginning of the text, as `strtol` of C does.
+/// Returns the number and the rest of the text.
 fn leading_number(text: &[u8]) -> (i64, &[u8]) {
     let trimmed = text.trim_ascii_start();
     let unsigned = trimmed.strip_prefix(b"-").or(trimmed.strip_prefix(b"+")).unwrap_or(trimmed);
@@ -362,8 +367,8 @@ impl<'a> Source<'a> {
         Ok(line)
     }
 
-    /// Reads an argument of this length and the two bytes after it. Returns the beginning of the argument, the two bytes, and
-    /// the number of bytes read.
+    /// Reads an argument of this length and the two bytes after it.
+    /// Returns the beginning of the argument, the two bytes, and the number of bytes read.
     fn word(&mut self, length: u64) -> io::Result<(Vec<u8>, Vec<u8>, u64)> {
         let mut word = Vec::new();
         let kept =

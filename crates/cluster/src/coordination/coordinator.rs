@@ -1,7 +1,7 @@
 //! The node that asks the planner for the next step, and orders it.
 
 use super::losses::Losses;
-use super::message::{Event, Message, Order, Report, State, Status, Task};
+use super::message::{Event, Message, Report, State, Status, Task, TaskOrder};
 use super::record::Record;
 use super::reports::Reports;
 use super::shared_goal::{Change, SharedGoal};
@@ -13,8 +13,8 @@ use shoal_state_machine::{Monotonic, record_situation};
 
 /// A shorter silence of a node is the usual delay of its reports.
 const SILENCE_MS: u64 = 3000;
-/// Nodes and primaries spread only this long after a loss or a return, so that a rolling restart does not meet
-/// further failovers.
+/// Nodes and primaries spread only this long after a loss or a return, so that a rolling restart does not
+/// meet further failovers.
 const CALM_MS: u64 = 3000;
 /// The delays before a step is repeated.
 const FIRST_RETRY_MS: u64 = 1000;
@@ -107,7 +107,8 @@ impl Coordinator {
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);
         }
-        // An unfit node can stay for long. The shards then have their slots, unless it should succeed a leaving primary.
+        // An unfit node can stay for long. The shards then have their slots, unless it should succeed a
+        // leaving primary.
         let has_size = match next {
             Next::Wait(Obstacle::Unfit(_, unfitness)) => !unfitness.is_brief(),
             _ => next == Next::Reached,
@@ -117,8 +118,12 @@ impl Coordinator {
             return self.working();
         }
         // All nodes have this shared goal now, so no other coordinator has another cluster ID.
-        let without_id = record.shared_goal().filter(|_| has_size && turn.view.identity.cluster_id.is_none());
-        turn.outputs.extend(without_id.map(|shared_goal| Output::ClusterId(shared_goal.cluster_id)));
+        if has_size
+            && turn.view.identity.cluster_id.is_none()
+            && let Some(shared_goal) = record.shared_goal()
+        {
+            turn.outputs.push(Output::ClusterId(shared_goal.cluster_id));
+        }
         let is_paused = record.shared_goal().is_some_and(|shared_goal| shared_goal.is_paused);
         match next {
             Next::Step(step, cause) if is_paused => {
@@ -172,7 +177,8 @@ impl Coordinator {
         let reports =
             || running_nodes(turn.view).filter_map(|node| Some((node, self.reports.report(node.id)?)));
         if let Some((node, report)) = reports().find(|(_, report)| report.line != turn.settings.line) {
-            let (one, other) = (report.line.describe(), turn.settings.line.describe());
+            let one = report.line.describe();
+            let other = turn.settings.line.describe();
             return Some(format!(
                 "{} wants {one}, but {} wants {other}.",
                 address_of(node),
@@ -242,7 +248,7 @@ impl Coordinator {
         match task.zip(self.reports.report(id)) {
             Some((task, report)) => {
                 number = turn.rng.next_u64().max(1);
-                let order = Order { number, stamp_ms: report.stamp_ms, primary: report.primary, task };
+                let order = TaskOrder { number, stamp_ms: report.stamp_ms, primary: report.primary, task };
                 turn.send(vec![id], &Message::Order(order));
             }
             None if node.is_lost() => turn.outputs.push(Output::Act(Action::Forget(id))),
@@ -273,8 +279,8 @@ fn goal_of(turn: &Turn<'_>, shared_goal: Option<&SharedGoal>) -> Goal {
     }
 }
 
-/// Returns the node that a step concerns, its ID and its task. A lost node has none. The coordinator forgets it, or
-/// else its primary, if only that one knows it.
+/// Returns the node that a step concerns, its ID and its task. A lost node has none.
+/// The coordinator forgets it, or else its primary, if only that one knows it.
 fn task_of<'a>(turn: &Turn<'_>, step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
     let id_of = |node: &Node| NodeId::parse(node.id.as_bytes());
     let (node, task) = match *step {

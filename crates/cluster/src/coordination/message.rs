@@ -11,7 +11,7 @@ use std::fmt;
 pub(super) enum Message {
     Report(Report),
     Status(Status),
-    Order(Order),
+    Order(TaskOrder),
     Event(Event),
     /// An operator has changed the goal.
     Change(SharedGoal),
@@ -47,7 +47,8 @@ pub enum Standing {
     Settled,
     /// The node is not caught up, or the members change.
     Changing,
-    /// The node is a primary, and lacks its only other member. It has all confirmed writes, but takes no more.
+    /// The node is a primary, and lacks its only other member.
+    /// It has all confirmed writes, but takes no more.
     LacksPartner,
     /// The node is a primary, and absent members may have writes that it lacks.
     NeedsMembers,
@@ -62,7 +63,8 @@ pub(super) struct Report {
     pub work: Work,
     /// Older releases send none.
     pub checkup: Option<Checkup>,
-    /// The lost nodes of a shard that lacks its partner. A coordinator that has joined later does not know them.
+    /// The lost nodes of a shard that lacks its partner.
+    /// A coordinator that has joined later does not know them.
     pub lost_members: Vec<NodeId>,
     pub line: Size,
     /// No command has changed the size since the start of the sender.
@@ -94,7 +96,7 @@ pub(super) struct Status {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Order {
+pub(super) struct TaskOrder {
     pub number: u64,
     /// The stamp and the primary in the last report of the receiver.
     pub stamp_ms: u64,
@@ -164,7 +166,7 @@ impl Message {
         Some(match fields.kind {
             "report" => Self::Report(Report::read(&fields)?),
             "status" => Self::Status(Status::read(&fields)?),
-            "order" => Self::Order(Order::read(&fields)?),
+            "order" => Self::Order(TaskOrder::read(&fields)?),
             "event" => Self::Event(Event {
                 node: fields.node("node")?,
                 what: fields.text("what"),
@@ -353,7 +355,7 @@ impl fmt::Display for Status {
     }
 }
 
-impl Order {
+impl TaskOrder {
     fn read(fields: &Fields<'_>) -> Option<Self> {
         let task = match &*fields.text("task") {
             "replicate" => Task::Replicate(fields.node("node")?),
@@ -369,7 +371,7 @@ impl Order {
     }
 }
 
-impl fmt::Display for Order {
+impl fmt::Display for TaskOrder {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { number, stamp_ms, primary, task } = self;
         writeln!(formatter, "order\nnumber {number}\nstamp {stamp_ms}\nprimary {}", fields::list(primary))?;

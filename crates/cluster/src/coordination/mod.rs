@@ -6,10 +6,10 @@
 //!   one node  ◀─── Order ───────────┘
 //! ```
 //!
-//! The coordinator is the running owner of the lowest slot, or the node with the lowest ID before the cluster is
-//! founded. It needs no election and saves nothing, because each step is safe by itself. Its node checks an order
-//! against its own state, and refuses an old one. Messages can get lost, so all of them are repeated.
-//! `docs/development/coordination.md` has the reasons and the formats.
+//! The coordinator is the running owner of the lowest slot, or the node with the lowest ID before the cluster
+//! is founded. It needs no election and saves nothing, because each step is safe by itself. Its node checks
+//! an order against its own state, and refuses an old one. Messages can get lost, so all of them are
+//! repeated. `docs/development/coordination.md` has the reasons and the formats.
 
 mod coordinator;
 mod discovery;
@@ -35,7 +35,7 @@ use coordinator::Coordinator;
 use discovery::Discovery;
 use founding::Founding;
 use losses::Losses;
-use message::{Message, Order, Report, Status, Task};
+use message::{Message, Report, Status, Task, TaskOrder};
 use record::Record;
 use shoal_state_machine::{Monotonic, Rng};
 use std::collections::VecDeque;
@@ -317,7 +317,8 @@ impl Coordination {
             let has_role = turn.view.role != ViewRole::Primary || !turn.me.slots.is_empty();
             self.is_placed |= has_role || !status.lacks_members;
         }
-        // The members of a shard without a primary are not judged, so the last verdict counts in its election.
+        // The members of a shard without a primary are not judged, so the last verdict counts in its
+        // election.
         let has_primary = turn.me.primary.and_then(|key| turn.view.node(key)).is_none_or(is_running);
         let unfit: Vec<NodeId> = status.unfit.iter().map(|(node, _)| *node).collect();
         if has_primary && unfit != self.unfit {
@@ -327,7 +328,7 @@ impl Coordination {
         self.status = Some((status, at));
     }
 
-    fn obey(&mut self, turn: &mut Turn<'_>, order: Order) {
+    fn obey(&mut self, turn: &mut Turn<'_>, order: TaskOrder) {
         let age_ms = turn.now.as_ms().checked_sub(order.stamp_ms);
         if age_ms.is_none_or(|age_ms| age_ms > ORDER_VALID_MS) || order.primary != primary_of(turn.view) {
             return;

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A report counts for this time. It is shorter than the validity of an order.
 const REPORT_VALID_MS: u64 = 1500;
-/// Repairs wait this long for a silent node. It is longer than the validity of an order of another coordinator.
+/// Repairs wait this long for a silent node. It is longer than the validity of an order of another
+/// coordinator.
 const STAYS_SILENT_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
@@ -57,7 +58,8 @@ impl Reports {
         self.entries.iter().map(|(id, entry)| (*id, &entry.report))
     }
 
-    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the shared goal.
+    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the shared
+    /// goal.
     pub fn layout(&mut self, turn: &Turn<'_>, losses: &Losses, shared_goal: Option<&SharedGoal>) -> Layout {
         let is_founded = super::is_founded(turn.view);
         // Until all nodes of an existing cluster take part, nothing may overtake a silent one.
@@ -74,7 +76,8 @@ impl Reports {
                     && report.slot_count == node.slots.len()
                     && (!is_founded || report.shared_goal.as_ref() == shared_goal && report.gap.is_empty())
             };
-            let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
+            let entry =
+                if super::is_running(node) { self.entries.get(&node.id).filter(agrees) } else { None };
             let mut progress = progress(turn.now, node, entry);
             if progress.is_silent && !is_adopting {
                 let since = *self.silent_since.get(&node.id).unwrap_or(&turn.now);
@@ -109,8 +112,8 @@ impl Reports {
         Layout { nodes, ..Layout::default() }
     }
 
-    /// Gossip does not describe a failed node without slots. So a node that has joined after the loss knows it only from
-    /// the report of its primary.
+    /// Gossip does not describe a failed node without slots.
+    /// So a node that has joined after the loss knows it only from the report of its primary.
     fn unknown_members(&mut self, now: Monotonic, known: &BTreeSet<NodeId>) -> Vec<Node> {
         let reported = self
             .reports()
@@ -183,6 +186,9 @@ fn progress(now: Monotonic, node: &NodeFacts, entry: Option<&Entry>) -> Progress
 
 /// The node that has replaced a lost primary. The lost one follows it when it returns.
 fn successor(view: &ClusterView, lost: &NodeFacts) -> Option<NodeId> {
+    if !lost.slots.is_empty() {
+        return None;
+    }
     let has_taken_over = |node: &&NodeFacts| node.shard_id == lost.shard_id && !node.slots.is_empty();
-    view.nodes.iter().find(has_taken_over).filter(|_| lost.slots.is_empty()).map(|node| node.id)
+    view.nodes.iter().find(has_taken_over).map(|node| node.id)
 }

@@ -1,6 +1,8 @@
-//! The nodes that have failed or were promoted several times. Each node keeps them, because each can become the coordinator.
+//! The nodes that have failed or were promoted several times.
+//! Each node keeps them, because each can become the coordinator.
 //!
-//! One loss or one promotion is normal. After each further one, the node rests twice as long before its next promotion.
+//! One loss or one promotion is normal. After each further one, the node rests twice as long before its next
+//! promotion.
 
 use crate::NodeId;
 use shoal_state_machine::Monotonic;
@@ -33,7 +35,8 @@ impl Setbacks {
     pub fn record(&mut self, now: Monotonic, node: NodeId, setback: Setback) {
         if self.entries.len() < ENTRIES_MAX {
             let (count, at) = self.entries.entry((node, setback)).or_default();
-            (*count, *at) = (count.saturating_add(1), now);
+            *count = count.saturating_add(1);
+            *at = now;
         }
     }
 
@@ -63,7 +66,8 @@ mod tests {
 
     #[test]
     fn each_further_setback_doubles_the_rest_until_the_node_is_forgiven() {
-        let (mut setbacks, mut now) = (Setbacks::default(), Monotonic(0));
+        let mut setbacks = Setbacks::default();
+        let mut now = Monotonic(0);
         let node = NodeId::PROBE;
         for (pause_s, rest_s) in [(0, 0), (1, 20), (1, 40), (639, 80), (680, 0)] {
             now = now.plus_ms(pause_s * 1000);

@@ -6,13 +6,15 @@
 //! - A replica without data, or with those of another node (`neverInStep`), starts none unless
 //!   `cluster-replica-validity-factor` is 0, as in Redis. A former primary that has paused its writes for its
 //!   successor has the data of that successor.
-//! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts none.
-//! - A replica with `replica-priority 0` has the flag `nofailover` and starts none. CLUSTER FAILOVER still promotes it.
+//! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts
+//!   none.
+//! - A replica with `replica-priority 0` has the flag `nofailover` and starts none.
+//!   CLUSTER FAILOVER still promotes it.
 //!
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
 use super::effects::{Action, Check, Effect, Timer};
-use super::provisional_primary::Wish;
+use super::provisional_primary::ReplacementSupport;
 use super::replacement::Replacement;
 use super::sightings::Sightings;
 use super::state::State;
@@ -32,23 +34,25 @@ const ELECTION_DELAY_MS: u64 = 500;
 const ELECTION_JITTER_MS: u64 = 500;
 /// The additional delay for each replica of the same primary that comes first.
 const ELECTION_RANK_DELAY_MS: u64 = 1000;
-/// The delay of the first replica if all replicas run Shoal, because they agree on the order. In this time the voters learn
-/// about the failure, and the other replicas report how much data they have.
+/// The delay of the first replica if all replicas run Shoal, because they agree on the order.
+/// In this time the voters learn about the failure, and the other replicas report how much data they have.
 const FIRST_ELECTION_DELAY_MS: u64 = 100;
-/// The additional delay per failed primary, in the order of the primaries' names. An epoch has only one winner, so replicas
-/// that ask in the same epoch delay each other. In this time a node can save an epoch and announce it.
+/// The additional delay per failed primary, in the order of the primaries' names. An epoch has only one
+/// winner, so replicas that ask in the same epoch delay each other. In this time a node can save an epoch and
+/// announce it.
 const SHARD_DELAY_MS: u64 = 20;
 /// The time to win an election. After it, the replica asks again in a new epoch, with a random delay of up to
 /// `QUICK_RETRY_JITTER_MS`. After `QUICK_RETRIES` retries, the next attempt has the same delay as in Redis.
 const QUICK_ELECTION_MS: u64 = 300;
 const QUICK_RETRY_JITTER_MS: u64 = 400;
 const QUICK_RETRIES: u32 = 5;
-/// The time until a replica asks the voters again that have not answered. It doubles each time. A voter may have missed the
-/// request, or refused it because it did not know about the replica or about the failure yet.
+/// The time until a replica asks the voters again that have not answered. It doubles each time. A voter may
+/// have missed the request, or refused it because it did not know about the replica or about the failure yet.
 const ASK_AGAIN_MS: u64 = 100;
 /// The minimum timeout of an election. Otherwise the timeout is two node-timeouts.
 const MIN_ELECTION_TIMEOUT_MS: u64 = 2000;
-/// A replica has the last writes of a crashed primary if its link broke at most this long before the failure was agreed.
+/// A replica has the last writes of a crashed primary if its link broke at most this long before the failure
+/// was agreed.
 const CURRENT_WITHIN_MS: u64 = 1500;
 /// The interval at which the log repeats the reason for a missing failover.
 const RELOG_AFTER_MS: u64 = 300_000;
@@ -59,13 +63,16 @@ pub(super) struct Election {
     phase: Phase,
     manual: Option<Manual>,
     quick_retries: u32,
-    /// The reasons why this replica does not replace its failed primary, and the time of the last log line about each.
+    /// The reasons why this replica does not replace its failed primary, and the time of the last log line
+    /// about each.
     cannot_failover: BTreeMap<&'static str, Monotonic>,
     /// The reason why this replica does not begin the election that is due.
     pub obstacle: Option<&'static str>,
-    /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
+    /// Whether this replica does not have the data of its primary.
+    /// It has received none since it began to follow this primary.
     never_synced: bool,
-    /// The time at which this node has handed its slots over to its present primary. Both had the same data then.
+    /// The time at which this node has handed its slots over to its present primary.
+    /// Both had the same data then.
     handed_over_at: Option<Monotonic>,
     /// Whether the executor has said that this node is not a member of a durable shard.
     is_outsider: bool,
@@ -82,7 +89,8 @@ pub(super) struct Election {
 #[derive(Clone, Copy, Debug)]
 struct Manual {
     began_at: Monotonic,
-    /// The length of the primary's pause, once it is known. A later victory would lose the writes after the pause.
+    /// The length of the primary's pause, once it is known.
+    /// A later victory would lose the writes after the pause.
     pause_ms: Option<u64>,
     /// The last offset of the primary, once it is known.
     primary_offset: Option<u64>,
@@ -252,8 +260,9 @@ impl Election {
         }
     }
 
-    /// Allows this replica to replace its primary once it has the data of the primary. A status can be older than a change of
-    /// the primary. It counts only if the executor has confirmed the view with this change (`is_in_force`).
+    /// Allows this replica to replace its primary once it has the data of the primary. A status can be older
+    /// than a change of the primary. It counts only if the executor has confirmed the view with this change
+    /// (`is_in_force`).
     pub fn record_status(&mut self, state: &mut State, status: &NodeStatus, is_in_force: bool) {
         if self.never_synced && status.has_caught_up && is_in_force {
             self.never_synced = false;
@@ -267,22 +276,27 @@ impl Election {
         self.is_outsider = !is_member;
     }
 
-    /// Records that this node is about to follow `primary`. With `has_handed_over`, it has paused its writes for
-    /// that node, which got all its data.
+    /// Records that this node is about to follow `primary`.
+    /// With `has_handed_over`, it has paused its writes for that node, which got all its data.
     pub fn record_follow(&mut self, state: &State, primary: NodeKey, has_handed_over: bool) {
         if state.my_primary() != Some(primary) {
             let is_member = state.config().is_durable && state.is_of_my_shard(primary);
             self.never_synced |= !is_member && !has_handed_over;
             self.handed_over_at = has_handed_over.then(|| state.now());
         }
-        (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
+        self.phase = Phase::Idle;
+        self.manual = None;
+        self.replaced = None;
         self.sightings.record_follow();
         self.replacement = Replacement::default();
     }
 
     /// Records that this node is a primary now.
     pub fn record_promotion(&mut self, replaced: Option<NodeKey>) {
-        (self.phase, self.manual, self.never_synced, self.replaced) = (Phase::Idle, None, false, replaced);
+        self.phase = Phase::Idle;
+        self.manual = None;
+        self.never_synced = false;
+        self.replaced = replaced;
         self.replacement = Replacement::default();
     }
 
@@ -291,11 +305,11 @@ impl Election {
         self.replaced
     }
 
-    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node has their
-    /// keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
+    /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node
+    /// has their keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
     ///
-    /// The two can have the same epoch, because SETSLOT NODE takes one without votes. The replaced primary then gives way, and
-    /// its slots would be left without an owner.
+    /// The two can have the same epoch, because SETSLOT NODE takes one without votes.
+    /// The replaced primary then gives way, and its slots would be left without an owner.
     pub fn inherit_late(&mut self, state: &mut State, has_keys: bool) {
         self.replaced.take_if(|key| state.node(*key).is_none_or(Node::is_replica));
         // A ratification in progress may give these slots to another shard.
@@ -330,11 +344,11 @@ impl Election {
         self.replacement.is_wanted()
     }
 
-    pub fn wish(&self, state: &State, status: &NodeStatus) -> Wish {
+    pub fn replacement_support(&self, state: &State, status: &NodeStatus) -> ReplacementSupport {
         match self.replacement.is_wanted() {
-            true if self.replacement.is_agreed(state, status) => Wish::OfMajority,
-            true => Wish::Own,
-            false => Wish::None,
+            true if self.replacement.is_agreed(state, status) => ReplacementSupport::OfMajority,
+            true => ReplacementSupport::Own,
+            false => ReplacementSupport::None,
         }
     }
 
@@ -391,7 +405,8 @@ impl Election {
         if extensions.take_over { self.on_hand_over(state, sender) } else { None }
     }
 
-    /// Handles the request of the primary to take over. The primary is about to shut down, or has lost its disk or its data.
+    /// Handles the request of the primary to take over.
+    /// The primary is about to shut down, or has lost its disk or its data.
     fn on_hand_over(&mut self, state: &mut State, sender: NodeKey) -> Option<Effect> {
         if state.my_primary() != Some(sender) || self.is_manual() || !state.config().stands_by_itself() {
             return None;
@@ -401,8 +416,8 @@ impl Election {
         Some(Effect::Send(sender, Body::ManualFailoverStart))
     }
 
-    /// Records the offset that this replica must reach, from a message of its paused primary. The pause ends with the process
-    /// of the primary. The next process takes writes again, which a late victory would lose.
+    /// Records the offset that this replica must reach, from a message of its paused primary. The pause ends
+    /// with the process of the primary. The next process takes writes again, which a late victory would lose.
     pub fn record_paused_primary(&mut self, state: &mut State, sender: NodeKey, header: &Header) {
         let Some(manual) = &mut self.manual else { return };
         if state.my_primary() != Some(sender) {
@@ -426,7 +441,9 @@ impl Election {
 
     /// Records the length of the pause that a primary of Shoal names.
     fn record_pause(&mut self, state: &State, sender: NodeKey, pause_ms: u64) {
-        if let Some(manual) = self.manual.as_mut().filter(|_| state.my_primary() == Some(sender)) {
+        if let Some(manual) = &mut self.manual
+            && state.my_primary() == Some(sender)
+        {
             manual.pause_ms = Some(pause_ms);
         }
     }
@@ -442,7 +459,8 @@ impl Election {
             &mut self.manual
             && status.replication_offset >= *offset
         {
-            (*can_start, self.phase) = (true, Phase::Idle);
+            *can_start = true;
+            self.phase = Phase::Idle;
             state.log(
                 LogLevel::Warning,
                 "All master replication stream processed, manual failover can start.",
@@ -497,7 +515,8 @@ impl Election {
         // The data do not age while the primary takes no writes.
         let age_ms =
             self.link_silence_ms(state, status).saturating_sub(self.sightings.proven_silence_ms(state));
-        // Every replica loses contact for the time that it takes to detect the failure. This time does not count.
+        // Every replica loses contact for the time that it takes to detect the failure.
+        // This time does not count.
         let age_ms = if age_ms > config.node_timeout_ms { age_ms - config.node_timeout_ms } else { age_ms };
         let allowed_ms = config.replication_ping_period_s * 1000
             + config.node_timeout_ms.saturating_mul(config.replica_validity_factor);
@@ -544,12 +563,14 @@ impl Election {
         }
     }
 
-    /// Plans another attempt soon. Votes of this epoch went to replicas of other primaries that failed at the same time.
+    /// Plans another attempt soon. Votes of this epoch went to replicas of other primaries that failed at the
+    /// same time.
     fn retry(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) {
         self.quick_retries += 1;
-        let (rank, shards_before) = (ranking::rank(state, status), u64::MAX);
-        // Start after all replicas that still wait for their first attempt. An attempt between two of them would take the epoch
-        // of one. Replicas that try again keep their order.
+        let rank = ranking::rank(state, status);
+        let shards_before = u64::MAX;
+        // Start after all replicas that still wait for their first attempt. An attempt between two of them
+        // would take the epoch of one. Replicas that try again keep their order.
         let turns = ranking::failed_shards(state, |_| true) + ranking::failed_shards_before(state);
         let jitter_ms =
             if ranking::is_first_in_line(state, status) { 0 } else { rng.below(QUICK_RETRY_JITTER_MS) };
@@ -574,7 +595,8 @@ impl Election {
         let now = state.now();
         if !is_manual {
             if is_first && !ranking::is_first_in_line(state, status) {
-                // Another replica has reported at least as much data. This one now waits for the delay that it has skipped.
+                // Another replica has reported at least as much data.
+                // This one now waits for the delay that it has skipped.
                 is_first = false;
                 let jitter_ms = rng.below(ELECTION_JITTER_MS);
                 at = at.plus_ms(ELECTION_DELAY_MS - FIRST_ELECTION_DELAY_MS + jitter_ms);
@@ -606,14 +628,16 @@ impl Election {
         None
     }
 
-    /// Asks the voters again that have not voted for this node. The epoch stays the same, so each of them still has one vote.
+    /// Asks the voters again that have not voted for this node.
+    /// The epoch stays the same, so each of them still has one vote.
     fn ask_missing_voters(&mut self, state: &mut State) -> Vec<Effect> {
         let now = state.now();
         let Phase::Voting { asked_at, epoch, votes, ask_again_at, .. } = &mut self.phase else {
             return Vec::new();
         };
         *ask_again_at = now.plus_ms(now.ms_since(*asked_at).max(ASK_AGAIN_MS));
-        let (at, epoch) = (*ask_again_at, *epoch);
+        let at = *ask_again_at;
+        let epoch = *epoch;
         let voters = state.nodes().voters().map(|(key, _)| key);
         let missing: Vec<NodeKey> = voters.filter(|key| !votes.contains(key)).collect();
         state.timers().set(Timer::Election, at);
@@ -622,7 +646,8 @@ impl Election {
         pings.chain([Effect::RequestVotes { epoch, voters: Some(missing) }]).collect()
     }
 
-    /// Logs why this replica does not replace its primary. Repeats the same reason only after `RELOG_AFTER_MS`.
+    /// Logs why this replica does not replace its primary.
+    /// Repeats the same reason only after `RELOG_AFTER_MS`.
     fn log_cannot_failover(&mut self, state: &State, reason: &'static str) -> Option<Effect> {
         let now = state.now();
         if self.cannot_failover.get(reason).is_some_and(|&at| now.ms_since(at) < RELOG_AFTER_MS) {
@@ -671,108 +696,4 @@ fn win(state: &mut State, epoch: u64) -> Effect {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::machine::fixture::*;
-
-    fn run(election: &mut Election, state: &mut State) -> Vec<Effect> {
-        election.run(state, &mut Rng::new(1), &just_cut_off(100))
-    }
-
-    /// Lets node 1 fail. Returns the election of its replica, and the delay.
-    fn schedule(state: &mut State) -> (Election, u64) {
-        let mut election = Election::new(state, None);
-        fail(state, 1);
-        run(&mut election, state);
-        let Phase::Scheduled { at, is_first: true, .. } = election.phase else { panic!() };
-        (election, at.ms_since(state.now()))
-    }
-
-    /// Returns an election that has asked for votes in epoch 7.
-    fn voting(state: &mut State) -> Election {
-        let (mut election, delay_ms) = schedule(state);
-        pass(state, delay_ms);
-        assert_eq!(run(&mut election, state), [], "the epoch is not saved");
-        assert_eq!(state.take_actions(), [Action::RequestVotes { epoch: 7 }]);
-        assert_eq!(election.request_votes(state, 7), Some(Effect::RequestVotes { epoch: 7, voters: None }));
-        election
-    }
-
-    #[test]
-    fn a_majority_promotes_the_replica() {
-        let mut state = state(4);
-        let mut election = voting(&mut state);
-        for (voter, effects) in [(0, vec![]), (2, vec![Effect::Promote])] {
-            election.on_vote(&mut state, NodeKey(voter), 7);
-            assert_eq!(run(&mut election, &mut state), effects);
-        }
-        assert_eq!(state.me().config_epoch, 7);
-    }
-
-    #[test]
-    fn a_manual_failover_ends_with_the_pause_of_the_primary() {
-        for (named_ms, limit_ms) in [(None, 5000), (Some(1000), 1000), (Some(20_000), 9000)] {
-            let mut state = state(4);
-            state
-                .replace_config(crate::ClusterConfig { manual_failover_timeout_ms: 9000, ..config() }.into());
-            let mut election = Election::new(&mut state, None);
-            election.begin_manual(&mut state, false);
-            election.record_paused_primary(&mut state, NodeKey(1), &Header { paused: true, ..header(1) });
-            named_ms.into_iter().for_each(|pause_ms| election.record_pause(&state, NodeKey(1), pause_ms));
-            for (after_ms, is_manual) in [(limit_ms, true), (1, false)] {
-                pass(&mut state, after_ms);
-                election.cron(&mut state);
-                assert_eq!(election.is_manual(), is_manual, "{named_ms:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_manual_failover_ends_with_the_process_that_has_paused() {
-        let mut state = state(4);
-        let mut election = Election::new(&mut state, None);
-        election.begin_manual(&mut state, false);
-        for (paused, process, is_manual) in [(true, 7, true), (false, 7, true), (false, 8, false)] {
-            election.record_paused_primary(&mut state, NodeKey(1), &Header { paused, process, ..header(1) });
-            assert_eq!(election.is_manual(), is_manual, "{paused} {process}");
-        }
-    }
-
-    /// A failed primary does not delay other elections if no replica can replace it, or if it failed long ago.
-    #[test]
-    fn elections_of_failed_shards_start_one_after_the_other() {
-        for (failed, ago_ms, delay_ms) in
-            [(&[][..], 0, 100), (&[0], 0, 120), (&[3, 0], 0, 100), (&[0], 4 * TIMEOUT_MS + 100, 100)]
-        {
-            let mut state = state(4);
-            failed.iter().for_each(|&node| fail(&mut state, node));
-            pass(&mut state, ago_ms);
-            assert_eq!(schedule(&mut state).1, delay_ms, "{failed:?}");
-        }
-    }
-
-    #[test]
-    fn an_unfit_replica_lets_a_fit_one_ask_first_unless_that_loses_data() {
-        for (is_durable, other_offset, rank) in [(true, 99, 1), (false, 100, 1), (false, 99, 0)] {
-            let mut state = state(4);
-            state.replace_config(crate::ClusterConfig { is_durable, ..config() }.into());
-            state.nodes_mut().set_primary(NodeKey(5), Some(NodeKey(1)));
-            state.node_mut(NodeKey(5)).unwrap().replication_offset = other_offset;
-            ranking::record_unfit(&mut state, &[id(4)]);
-            assert_eq!(ranking::rank(&state, &just_cut_off(100)), rank);
-        }
-    }
-
-    /// An attempt between two others would take the epoch of one of the three.
-    #[test]
-    fn a_repeated_election_starts_after_all_waiting_ones() {
-        for (failed, delay_ms) in [(1, 20), (0, 60)] {
-            let mut state = state(4);
-            fail(&mut state, failed);
-            let mut election = voting(&mut state);
-            pass(&mut state, QUICK_ELECTION_MS + 1);
-            run(&mut election, &mut state);
-            assert_eq!(election.phase.begins(), Some(state.now().plus_ms(delay_ms)));
-        }
-    }
-}
+mod tests;

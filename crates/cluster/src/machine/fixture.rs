@@ -1,4 +1,5 @@
-//! The cluster of the tests. It has three primaries with the config epochs 1 to 3. Node n+3 is a replica of node n.
+//! The cluster of the tests. It has three primaries with the config epochs 1 to 3.
+//! Node n+3 is a replica of node n.
 
 use super::state::State;
 use crate::messages::{GossipEntry, Header};
@@ -67,8 +68,16 @@ pub fn in_epoch(node: u32, current_epoch: u64) -> Header {
 }
 
 pub fn entry(node: u32, flags: NodeFlags) -> GossipEntry {
-    let (node, host, port, bus_port) = (id(node), format!("10.0.0.{node}").into(), 6379, 16379);
-    GossipEntry { node, ping_sent_s: 0, pong_received_s: 0, host, port, bus_port, flags, other_port: 0 }
+    GossipEntry {
+        node: id(node),
+        ping_sent_s: 0,
+        pong_received_s: 0,
+        host: format!("10.0.0.{node}").into(),
+        port: 6379,
+        bus_port: 16379,
+        flags,
+        other_port: 0,
+    }
 }
 
 /// The status of a replica with this offset. Its link to the primary has just broken.
@@ -80,11 +89,13 @@ pub fn just_cut_off(replication_offset: u64) -> NodeStatus {
     }
 }
 
-/// The state of the node `me` for the test of a part. All nodes run Shoal, and the link to node n is open and has the number n.
+/// The state of the node `me` for the test of a part.
+/// All nodes run Shoal, and the link to node n is open and has the number n.
 pub fn state(me: u32) -> State {
     let mut state = State::new(START, &mut Rng::new(1), Arc::new(config()), Some(&saved(me)));
     for (key, node) in state.nodes_mut().iter_mut().filter(|(key, _)| key.0 != me) {
-        (node.link, node.is_link_open) = (Some(LinkId::outgoing(key.0.into())), true);
+        node.link = Some(LinkId::outgoing(key.0.into()));
+        node.is_link_open = true;
         node.capabilities.set(crate::tables::Capability::Shoal, true);
     }
     state

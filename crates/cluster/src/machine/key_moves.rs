@@ -37,7 +37,8 @@ struct Description {
 }
 
 impl Description {
-    /// Leaves out the ended moves whose slot now belongs to a third shard. A successor of `replaced` would import it for ever.
+    /// Leaves out the ended moves whose slot now belongs to a third shard.
+    /// A successor of `replaced` would import it for ever.
     fn into_current(mut self, state: &State, sender: NodeKey, replaced: NodeKey) -> Vec<KeyMove> {
         self.moves.retain(|&KeyMove { slot, side, other }| {
             let has_ended =
@@ -105,8 +106,9 @@ impl KeyMoves {
         self.own.iter().filter(|own| [state.me().id, own.other].contains(&primary.id)).copied().collect()
     }
 
-    /// Records a description. Only those on one link of the sender count, because they keep their order. The first one of the
-    /// own primary counts on any link, because a planned failover can end before that link is open.
+    /// Records a description. Only those on one link of the sender count, because they keep their order. The
+    /// first one of the own primary counts on any link, because a planned failover can end before that link
+    /// is open.
     pub fn record_heard(
         &mut self,
         state: &State,
@@ -170,7 +172,10 @@ impl KeyMoves {
 pub(super) fn resume(state: &mut State, moves: &[KeyMove]) {
     for &KeyMove { slot, side, other } in moves {
         let other = state.nodes().find(&other).filter(|&key| key != state.myself());
-        let Some(other) = other.filter(|_| state.me().is_primary()) else { continue };
+        let Some(other) = other else { continue };
+        if !state.me().is_primary() {
+            continue;
+        }
         if side == MoveSide::Taken {
             record_end(state, slot, other, true);
         }
@@ -266,7 +271,7 @@ fn follow_successors(state: &mut State) {
 fn review_ended(state: &mut State) {
     for (slot, ended) in std::mem::take(state.slots_mut().ended_moves_mut()) {
         let slots = state.slots();
-        let source = slots.importing().get(&slot).copied().filter(|_| ended.is_taken);
+        let source = if ended.is_taken { slots.importing().get(&slot).copied() } else { None };
         let is_given_up = slots.owner(slot).is_none() || slots.unclaimed().contains(slot);
         let matters =
             |&key: &NodeKey| state.node(key).is_some_and(|node| !node.is_failed() || node.has_slots());

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! Until the election, only the executors change their roles. The tables and the messages stay those of
-//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected provisional primary
-//! claims the [safe slots](crate::safe_slots) with the epoch that its members have saved.
+//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected
+//! provisional primary claims the [safe slots](crate::safe_slots) with the epoch that its members have saved.
 //! [`super::ratification`] follows.
 
 use super::effects::Effect;
@@ -19,24 +19,25 @@ use crate::{LogLevel, NodeStatus, SafeSlots, SlotSet};
 use shoal_state_machine::{Monotonic, record_situation};
 use std::cmp::Reverse;
 
-/// The delay for each replica that comes first. That replica may be unable to stand.
+/// The delay for each replica that ranks before this one. That replica may be unable to run for election.
 const RANK_DELAY_MS: u64 = 1000;
-/// An attempt ends after this time without members, or as a leader without safe slots. The provisional primary then rests
-/// as long.
+/// An attempt ends after this time without members, or as a leader without safe slots.
+/// The provisional primary then rests as long.
 const ATTEMPT_MS: u64 = 2000;
 
 /// See the module's comment.
 #[derive(Debug, Default)]
 pub(super) struct ProvisionalPrimary {
-    /// The time since which this replica could have stood.
+    /// The time since which this replica could have run for election.
     ready_since: Option<Monotonic>,
     /// The last time at which the attempt of this node made progress, or ended.
     progress_at: Option<Monotonic>,
 }
 
-/// The wishes of the replicas for another primary. See [`super::replacement`].
+/// Which replicas want to replace their primary: none, only this one, or a majority.
+/// See [`super::replacement`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum ReplacementSupport {
     None,
     Own,
     OfMajority,
@@ -44,7 +45,12 @@ pub(super) enum Wish {
 
 impl ProvisionalPrimary {
     /// Begins, continues or ends an attempt of this node, or follows that of another replica.
-    pub fn review(&mut self, state: &mut State, status: &NodeStatus, wish: Wish) -> Vec<Effect> {
+    pub fn review(
+        &mut self,
+        state: &mut State,
+        status: &NodeStatus,
+        support: ReplacementSupport,
+    ) -> Vec<Effect> {
         if !state.is_self_electing() && state.provisional_primary().is_none() {
             return Vec::new();
         }
@@ -52,17 +58,22 @@ impl ProvisionalPrimary {
             return Vec::from_iter(decide_to_follow(state, SHARD_IS_EMPTY, successor));
         }
         let Some(primary) = state.my_primary() else { return Vec::new() };
-        let (myself, before) = (state.myself(), state.provisional_primary());
+        let myself = state.myself();
+        let before = state.provisional_primary();
         let is_standing = |(key, node): &(NodeKey, &Node)| match *key == myself {
             true => before == Some(myself),
-            false => node.is_provisional && node.is_up() && (before.is_some() || wish != Wish::None),
+            false => {
+                node.is_provisional
+                    && node.is_up()
+                    && (before.is_some() || support != ReplacementSupport::None)
+            }
         };
         let standing = state.nodes().replicas_of(primary).filter(is_standing);
         let first = standing.min_by_key(|(_, node)| node.id).map(|(key, _)| key);
         let provisional_primary = match first {
             Some(key) if key == myself => self.continues(state, status).then_some(myself),
             Some(other) => Some(other),
-            None => self.begins(state, status, wish).then_some(myself),
+            None => self.begins(state, status, support).then_some(myself),
         };
         if provisional_primary != before {
             self.ready_since = None;
@@ -74,14 +85,15 @@ impl ProvisionalPrimary {
         if is_news { links::to_siblings(state).into_iter().map(Effect::Pong).collect() } else { Vec::new() }
     }
 
-    fn begins(&mut self, state: &State, status: &NodeStatus, wish: Wish) -> bool {
-        // A founder may have taken all slots a moment ago. A provisional primary without slots would leave it without members.
+    fn begins(&mut self, state: &State, status: &NodeStatus, support: ReplacementSupport) -> bool {
+        // A founder may have taken all slots a moment ago.
+        // A provisional primary without slots would leave it without members.
         let is_founded =
             state.nodes().voters().next().is_some() || status.safe_slots.is_some_and(|safe| !safe.is_empty);
         record_situation("replicas miss a founder before they know of the founding", || {
-            wish == Wish::OfMajority && !is_founded
+            support == ReplacementSupport::OfMajority && !is_founded
         });
-        let is_ready = wish == Wish::OfMajority
+        let is_ready = support == ReplacementSupport::OfMajority
             && is_founded
             && status.follows_member
             && state.config().stands_by_itself()
@@ -98,7 +110,8 @@ impl ProvisionalPrimary {
         is_due
     }
 
-    /// A copy of newer data can take any time.
+    /// Whether the attempt of this node continues. An attempt that makes progress has no time limit, because
+    /// copying newer data can take any time.
     fn continues(&mut self, state: &State, status: &NodeStatus) -> bool {
         let is_stuck = status.is_unable || status.safe_slots.is_none();
         let is_over = is_stuck && state.ms_since(self.progress_at) >= ATTEMPT_MS;
@@ -118,9 +131,13 @@ pub(super) fn replaces_primaries(state: &State) -> bool {
         && voters().all(|node| !node.capabilities.lacks(Capability::SafeSlots))
 }
 
-/// Returns the slots that the elected provisional primary claims. `None` if the attempt is over, or its epoch is too old.
+/// Returns the slots that the elected provisional primary claims.
+/// `None` if the attempt is over, or its epoch is too old.
 pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<SlotSet> {
-    let primary = state.my_primary_node().filter(|_| state.provisional_primary() == Some(state.myself()))?;
+    if state.provisional_primary() != Some(state.myself()) {
+        return None;
+    }
+    let primary = state.my_primary_node()?;
     if safe.reserved_epoch <= primary.config_epoch.max(state.me().config_epoch) {
         state.set_provisional_primary(None);
         return None;
@@ -133,10 +150,13 @@ pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<Slot
     Some(safe.for_provisional_primary(primary.slots()).iter().filter(|&slot| !is_lost(slot)).collect())
 }
 
-/// Returns a newer primary of this shard that no loss of slots leads to. A provisional primary can leave slots with the
-/// old primary, and can have none itself.
+/// Returns a newer primary of this shard that no loss of slots leads to.
+/// A provisional primary can leave slots with the old primary, and can have none itself.
 fn successor(state: &State) -> Option<NodeKey> {
-    let head = state.node(state.nodes().my_shard()).filter(|_| !state.me().has_slots())?;
+    if state.me().has_slots() {
+        return None;
+    }
+    let head = state.node(state.nodes().my_shard())?;
     let is_newer = |(_, node): &(NodeKey, &Node)| {
         node.is_primary()
             && node.shard_id == head.shard_id

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 /// Returns the tables of nodes.conf, or those of a new node.
 pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> (NodeTable, SlotTable) {
-    let (mut nodes, mut slots) = (NodeTable::new(rng.clone().fork().next_u64()), SlotTable::default());
+    let mut nodes = NodeTable::new(rng.clone().fork().next_u64());
+    let mut slots = SlotTable::default();
     if let Some(saved) = saved {
         for line in &saved.nodes {
             let mut node = loaded_node(rng, now, line);
@@ -37,15 +38,18 @@ pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> 
         }
         slots.load_marks(saved);
     }
-    // The parser refuses a file in which no node is marked as this one. A value from another source leads to a new node.
+    // The parser refuses a file in which no node is marked as this one.
+    // A value from another source leads to a new node.
     if saved.and_then(NodesConf::myself).is_none() {
-        let (id, shard_id) = (NodeId::random(rng), NodeId::random(rng));
+        let id = NodeId::random(rng);
+        let shard_id = NodeId::random(rng);
         nodes.add(Node::new(id, shard_id, NodeFlags::MYSELF | NodeFlags::PRIMARY, now));
     }
     (nodes, slots)
 }
 
-/// Returns the current contents of nodes.conf, without the nodes in handshake and without the facts of elections.
+/// Returns the current contents of nodes.conf, without the nodes in handshake and without the facts of
+/// elections.
 pub(super) fn nodes_conf(state: &State) -> NodesConf {
     let name = |key: NodeKey| state.node(key).map(|node| node.id);
     let open = |slots: &BTreeMap<u16, NodeKey>| {
@@ -81,7 +85,8 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         migrating: open(state.slots().migrating()),
         importing: open(&importing),
         stale_keys: state.slots().stale_keys(state.nodes()),
-        // A grant ends with the process. So after a restart this node claims the slots that it has granted now.
+        // A grant ends with the process. So after a restart this node claims the slots that it has granted
+        // now.
         unclaimed: state.slots().unclaimed().minus(state.me().slots()),
         is_provisional: state.me().is_provisional,
         last_ratification: state.last_ratification(),
@@ -103,7 +108,7 @@ fn loaded_node(rng: &mut Rng, now: Monotonic, line: &SavedNode) -> Node {
     node.config_epoch = line.config_epoch;
     node.failed_at = now;
     // The saved times of pings and pongs have no meaning after a restart.
-    node.ping_sent = Some(now).filter(|_| line.ping_sent_ms != 0);
-    node.pong_received = Some(now).filter(|_| line.pong_received_ms != 0);
+    node.ping_sent = (line.ping_sent_ms != 0).then_some(now);
+    node.pong_received = (line.pong_received_ms != 0).then_some(now);
     node
 }

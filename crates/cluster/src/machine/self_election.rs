@@ -9,8 +9,8 @@ use shoal_replication::quorum::Rule;
 
 impl ClusterMachine {
     pub(super) fn review_provisional_primary(&mut self) {
-        let wish = self.election.wish(&self.state, self.health.status());
-        let effects = self.provisional_primary.review(&mut self.state, self.health.status(), wish);
+        let support = self.election.replacement_support(&self.state, self.health.status());
+        let effects = self.provisional_primary.review(&mut self.state, self.health.status(), support);
         self.carry_out(effects);
     }
 
@@ -29,7 +29,8 @@ impl ClusterMachine {
         header: &Header,
         extensions: &Extensions,
     ) {
-        let (state, status) = (&mut self.state, self.health.status());
+        let state = &mut self.state;
+        let status = self.health.status();
         state.record_ratification(extensions.last_ratification);
         if let Some(request) = &extensions.ratification {
             let is_leader = self.election.is_leader(state, status) && self.announcements.is_current();
@@ -59,7 +60,7 @@ impl ClusterMachine {
         }
     }
 
-    /// Makes this provisional primary a provisional primary.
+    /// Promotes this replica to a provisional primary, after the members of its shard have elected it.
     pub(super) fn promote_provisional_primary(&mut self, safe: &SafeSlots) {
         let state = &mut self.state;
         let Some(claimed) = provisional_primary::slots_to_claim(state, safe) else { return };

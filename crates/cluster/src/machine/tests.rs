@@ -55,9 +55,11 @@ impl Bench {
         *self = Self::start(config(), NodesConf::parse(&self.outputs.saved().to_string()).unwrap().as_ref());
     }
 
-    /// Sends an input to the state machine, or runs its timers. Answers Persist and View, unless `persists` or `applies` is off.
+    /// Sends an input to the state machine, or runs its timers.
+    /// Answers Persist and View, unless `persists` or `applies` is off.
     fn give(&mut self, input: impl Into<Option<Input>>) -> Outputs {
-        let (mut outputs, mut inputs) = (Outputs::default(), vec![input.into()]);
+        let mut outputs = Outputs::default();
+        let mut inputs = vec![input.into()];
         while let Some(input) = inputs.pop() {
             let mut new = Vec::new();
             match input {
@@ -87,7 +89,8 @@ impl Bench {
 
     /// Lets time pass in steps of the deadlines of the state machine. The executor makes progress meanwhile.
     fn after(&mut self, milliseconds: u64) -> Outputs {
-        let (until, mut outputs) = (self.now.plus_us(milliseconds * 1000), Outputs::default());
+        let until = self.now.plus_us(milliseconds * 1000);
+        let mut outputs = Outputs::default();
         while let Some(at) = self.machine.next_deadline().filter(|&at| at <= until.monotonic) {
             self.now = self.now.plus_us(at.0.saturating_sub(self.now.monotonic.0));
             outputs.extend(self.give(None));
@@ -305,7 +308,8 @@ fn suspicion_and_agreement_make_a_failure() {
     assert!(!bench.outputs.view().is_ok, "not all slots are served");
 }
 
-/// Breaks the link to node 2, and refuses the next `count` connections. Returns whether the node is suspected.
+/// Breaks the link to node 2, and refuses the next `count` connections.
+/// Returns whether the node is suspected.
 fn refuse(bench: &mut Bench, count: usize, over_limit: bool, by_peer: bool) -> bool {
     bench.give(Input::LinkClosed { link: bench.link(2), over_limit });
     for _ in 0..count {
@@ -441,7 +445,9 @@ fn views_render_as_redis_prints() {
     let action = SetSlotAction::Migrating(name(1));
     let view = bench.command(ClusterCommand::SetSlot { slot: 0, action, keys_in_slot: 1 }).view();
     let text = view.nodes_text(crate::ClientNetwork::default());
-    let (line, id, other) = (text.lines().next().unwrap(), id(0), id(1));
+    let line = text.lines().next().unwrap();
+    let other = id(1);
+    let id = id(0);
     let start = format!("{id} 10.0.0.0:6379@16379 myself,master - 0 0 1 connected 0 3 6 ");
     assert!(line.starts_with(&start) && line.ends_with(&format!(" 16383 [0->-{other}]")), "{line}");
     let replica = text.lines().nth(3).unwrap();

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 /// The maximum interval between two views. There are also at least four views per node-timeout.
 const MAX_VIEW_INTERVAL_MS: u64 = 1000;
-/// The minimum interval between two views is one millisecond per this number of nodes. It does not apply to urgent views.
+/// The minimum interval between two views is one millisecond per this number of nodes.
+/// It does not apply to urgent views.
 const NODES_PER_MS: u64 = 20;
 
 /// The last view that the executor received.
@@ -19,8 +20,8 @@ pub(super) struct Views {
     version: u64,
     /// The version the executor has confirmed.
     applied: u64,
-    /// The version of the last view that changed the role or slots of this node. The node must not announce that change before
-    /// the executor has confirmed it.
+    /// The version of the last view that changed the role or slots of this node.
+    /// The node must not announce that change before the executor has confirmed it.
     fence: u64,
     published_at: Option<Monotonic>,
     /// Whether the cluster served requests according to the last view.
@@ -40,13 +41,15 @@ struct Standing {
 }
 
 impl Views {
-    /// Returns the version and the orders of the next view, if something has changed or if the last view is old.
+    /// Returns the version and the orders of the next view, if something has changed or if the last view is
+    /// old.
     pub fn next(&mut self, state: &mut State, is_ok: bool) -> Option<(u64, Vec<NodeOrder>)> {
         let interval_ms = (state.config().stuck_after_ms() / 2).min(MAX_VIEW_INTERVAL_MS);
         // The next opportunity is the next cron, which would be too late after the interval.
         let is_old =
             self.published_at.is_none_or(|at| state.ms_since(at) + super::CRON_INTERVAL_MS > interval_ms);
-        let (is_dirty, orders) = (state.take(Check::View), state.take_orders());
+        let is_dirty = state.take(Check::View);
+        let orders = state.take_orders();
         if !is_dirty && orders.is_empty() && !is_old {
             return None;
         }
@@ -79,13 +82,17 @@ impl Views {
         version <= self.applied
     }
 
-    /// Whether the next view can wait, because nothing in it is urgent and the last one is very recent. In a large cluster,
-    /// changes of many nodes arrive at the same time. One view of all nodes per change would be most of the work.
+    /// Whether the next view can wait, because nothing in it is urgent and the last one is very recent. In a
+    /// large cluster, changes of many nodes arrive at the same time. One view of all nodes per change would
+    /// be most of the work.
     fn may_view_wait(&self, state: &mut State, standing: &Standing, is_ok: bool) -> bool {
         let interval_ms = state.nodes().len() as u64 / NODES_PER_MS;
         let is_urgent =
             self.was_ok != is_ok || self.standing.as_ref() != Some(standing) || !state.actions().is_empty();
-        let Some(at) = self.published_at.filter(|_| !is_urgent) else { return false };
+        if is_urgent {
+            return false;
+        }
+        let Some(at) = self.published_at else { return false };
         let next = at.plus_ms(interval_ms);
         let may_wait = state.now() < next;
         if may_wait {
@@ -94,8 +101,8 @@ impl Views {
         may_wait
     }
 
-    /// Returns the order that gives the executor the role in the tables. It compares the tables with the last order, so it
-    /// cannot miss a change of role or address.
+    /// Returns the order that gives the executor the role in the tables.
+    /// It compares the tables with the last order, so it cannot miss a change of role or address.
     fn role_order(&mut self, state: &State) -> Option<NodeOrder> {
         let me = state.me();
         if me.is_primary() || state.provisional_primary() == Some(state.myself()) {
@@ -131,10 +138,10 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         id: node.id,
         shard_id: node.shard_id,
         host,
-        hostname: node.hostname.clone().filter(|_| !is_hidden),
+        hostname: if is_hidden { None } else { node.hostname.clone() },
         human_name: node.human_name.clone(),
         zone: node.zone.clone(),
-        client: node.client.clone().filter(|_| !is_hidden),
+        client: if is_hidden { None } else { node.client.clone() },
         port,
         other_port,
         bus_port,

@@ -1,8 +1,8 @@
 //! The votes that this node gives.
 //!
-//! A voter repeats its vote if the replica asks again, and may vote for the same replica in another epoch. It never votes for two
-//! replicas in one epoch. A vote against a primary is forgotten when that node is promoted again. So a shard can fail over twice
-//! within two node-timeouts.
+//! A voter repeats its vote if the replica asks again, and may vote for the same replica in another epoch. It
+//! never votes for two replicas in one epoch. A vote against a primary is forgotten when that node is
+//! promoted again. So a shard can fail over twice within two node-timeouts.
 
 use super::effects::{Action, Effect};
 use super::state::State;
@@ -39,7 +39,8 @@ impl Voter {
         voter
     }
 
-    /// Handles the request of a replica for a vote. The vote is saved before it is sent, see [`Action::Vote`].
+    /// Handles the request of a replica for a vote.
+    /// The vote is saved before it is sent, see [`Action::Vote`].
     pub fn on_request(&mut self, state: &mut State, replica: NodeKey, header: &Header) -> Vec<Effect> {
         if !state.me().votes() || state.me().is_provisional {
             return Vec::new();
@@ -75,7 +76,8 @@ impl Voter {
         Vec::new()
     }
 
-    /// Returns the primaries for whose replacement this node has voted, and the replicas that got these votes.
+    /// Returns the primaries for whose replacement this node has voted, and the replicas that got these
+    /// votes.
     pub fn saved_votes(&self, state: &State) -> Vec<(NodeId, NodeId)> {
         let vote = |primary: &NodeKey| {
             let primary = state.node(*primary)?;
@@ -85,13 +87,14 @@ impl Voter {
         self.voted_against.iter().filter_map(vote).collect()
     }
 
-    /// Checks the votes for a node that has sent its state. If the vote is so old that the election must be over, its result is
-    /// known now. Either the claims of the node are known, too, or it was not elected.
+    /// Checks the votes for a node that has sent its state. If the vote is so old that the election must be
+    /// over, its result is known now. Either the claims of the node are known, too, or it was not elected.
     pub fn settle(&mut self, state: &mut State, sender: NodeKey) {
         if self.voted_against.is_empty() {
             return;
         }
-        let (now, rest_ms) = (state.now(), vote_rest_ms(state));
+        let now = state.now();
+        let rest_ms = vote_rest_ms(state);
         let is_over =
             |(at, replica): &mut (Monotonic, NodeKey)| *replica == sender && now.ms_since(*at) >= rest_ms;
         let count = self.voted_against.len();
@@ -105,7 +108,8 @@ impl Voter {
         }
     }
 
-    /// Whether this node has given its vote of this epoch to `replica`, and the election may still be running.
+    /// Whether this node has given its vote of this epoch to `replica`, and the election may still be
+    /// running.
     fn has_voted_for(&self, state: &State, replica: NodeKey, primary: Option<NodeKey>, epoch: u64) -> bool {
         let vote = primary.and_then(|key| state.node(key)).and_then(|node| node.voted_at);
         self.last_vote == Some((epoch, replica)) && vote.is_some_and(|(_, voted_for)| voted_for == replica)
@@ -114,7 +118,8 @@ impl Voter {
     fn record(&mut self, state: &mut State, primary: NodeKey, replica: NodeKey, slots: Option<Arc<SlotSet>>) {
         let now = state.now();
         if let Some(node) = state.node_mut(primary) {
-            (node.voted_at, node.voted_slots) = (Some((now, replica)), slots);
+            node.voted_at = Some((now, replica));
+            node.voted_slots = slots;
             self.voted_against.insert(primary);
         }
     }
@@ -130,10 +135,12 @@ fn check_vote_request(state: &State, replica: NodeKey, header: &Header) -> Resul
         return Err("this node does not send at the moment".to_owned());
     }
     if header.current_epoch < state.current_epoch() {
-        let (asked, current) = (header.current_epoch, state.current_epoch());
+        let asked = header.current_epoch;
+        let current = state.current_epoch();
         return Err(format!("reqEpoch ({asked}) < curEpoch({current})"));
     }
-    // A greater last epoch is refused, too. An epoch that was known and then lost in a crash must not get a second vote.
+    // A greater last epoch is refused, too. An epoch that was known and then lost in a crash must not get a
+    // second vote.
     if state.last_vote_epoch() >= state.current_epoch() {
         return Err(format!("already voted for epoch {}", state.current_epoch()));
     }
@@ -173,7 +180,8 @@ mod tests {
 
     /// Node 5 asks node 0 for its vote in epoch 7, because node 2 has failed. Returns the reason of a denial.
     fn ask(change: fn(&mut State, &mut Header)) -> (Option<String>, State) {
-        let (mut state, mut header) = (state(0), in_epoch(5, 7));
+        let mut state = state(0);
+        let mut header = in_epoch(5, 7);
         fail(&mut state, 2);
         change(&mut state, &mut header);
         state.raise_epoch(header.current_epoch);

@@ -13,8 +13,8 @@ pub type Ports = (u16, u16, u16);
 
 /// The facts about one node.
 ///
-/// The fields are in memory in this order. A gossip entry, sent or received, reads only the first two cache lines. The cron
-/// reads the third one.
+/// The fields are in memory in this order. A gossip entry, sent or received, reads only the first two cache
+/// lines. The cron reads the third one.
 #[derive(Clone, Debug, Default)]
 #[repr(C, align(64))]
 pub struct Node {
@@ -32,14 +32,15 @@ pub struct Node {
     pub ping_sent: Option<Monotonic>,
     /// The primaries that report the node as unreachable.
     pub failure_reports: FailureReports,
-    /// The address of the node. Empty if unknown. With [`NodeFlags::NO_ADDRESS`], it is the last one that worked.
+    /// The address of the node. Empty if unknown.
+    /// With [`NodeFlags::NO_ADDRESS`], it is the last one that worked.
     pub host: HostAddress,
     /// The slots that [`super::SlotTable`] assigns to the node.
     slots: Arc<SlotSet>,
     /// Whether the node has slots. This copy saves a read of the set, which is in another place in memory.
     has_slots: bool,
-    /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which are in another
-    /// place in memory.
+    /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which
+    /// are in another place in memory.
     pub is_link_open: bool,
     pub capabilities: Capabilities,
 
@@ -70,8 +71,8 @@ pub struct Node {
     pub failed_at: Monotonic,
     /// Whether the node was marked as failed long before node-timeout, because its process had ended.
     pub has_failed_early: bool,
-    /// The time of this node's last vote for a replica of the node, and that replica. `None` once the result of the election is
-    /// known.
+    /// The time of this node's last vote for a replica of the node, and that replica.
+    /// `None` once the result of the election is known.
     pub voted_at: Option<(Monotonic, NodeKey)>,
     /// See [`crate::view::NodeFacts::withholds_slots`].
     pub withholds_slots: bool,
@@ -154,19 +155,21 @@ impl Node {
         !self.flags.has(NodeFlags::MYSELF | NodeFlags::HANDSHAKE)
     }
 
-    /// Whether this node has voted for a replica of the node, and does not know that the replica lost the election. The replica
-    /// may have won. As long as it is disconnected, neither this node nor the primary may know that.
+    /// Whether this node has voted for a replica of the node, and does not know that the replica lost the
+    /// election. The replica may have won. As long as it is disconnected, neither this node nor the primary
+    /// may know that.
     pub const fn is_voted_against(&self) -> bool {
         self.voted_at.is_some()
     }
 
     pub fn set_address(&mut self, host: HostAddress, ports: Ports) {
-        (self.host, (self.port, self.other_port, self.bus_port)) = (host, ports);
+        self.host = host;
+        (self.port, self.other_port, self.bus_port) = ports;
         self.flags.clear(NodeFlags::NO_ADDRESS);
     }
 
-    /// Whether the node may replace its primary, as far as this node knows. It must not be down, and must not have disabled
-    /// failover.
+    /// Whether the node may replace its primary, as far as this node knows.
+    /// It must not be down, and must not have disabled failover.
     pub fn may_take_over(&self) -> bool {
         !self.flags.has(NodeFlags::FAILED | NodeFlags::NO_FAILOVER)
     }
@@ -195,7 +198,8 @@ pub struct NodeTable {
 }
 
 impl NodeTable {
-    /// Creates an empty table. `secret` must be random. Without it, peers cannot choose names that are slow to find.
+    /// Creates an empty table. `secret` must be random.
+    /// Without it, peers cannot choose names that are slow to find.
     pub fn new(secret: u64) -> Self {
         Self {
             nodes: Vec::new(),
@@ -209,8 +213,8 @@ impl NodeTable {
         }
     }
 
-    /// Adds a node. The caller must make sure that its name is new, because a node of the same name would be replaced in the
-    /// index.
+    /// Adds a node. The caller must make sure that its name is new, because a node of the same name would be
+    /// replaced in the index.
     pub fn add(&mut self, node: Node) -> NodeKey {
         let key = NodeKey(self.next_key);
         self.next_key += 1;
@@ -237,7 +241,8 @@ impl NodeTable {
 
     /// This node's primary, if this node is a replica that knows it.
     pub fn my_primary(&self) -> Option<NodeKey> {
-        self.me().primary.filter(|_| self.me().is_replica())
+        let me = self.me();
+        if me.is_replica() { me.primary } else { None }
     }
 
     /// This node's primary, or else this node.
@@ -263,7 +268,8 @@ impl NodeTable {
         self.nodes.get_mut(position)
     }
 
-    /// Returns the position of a node in the order in which the nodes were added. Returns `None` if no node has this key.
+    /// Returns the position of a node in the order in which the nodes were added.
+    /// Returns `None` if no node has this key.
     pub fn position(&self, key: NodeKey) -> Option<usize> {
         position(&self.keys, self.removed, key)
     }
@@ -272,8 +278,9 @@ impl NodeTable {
         self.names.find(id, |key| self.get(key).is_some_and(|node| node.id == *id))
     }
 
-    /// Like [`Self::find`], but faster if the node is one of the next two after `previous`. This is usual, because nodes that
-    /// learned about the others from the same peer, or started from the same nodes.conf, have the same order.
+    /// Like [`Self::find`], but faster if the node is one of the next two after `previous`. This is usual,
+    /// because nodes that learned about the others from the same peer, or started from the same nodes.conf,
+    /// have the same order.
     pub fn find_after(&self, previous: Option<NodeKey>, id: &NodeId) -> Option<NodeKey> {
         let next = previous.and_then(|key| self.position(key)).map_or(0, |position| position + 1);
         let near = (next..self.nodes.len().min(next + 2)).find(|&position| self.nodes[position].id == *id);
@@ -291,13 +298,17 @@ impl NodeTable {
     }
 
     fn bind_name(&mut self, id: &NodeId, key: NodeKey) {
-        let (nodes, keys, removed) = (&self.nodes, &self.keys, self.removed);
+        let nodes = &self.nodes;
+        let keys = &self.keys;
+        let removed = self.removed;
         let is_named = |key| position(keys, removed, key).is_some_and(|index| nodes[index].id == *id);
         self.names.insert(id, key, is_named);
     }
 
     fn free_name(&mut self, id: &NodeId) {
-        let (nodes, keys, removed) = (&self.nodes, &self.keys, self.removed);
+        let nodes = &self.nodes;
+        let keys = &self.keys;
+        let removed = self.removed;
         let is_named = |key| position(keys, removed, key).is_some_and(|index| nodes[index].id == *id);
         self.names.remove(id, is_named);
     }
@@ -315,7 +326,8 @@ impl NodeTable {
     /// Like `iter`, but starts at the position `first` and continues at the beginning.
     pub fn iter_from(&self, first: usize) -> impl Iterator<Item = (NodeKey, &Node)> {
         let first = first.min(self.nodes.len());
-        let ((keys_before, keys), (before, nodes)) = (self.keys.split_at(first), self.nodes.split_at(first));
+        let (keys_before, keys) = self.keys.split_at(first);
+        let (before, nodes) = self.nodes.split_at(first);
         keys.iter().copied().zip(nodes).chain(keys_before.iter().copied().zip(before))
     }
 
@@ -375,12 +387,14 @@ impl NodeTable {
         Arc::make_mut(&mut node.slots).remove(slot);
         if node.slots.is_empty() {
             let has_voted = node.votes();
-            (node.slots, node.has_slots) = (SlotSet::shared_empty(), false);
+            node.slots = SlotSet::shared_empty();
+            node.has_slots = false;
             self.voter_count -= usize::from(has_voted);
         }
     }
 
-    /// Lets the node's slots share the storage of an equal set, so that a simulation of many nodes stays small.
+    /// Lets the node's slots share the storage of an equal set, so that a simulation of many nodes stays
+    /// small.
     pub fn share_slots(&mut self, key: NodeKey, slots: &Arc<SlotSet>) {
         if let Some(node) = self.get_mut(key)
             && !Arc::ptr_eq(&node.slots, slots)
@@ -463,8 +477,8 @@ impl NodeTable {
     }
 }
 
-/// Returns the position of a key. Each removed node with a smaller key moves it forward by one, so the position is at most
-/// `removed` before the key's number.
+/// Returns the position of a key. Each removed node with a smaller key moves it forward by one, so the
+/// position is at most `removed` before the key's number.
 fn position(keys: &[NodeKey], removed: usize, key: NodeKey) -> Option<usize> {
     let last = (key.0 as usize).min(keys.len().checked_sub(1)?);
     if removed == 0 {

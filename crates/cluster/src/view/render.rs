@@ -37,8 +37,8 @@ impl NodeFacts {
         }
     }
 
-    /// Returns the client port, or with `use_other_port` the other one, if there is one. The other port has TLS if the cluster
-    /// has none, and the reverse.
+    /// Returns the client port, or with `use_other_port` the other one, if there is one.
+    /// The other port has TLS if the cluster has none, and the reverse.
     pub fn client_port(&self, use_other_port: bool) -> u16 {
         if use_other_port && self.other_port != 0 { self.other_port } else { self.port }
     }
@@ -59,7 +59,7 @@ impl ClusterView {
             }
             slots.iter().filter_map(|(&slot, &key)| Some((slot, self.node(key)?.id))).collect()
         };
-        let follows = primary.filter(|_| node.flags.has(NodeFlags::REPLICA));
+        let follows = if node.flags.has(NodeFlags::REPLICA) { primary } else { None };
         let saved = SavedNode {
             id: node.id,
             host: node.host_for(network).into(),
@@ -80,7 +80,9 @@ impl ClusterView {
 
     pub fn info_text(&self, now: Monotonic) -> String {
         let mut assigned = 0;
-        let (mut slots_ok, mut slots_suspected, mut slots_failed) = (0, 0, 0);
+        let mut slots_ok = 0;
+        let mut slots_suspected = 0;
+        let mut slots_failed = 0;
         for (first, last, owner) in self.owners.runs() {
             let count = u32::from(last - first) + 1;
             assigned += count;
@@ -128,7 +130,8 @@ impl ClusterView {
         text
     }
 
-    /// Returns the entries of CLUSTER SLOTS, in ascending order of slots. Nodes without an address are left out.
+    /// Returns the entries of CLUSTER SLOTS, in ascending order of slots.
+    /// Nodes without an address are left out.
     pub fn slots(&self) -> Vec<SlotRangeInfo<'_>> {
         let available = |node: &&NodeFacts| {
             !node.flags.has(NodeFlags::FAILED | NodeFlags::NO_ADDRESS) && node.replication_offset != 0
@@ -145,7 +148,8 @@ impl ClusterView {
 
     pub fn shards(&self) -> Vec<ShardInfo<'_>> {
         let primaries = || self.nodes.iter().filter(|node| node.flags.has(NodeFlags::PRIMARY));
-        // A primary whose replica has taken over belongs to the same shard, also before it comes back as a replica.
+        // A primary whose replica has taken over belongs to the same shard, also before it comes back as a
+        // replica.
         let successor = |old: &NodeFacts| {
             let has_taken_over = |new: &&NodeFacts| new.shard_id == old.shard_id && !new.slots.is_empty();
             if old.slots.is_empty() { primaries().find(has_taken_over).map(|new| new.key) } else { None }

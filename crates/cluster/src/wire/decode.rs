@@ -161,8 +161,8 @@ fn gossip(reader: &mut Reader<'_>, count: u16, extension_count: u16) -> Result<G
     Ok(Gossip { entries, extensions })
 }
 
-/// Reads an extension. Redis and Valkey use some numbers for different data, and later versions may add others. So an extension
-/// with unexpected data is skipped, and the rest of the message stays valid.
+/// Reads an extension. Redis and Valkey use some numbers for different data, and later versions may add
+/// others. So an extension with unexpected data is skipped, and the rest of the message stays valid.
 fn extension(
     reader: &mut Reader<'_>,
     extensions: &mut Extensions,
@@ -200,7 +200,13 @@ fn extension_data(
         EXTENSION_CLIENT_IPV6 => client.ipv6 = address::<Ipv6Addr>(data.bytes)?,
         EXTENSION_CLIENT_PORT => client.port = data.padded_port()?,
         EXTENSION_CLIENT_TLS_PORT => client.tls_port = data.padded_port()?,
-        EXTENSION_CLIENT_PORTS => (client.port, client.tls_port) = (data.u16()?, data.u16()?),
+        EXTENSION_CLIENT_PORTS => {
+            // Both ports are read first, so that an error changes nothing.
+            let port = data.u16()?;
+            let tls_port = data.u16()?;
+            client.port = port;
+            client.tls_port = tls_port;
+        }
         EXTENSION_PRIORITY => extensions.replica_priority = Some(data.u32()?),
         EXTENSION_CLUSTER_ID => extensions.cluster_id = Some(data.u64()?),
         EXTENSION_CLUSTER_NAME => extensions.cluster_name = text(data.bytes)?,
@@ -242,7 +248,8 @@ fn extension_data(
             extensions.key_moves.extend(KeyMove::new(slot, sign, data.name()?));
         }
         EXTENSION_CLAIM => {
-            let (epoch, source_epoch) = (data.u64()?, data.u64()?);
+            let epoch = data.u64()?;
+            let source_epoch = data.u64()?;
             let source = data.name()?;
             let slots = Arc::new(SlotSet::from_bitmap(&data.array()?));
             extensions.claims.push(ClaimRequest { epoch, source, source_epoch, slots });
@@ -252,8 +259,8 @@ fn extension_data(
     Ok(())
 }
 
-/// A text that ends with a zero byte, `None` if it is empty. The text becomes a part of nodes.conf, so it must not contain its
-/// separators.
+/// A text that ends with a zero byte, `None` if it is empty.
+/// The text becomes a part of nodes.conf, so it must not contain its separators.
 fn text(bytes: &[u8]) -> Result<Option<Arc<str>>, WireError> {
     let end = bytes.iter().position(|&byte| byte == 0).ok_or(WireError::Contents)?;
     let text = std::str::from_utf8(bytes.get(..end).unwrap_or_default()).map_err(|_| WireError::Text)?;

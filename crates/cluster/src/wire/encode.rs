@@ -36,7 +36,8 @@ pub(super) fn length(message: &Message, is_light: bool) -> usize {
     header_length + body(&mut Vec::with_capacity(body_capacity(&message.body)), message).0
 }
 
-/// Appends the data of the message type. Fills in the length, and the number of extensions at the position `extensions_at`.
+/// Appends the data of the message type. Fills in the length, and the number of extensions at the position
+/// `extensions_at`.
 fn finish(mut bytes: Vec<u8>, message: &Message, extensions_at: usize) -> Vec<u8> {
     let (_, extensions_count) = body(&mut bytes, message);
     let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
@@ -116,7 +117,8 @@ fn light_header(bytes: &mut Vec<u8>, message: &Message) {
 
 /// Appends the fields at the start of both headers.
 fn front(bytes: &mut Vec<u8>, message: &Message, port: u16, kind: u16) {
-    let (header, entries) = (&message.header, message.body.gossip().map_or(0, |gossip| gossip.entries.len()));
+    let header = &message.header;
+    let entries = message.body.gossip().map_or(0, |gossip| gossip.entries.len());
     bytes.extend_from_slice(&SIGNATURE);
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&1u16.to_be_bytes());
@@ -282,8 +284,8 @@ fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]
         );
     }
     for claim in &extensions.claims {
-        let (epochs, slots) =
-            ([claim.epoch.to_be_bytes(), claim.source_epoch.to_be_bytes()], claim.slots.to_bitmap());
+        let epochs = [claim.epoch.to_be_bytes(), claim.source_epoch.to_be_bytes()];
+        let slots = claim.slots.to_bitmap();
         append(EXTENSION_CLAIM, &[&epochs[0], &epochs[1], claim.source.as_bytes(), &slots]);
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! ```text
 //!  SCAN of the source ──────▶ versions of both sides ──┐ differ
-//!  SCAN of the destination ─▶ existence in the source ─┴───────▶ suspects ── read again in rounds ──▶ findings
+//!  SCAN of the destination ─▶ existence in the source ─┴─▶ suspects ── read again in rounds ──▶ findings
 //! ```
 //!
-//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to another one, only causes a warning.
+//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to
+//! another one, only causes a warning.
 
 mod definitions;
 mod libraries;
@@ -74,7 +75,7 @@ pub enum Difference {
     Definition,
 }
 
-/// Something that is not known to be equal.
+/// A key, library or search definition that differs, or whose comparison had no clear result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// `None` for a library.
@@ -86,7 +87,7 @@ pub struct Finding {
     pub difference: Option<Difference>,
 }
 
-/// The numbers at the end. Under writes, a key can count twice among the compared ones.
+/// The totals of a comparison. If clients write meanwhile, a key can be counted twice as compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub keys: u64,
@@ -124,7 +125,8 @@ pub fn run(
         side.unserved_warning().iter().for_each(|text| operator.warn(text));
     }
     let mut summary = everything(&mut sides, options, operator, report)?;
-    let (mut rounds, mut differing) = (Rounds::new(options.wait), Vec::new());
+    let mut rounds = Rounds::new(options.wait);
+    let mut differing = Vec::new();
     while options.choice.patterns.is_empty() && rounds.begin_next() {
         differing = definitions::compare(&mut sides, &options.choice)?;
         if differing.is_empty() {
@@ -238,11 +240,13 @@ fn read(
         }
         Ok(answers)
     };
-    let (source, destination) = (ask(source)?, ask(destination)?);
+    let source = ask(source)?;
+    let destination = ask(destination)?;
     Ok(source.into_iter().zip(destination).map(<[_; 2]>::from).collect())
 }
 
-/// A comparison of data with themselves would always succeed.
+/// Fails if both sides have a server in common, because a comparison of data with themselves would always
+/// succeed.
 fn refuse_same_data(sides: &mut [Side; 2]) -> Outcome {
     let processes = [sides[0].processes()?, sides[1].processes()?];
     let [source, destination] = sides.each_ref().map(|side| &side.topology);
@@ -287,7 +291,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// A key that has changed on both sides gets a second wait. It may have come to rest with a difference.
+    /// Reads the suspects again, and reports those that differ. A key that has changed on both sides gets a
+    /// second wait, because its two values may have stopped changing while they differ.
     fn judge_suspects(&mut self) -> Outcome {
         let mut keys = Vec::from_iter(std::mem::take(&mut self.suspects));
         self.suspect_bytes = 0;
@@ -311,10 +316,12 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Reads keys again and again, for one wait. Returns those that were never equal. The keys of a database are together.
+    /// Reads keys again and again, for one wait. Returns those that were never equal.
+    /// The keys of a database are together.
     fn watch(&mut self, keys: Vec<Key>) -> Outcome<Vec<(Key, Suspect)>> {
         let mut suspects = Vec::from_iter(keys.into_iter().map(|key| (key, Suspect::default())));
-        let (mut rounds, tolerance_ms) = (Rounds::new(self.options.wait), self.options.tolerance_ms());
+        let mut rounds = Rounds::new(self.options.wait);
+        let tolerance_ms = self.options.tolerance_ms();
         while !suspects.is_empty() && rounds.begin_next() {
             let mut are_equal = Vec::new();
             let of_one_database = suspects.chunk_by_mut(|one, other| one.0.0 == other.0.0);
@@ -331,7 +338,8 @@ impl Comparison<'_> {
     }
 
     fn check_libraries(&mut self) -> Outcome {
-        let (mut rounds, mut differing) = (Rounds::new(self.options.wait), Vec::new());
+        let mut rounds = Rounds::new(self.options.wait);
+        let mut differing = Vec::new();
         while rounds.begin_next() {
             let count;
             (count, differing) = libraries::compare(self.sides)?;

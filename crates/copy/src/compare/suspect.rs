@@ -37,7 +37,8 @@ impl Suspect {
                 seen.push(version);
             }
         }
-        // A side that only keeps an old version of the other one has missed a change. So it must have changed itself.
+        // A side that only keeps an old version of the other one has missed a change.
+        // So it must have changed itself.
         let follows = |own: usize| {
             self.seen[own].len() > 1 && self.seen[1 - own].iter().any(|other| is_same(versions[own], *other))
         };
@@ -45,14 +46,14 @@ impl Suspect {
         is_same(versions[0], versions[1])
     }
 
-    /// Call it after the wait, for a key that was never equal.
+    /// Judges a key that was never equal on both sides. Call it after the wait.
     pub fn verdict(&self, tolerance_ms: u64) -> Verdict {
         let last = self.seen.each_ref().map(|seen| seen.last().copied().flatten());
         let has_rested = self.seen.iter().any(|seen| seen.len() == 1);
-        match difference(last, tolerance_ms).filter(|_| has_rested) {
-            Some(difference) => Verdict::Different(difference),
-            None if self.has_followed => Verdict::Following,
-            None => Verdict::Unsettled,
+        match difference(last, tolerance_ms) {
+            Some(difference) if has_rested => Verdict::Different(difference),
+            _ if self.has_followed => Verdict::Following,
+            _ => Verdict::Unsettled,
         }
     }
 }
@@ -62,7 +63,8 @@ mod tests {
     use super::*;
     use shoal_store::digest::Digest;
 
-    /// Each pair has the values of both sides in one round. 0 is a missing key. Returns `None` for an equal key.
+    /// Each pair has the values of both sides in one round. 0 is a missing key.
+    /// Returns `None` for an equal key.
     fn judge(rounds: &[[u8; 2]]) -> Option<Verdict> {
         let version =
             |value| (value > 0).then(|| Version { value: Digest([value; 20]), ..Version::default() });

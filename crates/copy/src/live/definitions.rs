@@ -1,6 +1,6 @@
 //! Gives the destination the source's search definitions. Those that it had before the copy stay.
 
-use super::batch::Step;
+use super::batch::DestinationCommand;
 use super::destination::run;
 use super::libraries::Names;
 use crate::choice::Choice;
@@ -24,7 +24,7 @@ pub(super) fn names(side: &mut Side) -> Outcome<Names> {
 }
 
 /// The steps that add the definitions of snapshots.
-pub(super) fn additions(definitions: Definitions) -> impl Iterator<Item = Step> {
+pub(super) fn additions(definitions: Definitions) -> impl Iterator<Item = DestinationCommand> {
     definitions.0.into_iter().filter_map(|(database, catalogue)| {
         step(database, catalogue.0.into_values().filter(|record| record.words.is_some()))
     })
@@ -35,13 +35,15 @@ pub(super) fn corrections(
     [source, destination]: &mut [Side; 2],
     choice: &Choice,
     own: &Names,
-) -> Outcome<Vec<Step>> {
+) -> Outcome<Vec<DestinationCommand>> {
     let (mut wanted, is_whole) = read_definitions(source, choice)?;
     let (mut present, is_shown) = read_definitions(destination, choice)?;
     let mut steps = Vec::new();
     for database in BTreeSet::from_iter(wanted.0.keys().chain(present.0.keys()).copied()) {
-        let (wanted, present) = (wanted.at(database), present.at(database));
-        let (wanted_titles, present_titles) = (wanted.titles(), present.titles());
+        let wanted = wanted.at(database);
+        let present = present.at(database);
+        let wanted_titles = wanted.titles();
+        let present_titles = present.titles();
         let names = wanted.differences(present).into_iter().filter(|name| {
             let title = title_of(name);
             match is_whole && is_shown {
@@ -56,9 +58,10 @@ pub(super) fn corrections(
     Ok(steps)
 }
 
-/// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless. Returns warnings.
-pub(super) fn apply(side: &mut Side, steps: &[Step], is_foreign: bool) -> Outcome<Vec<String>> {
-    let mut changes = BTreeMap::<u64, Vec<&Step>>::new();
+/// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless.
+/// Returns warnings.
+pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: bool) -> Outcome<Vec<String>> {
+    let mut changes = BTreeMap::<u64, Vec<&DestinationCommand>>::new();
     for step in steps {
         let database = step.call.database as u64;
         match step.command.id {
@@ -104,7 +107,8 @@ pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
     for shard in side.serving() {
         is_scanning |= side.at(&shard, |link| {
             let info = link.client.text(&["INFO", "memory", "search"])?;
-            let (facts, has) = (Facts::read(&info, ""), |name| info_count(&info, name) > 0);
+            let facts = Facts::read(&info, "");
+            let has = |name| info_count(&info, name) > 0;
             let would_evict =
                 facts.evicts && (1..facts.counted_memory_bytes).contains(&facts.memory_max_bytes);
             if has("search_number_of_paused_indexes") || would_evict && has("search_number_of_indexes") {
@@ -119,7 +123,8 @@ pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
 
 /// Gives each primary the newest records of all, and returns them. Closed nodes do not exchange them.
 fn equalise(side: &mut Side, database: u64) -> Outcome<Catalogue> {
-    let (mut all, mut known) = (Catalogue::default(), Vec::new());
+    let mut all = Catalogue::default();
+    let mut known = Vec::new();
     let refusal = |text: String| ErrorKind::Refused.error(text);
     for shard in side.serving() {
         let own = Catalogue::of_reply(&call(side, &shard, database, &RECORDS)?.map_err(refusal)?)
@@ -136,7 +141,8 @@ fn equalise(side: &mut Side, database: u64) -> Outcome<Catalogue> {
     Ok(all)
 }
 
-/// The inner error is a refusal. The connection then keeps its claim. Batches need database 0 selected.
+/// Runs a command in a database. The inner error is a refusal by the server, after which the connection keeps
+/// its claim. Database 0 is selected again afterwards, because batches rely on that.
 fn call(
     side: &mut Side,
     shard: &Shard,
@@ -158,9 +164,9 @@ fn call(
     })
 }
 
-fn step(database: u64, records: impl Iterator<Item = Record>) -> Option<Step> {
+fn step(database: u64, records: impl Iterator<Item = Record>) -> Option<DestinationCommand> {
     let records = Words::from_iter(records.map(|record| record.encode()));
     let head: [&[u8]; 3] = [b"FT._SHARD", b"MERGE", b"OLD"];
     let words = Vec::from_iter(head.into_iter().chain(records.iter().map(Vec::as_slice)));
-    (!records.is_empty()).then(|| Step::of_definition(database, &words))
+    (!records.is_empty()).then(|| DestinationCommand::of_definition(database, &words))
 }

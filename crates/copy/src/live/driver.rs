@@ -5,7 +5,7 @@ use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
 use super::feed::{Feed, Snapshots};
 use super::follower::Follower;
-use super::look::{self, Look};
+use super::look::{self, SourceState};
 use super::mail::Inbox;
 use super::notices::{Troubles, tell, warn};
 use super::position::Position;
@@ -44,10 +44,10 @@ pub(super) struct Driver<'a> {
     troubles: Troubles,
 }
 
-/// The things that one action leaves for a later one. Each admission drops them.
+/// The results that one action keeps for a later action. Each admission drops them.
 #[derive(Default)]
 struct Product {
-    look: Look,
+    look: SourceState,
     snapshots: Option<Snapshots>,
     supply: Option<Box<dyn Supply>>,
 }
@@ -107,7 +107,7 @@ impl<'a> Driver<'a> {
                 if self.options.scans || self.writer.destination.is_foreign() {
                     look::begin_streams(&mut self.source)?;
                 }
-                self.product.look = Look::with_lineages(&mut self.source)?;
+                self.product.look = SourceState::with_lineages(&mut self.source)?;
                 return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
             }
             Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),
@@ -211,7 +211,8 @@ impl<'a> Driver<'a> {
         )))
     }
 
-    /// Shows the plan, and ends what an earlier process has left. The destination has this many keys. Returns `None` after a dry run.
+    /// Shows the plan, and ends what an earlier process has left. The destination has this many keys.
+    /// Returns `None` after a dry run.
     fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
         let Self { source, writer, options, .. } = self;
         let source_record = record_of(source).unwrap_or_default();

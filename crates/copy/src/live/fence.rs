@@ -1,4 +1,5 @@
-//! Pauses the writes of a source, and closes it for them. Shoal gets a record, and Redis a `min-replicas-to-write` that it cannot meet.
+//! Pauses the writes of a source, and closes it for them.
+//! Shoal gets a record, and Redis a `min-replicas-to-write` that it cannot meet.
 
 use super::destination::{self, CLOSED_MIN_REPLICAS, MIN_REPLICAS, run, status_of};
 use super::position::MinReplicas;
@@ -42,8 +43,10 @@ impl Fence {
     pub fn survey(topology: &Topology) -> Outcome<Self> {
         let mut side = Side::of_primaries(topology.clone()).with_limit(ANSWER_LIMIT);
         side.survey()?;
-        let (mut own, mut others, mut replicas, mut record) =
-            (Vec::new(), Vec::new(), Vec::new(), CopyRecord::default());
+        let mut own = Vec::new();
+        let mut others = Vec::new();
+        let mut replicas = Vec::new();
+        let mut record = CopyRecord::default();
         for shard in side.serving() {
             if let Some(status) = side.at(&shard, status_of)? {
                 record = std::cmp::max_by_key(record, status.record, |record| record.sequence);
@@ -87,7 +90,8 @@ impl Fence {
         Ok(MinReplicas(found))
     }
 
-    /// Leaves out the replicas that do not answer, so that they cannot lengthen the pause. Returns the values for [`Fence::reopen`].
+    /// Leaves out the replicas that do not answer, so that they cannot lengthen the pause.
+    /// Returns the values for [`Fence::reopen`].
     pub fn prepare(&mut self) -> Outcome<MinReplicas> {
         let mut found = self.require_open()?;
         self.configure_replicas(|link, address| {
@@ -102,7 +106,8 @@ impl Fence {
         !self.others.is_empty()
     }
 
-    /// Begins or extends the pause. Returns false if a server cannot pause only its writes, as before Redis 6.2.
+    /// Begins or extends the pause. Returns false if a server cannot pause only its writes, as before Redis
+    /// 6.2.
     pub fn pause(&mut self) -> Outcome<bool> {
         let mut is_paused = true;
         for shard in self.own.iter().chain(&self.others) {
@@ -171,7 +176,8 @@ impl Fence {
         Ok(())
     }
 
-    /// Ends the waits of clients of Redis, because their data will arrive at the other side. Returns warnings.
+    /// Ends the waits of clients of Redis, because their data will arrive at the other side.
+    /// Returns warnings.
     pub fn unblock(&mut self) -> Vec<String> {
         let failures = self.others.iter().filter_map(|shard| self.side.at(shard, unblock).err());
         failures.map(|error| format!("Blocked clients may keep waiting at {error}")).collect()
@@ -222,7 +228,9 @@ impl Fence {
     fn configure_replicas(&mut self, mut change: impl FnMut(&mut Link, &Address) -> Outcome) {
         let mut waiting = std::mem::take(&mut self.replicas);
         let mut seen = BTreeSet::new();
-        while let Some(shard) = waiting.pop().filter(|_| seen.len() < REPLICAS_MAX) {
+        while seen.len() < REPLICAS_MAX
+            && let Some(shard) = waiting.pop()
+        {
             let address = &shard.address;
             if !seen.insert(address.to_string()) || self.missed.contains(&address.to_string()) {
                 continue;

@@ -1,11 +1,11 @@
 //! Replaces the data of the destination with snapshots of the source.
 
 use super::admission::loss_text;
-use super::batch::{Filter, Flow, Halt, Step};
+use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::definitions;
 use super::feed::{Feed, Snapshots};
 use super::libraries;
-use super::look::Look;
+use super::look::SourceState;
 use super::notices::{seconds_text, tell, warn};
 use super::plan::key_count;
 use super::position::Position;
@@ -58,13 +58,14 @@ pub(super) fn set_aside(writer: &mut Writer, reason: &str) -> Flow {
     Ok(())
 }
 
-/// Closes the destination for this source, whose keys may then replace its own. `look` is the origin of these keys.
+/// Closes the destination for this source, whose keys may then replace its own.
+/// `look` is the origin of these keys.
 pub(super) fn close(
     writer: &mut Writer,
     source: &Side,
     filter: &Filter,
     state: CopyState,
-    look: Look,
+    look: SourceState,
     _permit: Permit,
 ) -> Flow {
     let was_open = !writer.record().is_closed();
@@ -118,16 +119,16 @@ pub(super) fn replace(
     permit: Permit,
 ) -> Flow<Feed> {
     let began_ms = uptime_ms();
-    let look = Look {
+    let look = SourceState {
         points: snapshots.files.iter().map(|file| file.place.clone()).collect(),
         sizes: snapshots.files.iter().map(|file| file.size.clone()).collect(),
-        ..Look::default()
+        ..SourceState::default()
     };
     close(writer, source, filter, CopyState::Copying, look, permit)?;
     writer.destination.witnesses = writer.persist(|destination| destination.side.processes())?;
     if writer.persist(|destination| key_count(&mut destination.side))? > 0 {
         writer.write(
-            &[Step::of(CommandId::Flushall, 0, &[b"FLUSHALL", b"ASYNC"])],
+            &[DestinationCommand::of(CommandId::Flushall, 0, &[b"FLUSHALL", b"ASYNC"])],
             CopyState::Copying,
             None,
         )?;
@@ -139,7 +140,7 @@ pub(super) fn replace(
     writer.position.streams = places;
     writer.position.points.clear();
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;
-    steps.extend(codes.iter().map(|code| Step::load_library(code)));
+    steps.extend(codes.iter().map(|code| DestinationCommand::load_library(code)));
     steps.extend(definitions::additions(saved.routed(|database| filter.database(database))));
     writer.write(&steps, CopyState::Copying, None)?;
     writer.destination.witnesses.clear();
@@ -153,10 +154,12 @@ pub(super) fn replace(
 
 fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copied> {
     let side = &writer.destination.side;
-    let (servers, first) = (&side.topology.parts[0], side.serving().into_iter().next());
+    let servers = &side.topology.parts[0];
+    let first = side.serving().into_iter().next();
     let first = first.ok_or_else(|| ErrorKind::Server.error("The destination has no working primary."))?;
     let context = Context::new(Access::clone(&servers.access), Operator::default());
-    let (keys, shown_ms) = (&Cell::new(0), &Cell::new(uptime_ms()));
+    let keys = &Cell::new(0);
+    let shown_ms = &Cell::new(uptime_ms());
     let misplaced = &Cell::new(0);
     let total: u64 = snapshots.files.iter().map(|file| file.size.keys).sum();
     let functions = Vec::from_iter(snapshots.files.iter().map(|file| {
@@ -168,7 +171,8 @@ fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copi
             }
             // A snapshot can have hidden keys of slots that have left.
             let is_own = !file.place.is_of_cluster || file.place.held.contains(key_slot(key));
-            filter.database(database).filter(|_| is_own && filter.has_key(file.place.part, key))
+            let own_database = filter.database(database)?;
+            (is_own && filter.has_key(file.place.part, key)).then_some(own_database)
         };
         let left_out = move |database, key: &[u8]| {
             let is_chosen = filter.database(database).is_some() && filter.choice.has_key(key);

@@ -1,6 +1,6 @@
 //! Brings the batches of a supply to the destination, and shows the progress.
 
-use super::batch::{Flow, Step, Supply};
+use super::batch::{DestinationCommand, Flow, Supply};
 use super::notices::{Troubles, seconds_text, tell};
 use super::writer::Writer;
 use crate::choice::Key;
@@ -48,7 +48,8 @@ pub(super) struct Changed {
 
 impl<'a> Follower<'a> {
     pub fn new(writer: &'a mut Writer, supply: Box<dyn Supply>) -> Self {
-        let (now, troubles) = (Instant::now(), Troubles::new(&writer.operator));
+        let now = Instant::now();
+        let troubles = Troubles::new(&writer.operator);
         let (reached_ms, has_open_spans, writes, changed) = Default::default();
         Self {
             writer,
@@ -76,7 +77,8 @@ impl<'a> Follower<'a> {
     /// Applies one batch, or waits a moment. After an error, the supply is ahead of the destination.
     pub fn step(&mut self) -> Flow {
         let batch = self.supply.next(&mut self.writer.position)?;
-        let (reached_ms, old_state) = (batch.reached_ms.or(self.reached_ms), self.writer.record().state);
+        let reached_ms = batch.reached_ms.or(self.reached_ms);
+        let old_state = self.writer.record().state;
         let state = if reached_ms.is_some() { CopyState::Following } else { old_state };
         if !batch.steps.is_empty() || state != old_state || self.written_at.elapsed() >= IDLE_TIME {
             self.writer.write(&batch.steps, state, reached_ms)?;
@@ -84,7 +86,8 @@ impl<'a> Follower<'a> {
             self.written_at = Instant::now();
         }
         let is_first = self.reached_ms.is_none() && reached_ms.is_some();
-        (self.reached_ms, self.has_open_spans) = (reached_ms, batch.has_open_spans);
+        self.reached_ms = reached_ms;
+        self.has_open_spans = batch.has_open_spans;
         self.count(&batch.steps);
         self.show_progress(is_first);
         let Some(trouble) = self.supply.trouble() else {
@@ -97,18 +100,20 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    fn count(&mut self, steps: &[Step]) {
-        let is_write =
-            |step: &&Step| !matches!(step.command.id, CommandId::Del | CommandId::Unlink | CommandId::Hdel);
+    fn count(&mut self, steps: &[DestinationCommand]) {
+        let is_write = |step: &&DestinationCommand| {
+            !matches!(step.command.id, CommandId::Del | CommandId::Unlink | CommandId::Hdel)
+        };
         self.writes += steps.iter().filter(is_write).count() as u64;
         self.progress.1 += steps.len() as u64;
         if let Some(changed) = &mut self.changed {
-            steps.iter().flat_map(Step::keys).for_each(|key| changed.add(key));
+            steps.iter().flat_map(DestinationCommand::keys).for_each(|key| changed.add(key));
         }
     }
 
     fn show_progress(&mut self, is_first: bool) {
-        let (elapsed, steps) = (self.progress.0.elapsed(), self.progress.1);
+        let elapsed = self.progress.0.elapsed();
+        let steps = self.progress.1;
         if !is_first && elapsed < if steps > 0 { PROGRESS_TIME } else { IDLE_PROGRESS_TIME } {
             return;
         }

@@ -22,7 +22,8 @@ const LOOK_TIME: Duration = Duration::from_millis(50);
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The wait for the last answer after the destination has opened.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(5);
-/// The time of a standby that does not advance for this long has reached the last write that it can get.
+/// If the time of a standby's data does not advance for this long, the standby has the last write that it can
+/// get.
 const STANDSTILL_TIME: Duration = Duration::from_millis(1500);
 /// The time in which a source that still works replies.
 const SOURCE_LIMIT: Duration = Duration::from_secs(1);
@@ -38,8 +39,10 @@ const CLUSTER_DOWN: &[u8; 12] = b"-CLUSTERDOWN";
 pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     require_following(writer, "")?;
-    let (mut request, mut shown) = (Request { id: new_token(), beat: 0, options }, 0);
-    let (mut last, mut opened_at) = ((writer.record().sequence, Instant::now()), None);
+    let mut request = Request { id: new_token(), beat: 0, options };
+    let mut shown = 0;
+    let mut last = (writer.record().sequence, Instant::now());
+    let mut opened_at = None;
     loop {
         request.beat += 1;
         let status = writer.persist(|destination| {
@@ -79,7 +82,8 @@ pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator
     }
 }
 
-/// Ends the switch of a silent copy, so that it cannot finish later. Returns `Ok` only if it has just opened the destination.
+/// Ends the switch of a silent copy, so that it cannot finish later.
+/// Returns `Ok` only if it has just opened the destination.
 fn withdraw(writer: &mut Writer) -> Outcome {
     writer.persist(|destination| {
         destination.leave_note(Note::Request, "").and_then(|()| destination.claim(true))
@@ -118,7 +122,8 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
             operator.print("The search indexes are still being built. Their queries wait until then.");
         }
         if !await_standstill(writer)? || writer.position.loss.is_none() && source_answers(writer) {
-            let (source, name) = (&writer.peer, writer.name());
+            let source = &writer.peer;
+            let name = writer.name();
             return Err(refusal(format!(
                 "The source {source} still works, at least in part. If all of it does, `shoal copy switch {name}` loses no write. \
                  Otherwise keep the clients away from it, and add --force."
@@ -134,7 +139,8 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
         writer.open_for_clients(&[]).map(|()| is_complete)
     })?;
     writer.destination.forget_notes()?;
-    let (name, record) = (writer.name(), writer.record());
+    let name = writer.name();
+    let record = writer.record();
     operator.print(&format!("{name} is open."));
     if is_complete {
         let age = seconds_text(writer.lag().as_millis() as u64);
@@ -206,7 +212,8 @@ fn change<T>(writer: &mut Writer, mut work: impl FnMut(&mut Writer) -> Flow<T>) 
 }
 
 fn require_following(writer: &Writer, advice: &str) -> Outcome {
-    let (name, record) = (writer.name(), writer.record());
+    let name = writer.name();
+    let record = writer.record();
     let text = match record.state {
         _ if !writer.stored.is_agreed => format!("A shard of {name} has lost a part of the copy."),
         CopyState::Following => return Ok(()),
@@ -227,7 +234,8 @@ fn require_whole(writer: &Writer, advice: &str) -> Outcome {
     writer.position.fault.as_ref().map(lack).map_or(Ok(()), Err)
 }
 
-/// Whether a server of the source replies, also with an error, unless its cluster is down. It gets no password.
+/// Whether a server of the source replies, also with an error, unless its cluster is down.
+/// It gets no password.
 fn source_answers(writer: &Writer) -> bool {
     let answers = |address: Address| {
         let mut reply = [0; CLUSTER_DOWN.len()];
@@ -248,7 +256,8 @@ fn source_answers(writer: &Writer) -> bool {
 /// Lets a running copy apply what it has read. Returns false if the source has answered it meanwhile.
 fn await_standstill(writer: &mut Writer) -> Outcome<bool> {
     let began_ms = writer.stored.status.clock_ms(uptime_ms());
-    let (began_at, mut last) = (Instant::now(), (writer.record().time_ms, Instant::now()));
+    let began_at = Instant::now();
+    let mut last = (writer.record().time_ms, Instant::now());
     while last.1.elapsed() < STANDSTILL_TIME && began_at.elapsed() < RETRY_TIME {
         std::thread::sleep(LOOK_TIME);
         let time_ms = writer.persist(|destination| destination.glance())?.record.time_ms;

@@ -26,16 +26,17 @@ pub(super) struct Position {
     pub source: Vec<Fingerprint>,
     /// Some nodes or Sentinels of the source, because the one that the user has named can fail.
     pub addresses: Vec<String>,
-    /// One more than that of the source. Of two open sites that were copies of each other, the higher one was opened last.
+    /// One more than that of the source. Of two open sites that were copies of each other, the higher one was
+    /// opened last.
     pub generation: u64,
     /// The digest of a pool's placement.
     pub placement: u64,
     pub choice: Choice,
     /// It is empty until the snapshots have arrived, and while the source is read with SCAN.
-    pub streams: Vec<Place>,
+    pub streams: Vec<StreamPosition>,
     /// Without streams, the data have come from these places. They cannot be continued.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub points: Vec<Place>,
+    pub points: Vec<StreamPosition>,
     pub sizes: Vec<Size>,
     /// The source has lost data, and the user must decide. The text describes the loss.
     pub loss: Option<String>,
@@ -60,17 +61,18 @@ pub(super) struct Position {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MinReplicas(pub BTreeMap<String, u64>);
 
-/// The place in the stream of one shard.
+/// The position of the copy in the replication stream of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Place {
+pub(super) struct StreamPosition {
     pub part: usize,
     pub replication_id: String,
     pub is_of_cluster: bool,
     /// The offset of the last applied byte, and the database that is selected there.
     pub offset: u64,
     pub database: u64,
-    /// The offset of the last applied change, and that offset at least a minute before. A snapshot and new slots count as changes.
+    /// The offset of the last applied change, and that offset at least a minute before.
+    /// A snapshot and new slots count as changes.
     pub changed: u64,
     pub changed_earlier: u64,
     /// The primary has no backlog, so its offset does not count its changes.
@@ -136,7 +138,7 @@ impl Process {
         }
     }
 
-    /// Whether a restart or a failover has come between both.
+    /// Whether a restart or a failover has replaced the process `before` with this one.
     pub fn replaces(self, before: Self) -> bool {
         before.run != 0 && self.run != before.run
     }
@@ -156,7 +158,8 @@ impl Position {
 
     /// The position for a new beginning. It keeps the facts about the destination.
     pub fn emptied(&self) -> Self {
-        let (own_min_replicas, own_libraries) = (self.own_min_replicas.clone(), self.own_libraries.clone());
+        let own_min_replicas = self.own_min_replicas.clone();
+        let own_libraries = self.own_libraries.clone();
         Self {
             generation: self.generation,
             own_min_replicas,
@@ -214,17 +217,17 @@ impl Position {
 }
 
 impl MinReplicas {
-    /// A server that has joined since then gets the lowest value.
+    /// The stored value for a server. A server that has joined later gets the lowest stored value.
     pub fn of(&self, address: &Address) -> u64 {
         self.0.get(&address.to_string()).or(self.0.values().min()).copied().unwrap_or(0)
     }
 }
 
-impl Place {
-    /// A place without an offset, in the stream of a shard whose slots rest.
+impl StreamPosition {
+    /// A position without an offset, in the stream of a shard whose slots are not moving.
     pub fn of_shard(shard: &Shard, is_marked: bool) -> Self {
-        let marked =
-            shard.slots.clone().filter(|_| is_marked).map(|own| Holding { own, ..Holding::default() });
+        let marked_slots = if is_marked { shard.slots.clone() } else { None };
+        let marked = marked_slots.map(|own| Holding { own, ..Holding::default() });
         Self {
             part: shard.part,
             is_of_cluster: shard.slots.is_some(),
@@ -234,7 +237,7 @@ impl Place {
         }
     }
 
-    /// The same place at the beginning of a stream, with all data before this offset.
+    /// The same position at the beginning of a stream, with all data before this offset.
     pub fn at(self, replication_id: String, offset: u64) -> Self {
         Self { replication_id, offset, changed: offset, ..self }
     }
@@ -273,7 +276,7 @@ impl Counted {
                 .is_none_or(|marked| marked.own.contains(slot) || marked.importing.contains(slot))
     }
 
-    /// Those of these slots that the shard owns at this place of its stream, as far as the stream shows that.
+    /// The subset of `slots` that the shard owns at this position, as far as its stream shows that.
     pub fn owned(&self, slots: &SlotRanges) -> SlotRanges {
         let is_own = |slot| self.marked.as_ref().is_none_or(|marked| marked.own.contains(slot));
         slots.iter().filter(|&slot| is_own(slot) && !self.imported.contains(slot)).collect()
@@ -287,8 +290,8 @@ mod tests {
     #[test]
     fn slots_without_a_place_have_an_unknown_origin() {
         let slots = |text: &str| SlotRanges::parse(text.as_bytes()).unwrap();
-        let place =
-            Place { is_of_cluster: true, held: slots("0-8"), ..Place::default() }.at("a".repeat(40), 70);
+        let place = StreamPosition { is_of_cluster: true, held: slots("0-8"), ..StreamPosition::default() }
+            .at("a".repeat(40), 70);
         let mut position = Position {
             streams: vec![place],
             sizes: vec![Size { slots: slots("0-9"), keys: 5, ..Size::default() }],

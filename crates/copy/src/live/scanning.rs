@@ -2,10 +2,10 @@
 //!
 //! A *pass* lists the keys of both sides. It repairs what a lost connection has missed.
 
-use super::batch::{Batch, Flow, Halt, Step, Supply};
+use super::batch::{Batch, DestinationCommand, Flow, Halt, Supply};
 use super::definitions;
 use super::libraries;
-use super::look::Look;
+use super::look::SourceState;
 use super::notices::warn;
 use super::position::Position;
 use crate::choice::{Choice, Key};
@@ -65,20 +65,21 @@ pub(super) struct Scanning {
     surveyed_at: Instant,
     /// The retries of the source when the listeners began.
     retries: u64,
-    /// Since the last pass began, a primary has turned its events off or has run commands without events. So the data are only as new as that pass.
+    /// Since the last pass began, a primary has turned its events off or has run commands without events.
+    /// So the data are only as new as that pass.
     is_deaf: bool,
     pass_began_ms: u64,
-    /// The numbers of such calls at the last survey.
+    /// The numbers of flushes, of writes without events, and of changes of libraries at the last survey.
     flushes: u64,
     silent_writes: u64,
     library_changes: Option<u64>,
 }
 
-/// What the primaries show in one survey.
+/// The answers of the primaries in one survey.
 struct Answers {
-    look: Look,
+    look: SourceState,
     lacks_events: bool,
-    /// The numbers of such calls so far.
+    /// The numbers of writes without events, of flushes, and of changes of libraries so far.
     silent_writes: u64,
     flushes: u64,
     library_changes: u64,
@@ -92,14 +93,15 @@ struct Events {
     has_gap: bool,
 }
 
-/// The steps that give keys their present values. The keys of a database should be together. A series comes with those that its
-/// rules connect with it, unless they are not chosen.
-pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome<Vec<Step>> {
+/// The steps that give keys their present values. The keys of a database should be together.
+/// A series comes with those that its rules connect with it, unless they are not chosen.
+pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome<Vec<DestinationCommand>> {
     let mut steps = fetch_values(source, keys)?;
-    let (mut known, mut rule_steps) = (BTreeSet::from_iter(keys.iter().cloned()), Vec::new());
+    let mut known = BTreeSet::from_iter(keys.iter().cloned());
+    let mut rule_steps = Vec::new();
     let mut checked = 0;
     while checked < steps.len() {
-        let has_series = |step: &&Step| rules::is_series(step.call.words.request().argument(3));
+        let has_series = |step: &&DestinationCommand| rules::is_series(step.call.words.request().argument(3));
         let series = Vec::from_iter(steps[checked..].iter().filter(has_series));
         let mut linked = Vec::new();
         for together in series.chunk_by(|one, other| one.call.database == other.call.database) {
@@ -121,31 +123,31 @@ pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome
 }
 
 /// The step that creates a rule, if the payload of RESTORE lacks it.
-fn missing_rule(restore: &Step, rule: &[Vec<u8>; 5]) -> Option<Step> {
+fn missing_rule(restore: &DestinationCommand, rule: &[Vec<u8>; 5]) -> Option<DestinationCommand> {
     let words = &restore.call.words;
     let words = (!rules::has_links(words.get(3))).then(|| [b"TS.CREATERULE".as_slice(), words.get(1)])?;
     let words = Vec::from_iter(words.into_iter().chain(rule.iter().map(Vec::as_slice)));
-    Some(Step::new(Command::lookup(words[0])?, SlotCommand::new(restore.call.database, &words)))
+    Some(DestinationCommand::new(Command::lookup(words[0])?, SlotCommand::new(restore.call.database, &words)))
 }
 
-fn fetch_values(source: &mut Side, keys: &[Key]) -> Outcome<Vec<Step>> {
+fn fetch_values(source: &mut Side, keys: &[Key]) -> Outcome<Vec<DestinationCommand>> {
     let question =
         &mut Dumps::new(|Dump { payload, expiry }| (payload.to_vec(), expiry.map_or(0, |expiry| expiry.0)));
     let mut steps = Vec::new();
     for together in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|keys| keys.chunks(READ_TOGETHER)) {
-        let (database, names) =
-            (together[0].0, Vec::from_iter(together.iter().map(|(_, name)| name.as_slice())));
+        let database = together[0].0;
+        let names = Vec::from_iter(together.iter().map(|(_, name)| name.as_slice()));
         for (name, value) in names.iter().zip(source.ask(question, database, &names)?) {
             steps.push(match value {
                 Some((payload, expiry_ms)) => {
                     let expiry = expiry_ms.to_string();
-                    Step::of(
+                    DestinationCommand::of(
                         CommandId::Restore,
                         database,
                         &[b"RESTORE", name, expiry.as_bytes(), &payload, b"REPLACE", b"ABSTTL"],
                     )
                 }
-                None => Step::of(CommandId::Unlink, database, &[b"UNLINK", name]),
+                None => DestinationCommand::of(CommandId::Unlink, database, &[b"UNLINK", name]),
             });
         }
     }
@@ -225,11 +227,12 @@ fn calls(source: &mut Side, names: &[&str]) -> Outcome<u64> {
 }
 
 impl Answers {
-    /// After a failure, all questions must be asked again. Otherwise the look could be of a process that has ended.
+    /// Asks the primaries. After a failure, all questions must be asked again. Otherwise `look` could
+    /// describe a process that has ended.
     fn of(source: &mut Side) -> Outcome<Self> {
         source.survey()?;
         Ok(Self {
-            look: Look::at(source)?,
+            look: SourceState::at(source)?,
             lacks_events: lacks_events(source)?,
             silent_writes: calls(source, &silent_write_names())?,
             flushes: calls(source, &FLUSHES)?,
@@ -240,7 +243,8 @@ impl Answers {
 
 impl Scanning {
     pub fn new(topologies: [&Topology; 2], choice: &Choice, operator: &Operator) -> Self {
-        let (sides, now) = (topologies.map(|topology| Side::of_primaries(topology.clone())), Instant::now());
+        let sides = topologies.map(|topology| Side::of_primaries(topology.clone()));
+        let now = Instant::now();
         let (shards, events, taken, pass, retries, is_deaf, pass_began_ms, flushes) = Default::default();
         Self {
             sides,
@@ -275,13 +279,15 @@ impl Scanning {
         self.is_deaf |= std::mem::replace(&mut self.silent_writes, silent_writes) != silent_writes;
         let library_changes = Some(answers.library_changes);
         let has_flushed = std::mem::replace(&mut self.flushes, flushes) != flushes;
-        let (has_gap, source) =
-            (self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none(), &mut self.sides[0]);
+        let has_gap = self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none();
+        let source = &mut self.sides[0];
         if source.serving() != self.shards || has_gap {
             if !position.is_of(source.fingerprints()) {
                 return Err(Halt::Lost("the source has other data now".to_owned()));
             }
-            (self.shards, self.events, self.retries) = (source.serving(), Arc::default(), source.retries());
+            self.shards = source.serving();
+            self.events = Arc::default();
+            self.retries = source.retries();
             ask_for_events(source)?;
             for shard in &self.shards {
                 let access = &source.topology.parts[shard.part].access;
@@ -295,7 +301,8 @@ impl Scanning {
                 let events = Arc::downgrade(&self.events);
                 spawn("listener", move || listen(client, &events))?;
             }
-            (self.is_deaf, self.pass_began_ms) = (source.persist(lacks_events)?, uptime_ms());
+            self.is_deaf = source.persist(lacks_events)?;
+            self.pass_began_ms = uptime_ms();
             self.pass = Some((0, Scan::new(source, &self.choice)));
             self.library_changes = None;
         }
@@ -345,7 +352,8 @@ impl Supply for Scanning {
             if self.pass.is_none() {
                 std::thread::sleep(IDLE_PAUSE);
             }
-            let (at_ms, dirty) = (uptime_ms(), std::mem::take(&mut open(&self.events).dirty));
+            let at_ms = uptime_ms();
+            let dirty = std::mem::take(&mut open(&self.events).dirty);
             let databases = self.sides[0].topology.databases;
             let keys =
                 dirty.into_iter().filter_map(|(database, key)| Some((databases.at_clients(database)?, key)));
@@ -362,7 +370,7 @@ impl Supply for Scanning {
             }
         }
         if !batch.steps.is_empty() {
-            advance(position, self.sides[0].persist(Look::at)?)?;
+            advance(position, self.sides[0].persist(SourceState::at)?)?;
         }
         if self.sides[0].retries() != self.retries {
             // These keys can have come from several processes. The pass of the next survey reads them again.
@@ -376,8 +384,9 @@ impl Supply for Scanning {
     }
 }
 
-/// Moves the position to a look, if each of its streams continues there. Slots can move between these streams.
-fn advance(position: &mut Position, mut look: Look) -> Flow {
+/// Moves the position to a look, if each of its streams continues there.
+/// Slots can move between these streams.
+fn advance(position: &mut Position, mut look: SourceState) -> Flow {
     look.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
     if !matches!(judge(&Held::Data(position.origins()), &look.primaries), Ruling::Replace(_)) {
         return Err(Halt::Lost("a primary of the source has another stream now".to_owned()));

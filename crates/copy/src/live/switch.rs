@@ -1,6 +1,6 @@
 //! Carries out the steps of a [`Switch`], while the copy follows.
 
-use super::batch::{Filter, Flow, Halt, Step};
+use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::destination::{Destination, Note};
 use super::fence::Fence;
 use super::follower::{Changed, Follower};
@@ -43,19 +43,19 @@ struct Switcher<'a, 'b> {
     paused_at: Option<Instant>,
 }
 
-/// The things that one step leaves for a later one.
+/// The results that one step keeps for a later step.
 struct Product {
     verification: Verification,
-    /// The writer for the way back.
+    /// The writer for a rollback, which copies from the destination to the source.
     back: Option<Writer>,
-    /// It waits here until the switch is noted.
+    /// The fence stays here until the destination has stored the note about the switch.
     fence: Option<Fence>,
     /// The uptime before the pause.
     paused_ms: u64,
     /// The number of writes after the first drain.
     writes: u64,
     /// The steps of the batch that opens the destination.
-    libraries: Vec<Step>,
+    libraries: Vec<DestinationCommand>,
 }
 
 /// Returns `None` if the switch has failed, and the copy continues.
@@ -185,7 +185,8 @@ impl Switcher<'_, '_> {
 
     /// Refuses what cannot work, before anything changes. Returns the writer for the way back.
     fn check(&mut self, sides: &mut [Side; 2]) -> Switching<Option<Writer>> {
-        let (options, Filter { choice, topology }) = (self.request.0.options, self.filter);
+        let options = self.request.0.options;
+        let Filter { choice, topology } = self.filter;
         self.require_same_pool()?;
         let [source, destination] = sides;
         let leaves_keys = !choice.is_everything() || plan::has_unreachable_keys(source)?;
@@ -196,9 +197,8 @@ impl Switcher<'_, '_> {
             ));
         }
         // Redis 7.0 needs that setting, and cannot hold these times in any case.
-        if let Some(text) = hidden_expiry(source)?
-            .or(hidden_expiry(destination)?)
-            .filter(|_| !self.writer().destination.is_foreign())
+        if let Some(text) = hidden_expiry(source)?.or(hidden_expiry(destination)?)
+            && !self.writer().destination.is_foreign()
         {
             return Err(refusal(&text));
         }
@@ -299,7 +299,8 @@ impl Switcher<'_, '_> {
     }
 
     fn correct_definitions(&mut self, verification: &mut Verification) -> Switching {
-        let (own, choice) = (self.writer().position.own_definitions.clone(), self.filter.choice.clone());
+        let own = self.writer().position.own_definitions.clone();
+        let choice = self.filter.choice.clone();
         let steps = verification.beside(self, move |sides| definitions::corrections(sides, &choice, &own))?;
         if !steps.is_empty() {
             self.writer().write(&steps, CopyState::Following, None)?;
@@ -308,17 +309,19 @@ impl Switcher<'_, '_> {
     }
 
     /// Returns the steps that must wait for the opening, because a closed Redis takes no library.
-    fn correct_libraries(&mut self, verification: &mut Verification) -> Switching<Vec<Step>> {
+    fn correct_libraries(&mut self, verification: &mut Verification) -> Switching<Vec<DestinationCommand>> {
         let own = self.writer().position.own_libraries.clone();
         let steps = verification.beside(self, move |sides| libraries::corrections(sides, &own))?;
         if steps.is_empty() || self.writer().destination.is_foreign() {
             return Ok(steps);
         }
         self.writer().write(&steps, CopyState::Following, None)?;
-        match self.writer().refused_library.take().filter(|_| !self.request.0.options.is_forced) {
-            Some(text) => Err(refusal(&format!("{text}\n--force switches without it."))),
-            None => Ok(Vec::new()),
+        if let Some(text) = self.writer().refused_library.take()
+            && !self.request.0.options.is_forced
+        {
+            return Err(refusal(&format!("{text}\n--force switches without it.")));
         }
+        Ok(Vec::new())
     }
 
     fn require_same_pool(&self) -> Switching {
@@ -330,7 +333,8 @@ impl Switcher<'_, '_> {
 
     /// Makes the source follow the destination, from the present end of its streams.
     fn reverse(&mut self, mut back: Writer) -> Switching {
-        let (writer, began_ms) = (&mut *self.follower.writer, uptime_ms());
+        let writer = &mut *self.follower.writer;
+        let began_ms = uptime_ms();
         let streams = writer.destination.origins()?;
         back.retry_time = Some(DRAIN_LIMIT);
         back.destination.claim(true)?;
@@ -350,12 +354,14 @@ impl Switcher<'_, '_> {
     }
 
     /// After an error, only the destination knows whether it is open. So the source stays closed.
-    fn open_destination(mut self, libraries: &[Step], paused_ms: u64) -> Flow<End> {
+    fn open_destination(mut self, libraries: &[DestinationCommand], paused_ms: u64) -> Flow<End> {
         self.writer().position.is_reversed = self.request.0.options.reverses;
         self.writer().open_for_clients(libraries)?;
         self.writer().refused_library.take().iter().for_each(|text| self.say(text));
-        let (name, source) = (self.writer().name().to_owned(), &self.filter.topology.name);
-        let (pause, options) = (seconds_text(uptime_ms() - paused_ms), self.request.0.options);
+        let name = self.writer().name().to_owned();
+        let source = &self.filter.topology.name;
+        let pause = seconds_text(uptime_ms() - paused_ms);
+        let options = self.request.0.options;
         let Some(mut fence) = self.fence.take() else {
             self.say(&format!(
                 "{name} is open. {source} was not closed, so start the writers only at {name}."
@@ -441,7 +447,7 @@ impl Switcher<'_, '_> {
     fn say(&mut self, line: &str) {
         tell(&self.writer().operator, line);
         self.answer.lines.push(line.to_owned());
-        // A note would lengthen the pause.
+        // Writing the answer to the destination would lengthen the pause of the clients.
         if self.fence.is_none() {
             self.leave_answer();
         }
@@ -455,7 +461,8 @@ impl Switcher<'_, '_> {
         self.leave_answer();
     }
 
-    /// The command also reads the record, so it ends without an answer too.
+    /// Stores the answer for `shoal copy switch` at the destination. An error is ignored, because that
+    /// command also reads the record, and so ends even without an answer.
     fn leave_answer(&mut self) {
         _ = self.follower.writer.destination.leave_note(Note::Answer, &mail::text(&self.answer));
     }
@@ -481,8 +488,8 @@ impl Following for Switcher<'_, '_> {
             self.request =
                 (request.ok_or_else(|| refusal("`shoal copy switch` was interrupted."))?, Instant::now());
         }
-        if let Some(fence) =
-            self.fence.as_mut().filter(|_| self.paused_at.is_some_and(|at| at.elapsed() >= RENEWAL_TIME))
+        if let Some(fence) = &mut self.fence
+            && self.paused_at.is_some_and(|at| at.elapsed() >= RENEWAL_TIME)
         {
             fence.pause()?;
             self.paused_at = Some(Instant::now());

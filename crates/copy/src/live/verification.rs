@@ -1,6 +1,6 @@
 //! The comparisons of a switch. Each runs in another thread, while the copy follows.
 
-use super::batch::{Halt, Step};
+use super::batch::{DestinationCommand, Halt};
 use super::follower::Changed;
 use super::scanning::fetch;
 use crate::choice::{Choice, Key};
@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 /// The maximum number of keys that a switch copies again.
 const DIFFERENT_MAX: usize = 100_000;
-/// The changed keys are compared under writes until this few are left, but at most this often.
+/// While clients still write, the changed keys are compared again until only this many are left, but at most
+/// `ROUNDS_MAX` times.
 const FEW_KEYS: usize = 2000;
 const ROUNDS_MAX: usize = 5;
 /// The time of the pause that changed keys may take, if their changes were applied exactly.
@@ -95,7 +96,8 @@ impl Verification {
         self.sides = Some(sides);
     }
 
-    /// Compares all keys under writes, and then those that have changed meanwhile. Returns the number of all keys.
+    /// Compares all keys under writes, and then those that have changed meanwhile.
+    /// Returns the number of all keys.
     pub fn prepare(&mut self, copy: &mut dyn Following) -> Switching<u64> {
         copy.take_changed();
         let choice = self.choice.clone();
@@ -114,20 +116,26 @@ impl Verification {
         Ok(self.found.insert(found).compared)
     }
 
-    /// The source must be paused, and the destination must have all its writes. Without `is_exact`, any changed key can differ.
+    /// The source must be paused, and the destination must have all its writes.
+    /// Without `is_exact`, any changed key can differ.
     pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
         self.take_changed(copy);
-        let (found, choice) =
-            (self.found.take().filter(|_| is_exact || !self.has_unknown), self.choice.clone());
-        let (unsettled, has_unknown) =
-            (Vec::from_iter(std::mem::take(&mut self.unsettled)), self.has_unknown);
+        let mut found = self.found.take();
+        if !is_exact && self.has_unknown {
+            found = None;
+        }
+        let choice = self.choice.clone();
+        let unsettled = Vec::from_iter(std::mem::take(&mut self.unsettled));
+        let has_unknown = self.has_unknown;
         self.beside(copy, move |sides| {
-            let (began_at, is_prepared) = (Instant::now(), found.is_some());
+            let began_at = Instant::now();
+            let is_prepared = found.is_some();
             let found = found.map_or_else(|| compare_all(sides, choice, Duration::ZERO), Ok)?;
             let mut compared = if is_prepared { found.different.len() as u64 } else { found.compared };
             let mut different = Vec::from_iter(found.different);
             let mut has_skipped = is_prepared && has_unknown;
-            let mut rest = unsettled.chunks(READ_TOGETHER).filter(|_| is_prepared).peekable();
+            let to_compare = if is_prepared { unsettled.as_slice() } else { &[] };
+            let mut rest = to_compare.chunks(READ_TOGETHER).peekable();
             while let Some(keys) = rest.next_if(|_| !is_exact || began_at.elapsed() < PAUSED_TIME) {
                 let chosen = if is_exact { without_large(&mut sides[1], keys)? } else { keys.to_vec() };
                 different.extend(differing(sides, &chosen)?);
@@ -142,7 +150,11 @@ impl Verification {
     }
 
     /// The steps that give these keys the values of the source.
-    pub fn repairs(&mut self, copy: &mut dyn Following, keys: Vec<Key>) -> Switching<Vec<Step>> {
+    pub fn repairs(
+        &mut self,
+        copy: &mut dyn Following,
+        keys: Vec<Key>,
+    ) -> Switching<Vec<DestinationCommand>> {
         let choice = self.choice.clone();
         self.beside(copy, move |[source, _]| fetch(source, &choice, &keys))
     }
@@ -157,14 +169,16 @@ impl Verification {
         self.has_unknown |= changed.is_incomplete;
     }
 
-    /// Does work in another thread, while the copy follows. After an error of the copy, the thread ends by itself.
+    /// Does work in another thread, while the copy follows.
+    /// After an error of the copy, the thread ends by itself.
     pub fn beside<T: Send + 'static>(
         &mut self,
         copy: &mut dyn Following,
         work: impl FnOnce(&mut [Side; 2]) -> Outcome<T> + Send + 'static,
     ) -> Switching<T> {
         let ended = || ErrorKind::Local.error("The comparison has ended without a result.");
-        let (mut sides, (sender, receiver)) = (self.sides.take().ok_or_else(ended)?, mpsc::sync_channel(1));
+        let mut sides = self.sides.take().ok_or_else(ended)?;
+        let (sender, receiver) = mpsc::sync_channel(1);
         spawn("compare", move || {
             let result = work(&mut sides);
             _ = sender.send((sides, result));
@@ -183,13 +197,15 @@ impl Verification {
     }
 }
 
-/// The switch corrects the libraries in any case.
+/// Compares all keys. Differences of libraries are ignored, because the switch corrects them in any case.
 fn compare_all(sides: &mut [Side; 2], choice: Choice, wait: Duration) -> Outcome<Found> {
-    let (options, mut found) =
-        (CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO }, Found::default());
+    let options = CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO };
+    let mut found = Found::default();
     let mut see = |Finding { database, name, difference, .. }| {
         let is_kept = difference.is_some() && found.different.len() <= DIFFERENT_MAX;
-        found.different.extend(database.filter(|_| is_kept).map(|database| (database, name)));
+        if is_kept && let Some(database) = database {
+            found.different.insert((database, name));
+        }
     };
     let summary = compare::everything(sides, &options, &Operator::default(), &mut see)?;
     if found.different.len() > DIFFERENT_MAX {

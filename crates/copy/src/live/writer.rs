@@ -1,6 +1,6 @@
 //! Owns the record of a destination, and repeats each batch until it is stored once.
 
-use super::batch::{Flow, Halt, Step};
+use super::batch::{DestinationCommand, Flow, Halt};
 use super::destination::{Change, Committed, Destination, Stored};
 use super::fence::Fence;
 use super::notices::{Troubles, warn};
@@ -22,14 +22,15 @@ pub(super) struct Writer {
     pub destination: Destination,
     /// As of the last read or batch.
     pub stored: Stored,
-    /// The next batch stores these two.
+    /// The next batch stores `position` and `peer`.
     pub position: Position,
     pub peer: String,
     /// The time for which a batch is repeated. `None` has no end.
     pub retry_time: Option<Duration>,
     /// Describes a library that the last batch could not load.
     pub refused_library: Option<String>,
-    /// The last uptime that a batch has reached, and its time. Each conversion would give a slightly different one.
+    /// The last uptime that a batch has reached, and its time.
+    /// Each conversion would give a slightly different one.
     reached: Option<(u64, u64)>,
     troubles: Troubles,
 }
@@ -40,10 +41,11 @@ pub(super) fn can_pass(error: &Error) -> bool {
 }
 
 impl Writer {
-    /// The side must have had a survey.
+    /// Call [`Side::survey`] first, so that the side knows its primaries.
     pub fn open(side: Side, operator: &Operator) -> Outcome<Self> {
         let (stored, position, peer) = Default::default();
-        let (destination, troubles) = (Destination::open(side)?, Troubles::new(operator));
+        let destination = Destination::open(side)?;
+        let troubles = Troubles::new(operator);
         Ok(Self {
             operator: operator.clone(),
             destination,
@@ -72,12 +74,13 @@ impl Writer {
 
     pub fn read(&mut self) -> Outcome {
         self.stored = self.persist(Destination::read)?;
-        (self.position, self.peer) = (Position::of(self.record())?, self.record().peer.clone());
+        self.position = Position::of(self.record())?;
+        self.peer = self.record().peer.clone();
         Ok(())
     }
 
     /// Applies the steps. With them, the data have the source's writes up to the uptime `reached_ms`.
-    pub fn write(&mut self, steps: &[Step], state: CopyState, reached_ms: Option<u64>) -> Flow {
+    pub fn write(&mut self, steps: &[DestinationCommand], state: CopyState, reached_ms: Option<u64>) -> Flow {
         let old = self.record().clone();
         self.reached.take_if(|(last_ms, _)| reached_ms != Some(*last_ms));
         let time_ms = reached_ms.map_or(old.time_ms, |reached_ms| {
@@ -105,7 +108,8 @@ impl Writer {
         match committed {
             Ok(Committed::Done { before, fault }) => {
                 self.stored = before;
-                (self.stored.status.record, self.stored.is_agreed) = (record, true);
+                self.stored.status.record = record;
+                self.stored.is_agreed = true;
                 fault.map_or(Ok(()), |fault| self.see_fault(&fault))
             }
             Ok(Committed::Other(found)) if found.has(&record) => {
@@ -124,7 +128,8 @@ impl Writer {
         }
     }
 
-    /// Stores the position without changing keys. If a shard has lost batches, no process may continue from it.
+    /// Stores the position without changing keys.
+    /// If a shard has lost batches, no process may continue from it.
     pub fn write_position(&mut self) -> Flow {
         if self.stored.is_agreed {
             return self.write(&[], self.record().state, None);
@@ -140,7 +145,7 @@ impl Writer {
     }
 
     /// Lets clients write, after these last steps.
-    pub fn open_for_clients(&mut self, steps: &[Step]) -> Flow {
+    pub fn open_for_clients(&mut self, steps: &[DestinationCommand]) -> Flow {
         self.position.is_switching = false;
         self.write(steps, CopyState::Open, None)?;
         if self.destination.is_foreign() {

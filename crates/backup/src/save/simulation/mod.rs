@@ -1,11 +1,13 @@
-//! Runs the logic of backups with clocks that jump, primaries that pause or lose their keys, writers that are killed, stopped or
-//! doubled, and a store that fails or loses objects. Each restore must be right, or refuse.
+//! Runs the logic of backups with clocks that jump, primaries that pause or lose their keys, writers that are
+//! killed, stopped or doubled, and a store that fails or loses objects. Each restore must be right, or
+//! refuse.
 //!
 //! ```text
 //!  Primary ─▶ Writer: the shipped decisions ─▶ MemoryStore ─▶ the shipped restore ─▶ checks
 //! ```
 //!
-//! `SHOAL_BACKUP_SEEDS=0..500 cargo test -p shoal-backup simulation` runs other seeds. A failure prints its seed and its events.
+//! `SHOAL_BACKUP_SEEDS=0..500 cargo test -p shoal-backup
+//! simulation` runs other seeds. A failure prints its seed and its events.
 
 mod checks;
 mod primary;
@@ -66,7 +68,8 @@ enum Ending {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let (mut rng, store) = (Rng::new(seed), MemoryStore::default());
+        let mut rng = Rng::new(seed);
+        let store = MemoryStore::default();
         Self {
             has_right_majority: rng.chance(2, 3),
             has_vandal: rng.chance(1, 3),
@@ -146,7 +149,8 @@ impl World {
         }
         let length_ms =
             *self.rng.choose(&[1000, 4000, 15_000, 45_000]).unwrap() + self.rng.below(20) * TICK_MS;
-        let (end_ms, shard) = (self.now_ms + length_ms, self.rng.index(2));
+        let end_ms = self.now_ms + length_ms;
+        let shard = self.rng.index(2);
         let is_open = |ending| self.endings.iter().any(|(_, open)| *open == ending);
         let text = match self.rng.below(12) {
             0..=2 if !is_open(Ending::ClockErrors) => {
@@ -169,7 +173,8 @@ impl World {
                 format!("the store is {health:?}")
             }
             5 | 6 => {
-                (self.writers[0], self.restart_ms) = (None, end_ms);
+                self.writers[0] = None;
+                self.restart_ms = end_ms;
                 "the writer is killed".to_owned()
             }
             7 => {

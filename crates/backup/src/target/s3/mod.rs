@@ -1,7 +1,7 @@
 //! A target in S3, through the crate `object_store`. It reads the variables that begin with `AWS_`.
 //!
-//! This module has its own retries and time limits. Those of the library count from the start of a request, so they end a transfer
-//! that is only slow, and they repeat a request that the server does not implement.
+//! This module has its own retries and time limits. Those of the library count from the start of a request,
+//! so they end a transfer that is only slow, and they repeat a request that the server does not implement.
 
 use super::{Sink, Store, TargetOptions, credentials};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -34,7 +34,8 @@ const DELETIONS_MAX: usize = 1000;
 const SINGLE_DELETIONS_MAX: usize = 20;
 /// The time for a reply, or for the next piece of one.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
-/// A request gets the time to send its bytes at this rate. Each timeout halves the rate, down to the second one.
+/// A request gets the time to send its bytes at this rate.
+/// Each timeout halves the rate, down to the second one.
 const BYTES_PER_S: (u64, u64) = (64 * 1024, 512);
 /// The times for which failures are repeated. A writer reports a failed object, and tries it again.
 const WRITE_RETRY_TIME: Duration = Duration::from_secs(3);
@@ -209,7 +210,8 @@ impl Bucket {
     }
 
     fn put(&self, name: &str, payload: &PutPayload, mode: &PutMode) -> Result<(), Failure> {
-        let (place, bytes) = (self.place(name), payload.content_length() as u64);
+        let place = self.place(name);
+        let bytes = payload.content_length() as u64;
         self.with_checksums(async |client| {
             let request = || client.put_opts(&place, payload.clone(), mode.clone().into());
             self.insist(WRITE_RETRY_TIME, bytes, request).await.map(drop)
@@ -249,12 +251,14 @@ impl Bucket {
         completed.map(drop)
     }
 
-    /// Reads from the byte `start` on, and advances it. The sink runs outside the runtime, which other threads share.
+    /// Reads from the byte `start` on, and advances it.
+    /// The sink runs outside the runtime, which other threads share.
     fn read_from(&self, place: &ObjectPath, start: &mut u64, sink: Sink<'_>) -> Result<(), Failure> {
         let options =
             GetOptions { range: (*start > 0).then_some(GetRange::Offset(*start)), ..GetOptions::default() };
         let reply = self.runtime.block_on(self.attempt(0, self.client().get_opts(place, options)))?;
-        let (size, mut pieces) = (reply.meta.size, reply.into_stream());
+        let size = reply.meta.size;
+        let mut pieces = reply.into_stream();
         while *start < size {
             let Some(piece) = self.runtime.block_on(self.attempt(0, pieces.try_next()))? else {
                 return Err(Failure {
@@ -302,8 +306,10 @@ impl Bucket {
 
 impl Store for Bucket {
     fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
-        let (place, first) = (self.place(folder), after.map(|name| self.place(name)));
-        let (mut found, mut retries) = (Vec::new(), self.retries(READ_RETRY_TIME));
+        let place = self.place(folder);
+        let first = after.map(|name| self.place(name));
+        let mut found = Vec::new();
+        let mut retries = self.retries(READ_RETRY_TIME);
         while let Err(failure) = self.runtime.block_on(self.list_from(&place, first.as_ref(), &mut found)) {
             self.runtime.block_on(retries.wait(failure))?;
         }
@@ -313,7 +319,9 @@ impl Store for Bucket {
     }
 
     fn read(&self, name: &str, sink: Sink<'_>) -> Outcome {
-        let (place, mut start, mut retries) = (self.place(name), 0, self.retries(READ_RETRY_TIME));
+        let place = self.place(name);
+        let mut start = 0;
+        let mut retries = self.retries(READ_RETRY_TIME);
         loop {
             let before = start;
             let Err(failure) = self.read_from(&place, &mut start, sink) else { return Ok(()) };
@@ -354,7 +362,8 @@ impl Store for Bucket {
     }
 
     fn write_file(&self, name: &str, file: &File) -> Outcome {
-        let (place, size) = (self.place(name), file.metadata().map_err(Error::of_spool)?.len());
+        let place = self.place(name);
+        let size = file.metadata().map_err(Error::of_spool)?.len();
         if size <= PART_BYTES {
             return Ok(self.put(name, &read_part(file, 0, size)?, &PutMode::Overwrite)?);
         }

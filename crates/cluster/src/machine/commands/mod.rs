@@ -22,8 +22,8 @@ use std::net::IpAddr;
 type Outcome<T = ()> = Result<T, Cow<'static, str>>;
 
 impl ClusterMachine {
-    /// Runs a command. A refusal is answered at once. Any other reply follows after the save, and after the views that the
-    /// command caused.
+    /// Runs a command. A refusal is answered at once.
+    /// Any other reply follows after the save, and after the views that the command caused.
     pub(super) fn on_command(&mut self, ticket: u64, command: ClusterCommand) {
         let save = match command {
             ClusterCommand::Refresh
@@ -114,7 +114,9 @@ impl ClusterMachine {
     fn close_links(&mut self, name: &NodeName, to: bool, from: bool) -> Outcome {
         let node =
             self.lookup(name).and_then(|key| self.state.node(key)).ok_or_else(|| unknown_node(name))?;
-        let links = [node.link.filter(|_| to), node.accepted_link.filter(|_| from)];
+        let outgoing = if to { node.link } else { None };
+        let accepted = if from { node.accepted_link } else { None };
+        let links = [outgoing, accepted];
         self.carry_out(links.into_iter().flatten().map(Effect::Close));
         Ok(())
     }
@@ -136,7 +138,9 @@ impl ClusterMachine {
         if let Some(node) = added.and_then(|key| self.state.node_mut(key)) {
             node.is_sought = is_sought;
         }
-        if let Some(key) = added.filter(|_| !self.state.is_silent()) {
+        if let Some(key) = added
+            && !self.state.is_silent()
+        {
             self.links.connect(&mut self.state, key);
         }
     }
@@ -158,8 +162,8 @@ impl ClusterMachine {
 
     fn forget(&mut self, name: &NodeName) -> Outcome {
         let Some(node) = self.lookup(name) else {
-            // Another node may have asked this node to forget it already. Scripts of the operator must not fail because of
-            // that.
+            // Another node may have asked this node to forget it already.
+            // Scripts of the operator must not fail because of that.
             let is_forgotten =
                 NodeId::parse(name).is_some_and(|id| self.gossip.is_forgotten(&self.state, &id));
             return if is_forgotten { Ok(()) } else { Err(unknown_node(name)) };
@@ -204,7 +208,8 @@ impl ClusterMachine {
         if kind == ResetKind::Hard {
             self.state.reset_epochs();
             self.state.log(LogLevel::Warning, "configEpoch set to 0 via CLUSTER RESET HARD");
-            let (myself, id) = (self.state.myself(), NodeId::random(&mut self.rng));
+            let myself = self.state.myself();
+            let id = NodeId::random(&mut self.rng);
             self.state.nodes_mut().rename(myself, id);
             self.state.log(LogLevel::Notice, format!("Node hard reset, now I'm {id}"));
         }

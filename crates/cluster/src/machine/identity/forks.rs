@@ -1,6 +1,7 @@
 //! Notices a node that was forked a second time, from a later copy of the original cluster.
 //!
-//! That node has the cluster ID and the ID of a member, but its epochs have grown elsewhere. It could win against newer data.
+//! That node has the cluster ID and the ID of a member, but its epochs have grown elsewhere.
+//! It could win against newer data.
 
 use crate::NodeId;
 use crate::machine::state::State;
@@ -17,7 +18,8 @@ pub(super) struct Forks {
 
 impl Forks {
     pub fn is_repeated(&mut self, state: &State, header: &Header, fork_id: Option<u64>) -> bool {
-        if let Some(fork_id) = fork_id.filter(|_| state.nodes().find(&header.sender).is_some())
+        if let Some(fork_id) = fork_id
+            && state.nodes().find(&header.sender).is_some()
             && *self.first.entry(header.sender).or_insert(fork_id) != fork_id
         {
             self.repeated.insert(header.sender, header.process);

@@ -7,8 +7,8 @@
 //! | [`forks`] | a node that was forked from a later copy than its cluster |
 //! | [`old_peers`] | that this node runs on a copy, while the original cluster runs elsewhere |
 //!
-//! A node that must not take part is *kept out* ([`State::exclusion`]). It only probes, and answers probes. Its views hide
-//! the addresses of all peers, so its executor calls none of them either.
+//! A node that must not take part is *kept out* ([`State::exclusion`]). It only probes, and answers probes.
+//! Its views hide the addresses of all peers, so its executor calls none of them either.
 
 mod belonging;
 mod forks;
@@ -50,7 +50,8 @@ pub(super) struct Identity {
     fork_id: Option<u64>,
     /// `Some` while this node may not call its peers yet.
     old_peers: Option<OldPeers>,
-    /// The line of this node in nodes.conf, until it takes part. A restart of a copy must find the old address again.
+    /// The line of this node in nodes.conf, until it takes part.
+    /// A restart of a copy must find the old address again.
     old_line: Option<SavedNode>,
     /// The digest of the last `cluster-join` with which this node has taken part.
     join_digest: Option<u64>,
@@ -114,22 +115,26 @@ impl Identity {
     pub fn add_to(&self, mut contents: NodesConf) -> NodesConf {
         let own = contents.nodes.iter_mut().find(|node| node.flags.has(NodeFlags::MYSELF));
         if let Some((own, old)) = own.zip(self.old_line.as_ref()) {
-            (own.host, own.port, own.bus_port) = (old.host.clone(), old.port, old.bus_port);
+            own.host = old.host.clone();
+            own.port = old.port;
+            own.bus_port = old.bus_port;
         }
-        let (cluster_id, name) = (self.belonging.cluster_id(), self.belonging.lasting_name().cloned());
+        let cluster_id = self.belonging.cluster_id();
+        let name = self.belonging.lasting_name().cloned();
         NodesConf { cluster_id, name, join_digest: self.join_digest, fork_id: self.fork_id, ..contents }
     }
 
-    /// Adds the facts by which a receiver recognises this cluster. Redis 7.0 would log a warning for each of them.
+    /// Adds the facts by which a receiver recognises this cluster.
+    /// Redis 7.0 would log a warning for each of them.
     pub fn sign(&self, extensions: &mut Extensions, receiver: Option<&Node>) {
         if receiver.is_some_and(|node| !node.is_shoal() && node.data_received.is_some()) {
             return;
         }
-        (extensions.cluster_id, extensions.cluster_name) =
-            (self.belonging.cluster_id(), self.belonging.name().cloned());
+        extensions.cluster_id = self.belonging.cluster_id();
+        extensions.cluster_name = self.belonging.name().cloned();
         extensions.fork_id = self.fork_id;
         let is_of_operator = receiver.is_some_and(|node| node.flags.has(NodeFlags::MEET) && !node.is_sought);
-        extensions.join_digest = self.join_digest.filter(|_| !is_of_operator);
+        extensions.join_digest = if is_of_operator { None } else { self.join_digest };
     }
 
     /// Gives the cluster an ID, unless it has one.
@@ -155,7 +160,8 @@ impl Identity {
         due.map(|(host, bus_port)| Effect::Probe(host.into(), bus_port)).collect()
     }
 
-    /// Returns what to do instead, if the state machine must not handle this message.
+    /// Returns `None` if the state machine may handle this message. Otherwise it returns the effects that
+    /// replace the handling.
     pub fn screen(
         &mut self,
         state: &mut State,
@@ -219,9 +225,10 @@ impl Identity {
                 .for_each(|cluster_id| self.belonging.adopt_cluster_id(state, cluster_id));
             return true;
         }
-        let Some(cluster_id) = extensions.cluster_id.filter(|_| self.belonging.cluster_id().is_none()) else {
+        if self.belonging.cluster_id().is_some() {
             return true;
-        };
+        }
+        let Some(cluster_id) = extensions.cluster_id else { return true };
         // A cluster calls the addresses of its lost nodes. Such an address may now belong to a new cluster.
         let is_named = self.belonging.name().is_some();
         let is_doubtful =
@@ -264,7 +271,7 @@ impl Identity {
         match self
             .old_peers
             .as_ref()
-            .map(|old_peers| old_peers.finding(state.now(), (state.me().id, self.process)))
+            .map(|old_peers| old_peers.finding(state.now(), state.me().id, self.process))
         {
             Some(Finding::Admitted) => self.admit(state),
             Some(Finding::Moved) => {
@@ -284,7 +291,9 @@ impl Identity {
         if is_new_list || state.exclusion().is_some() {
             state.changed();
         }
-        (self.old_peers, self.old_line, self.started_at) = (None, None, state.now());
+        self.old_peers = None;
+        self.old_line = None;
+        self.started_at = state.now();
         state.set_exclusion(None);
     }
 }

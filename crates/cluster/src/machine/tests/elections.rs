@@ -70,7 +70,8 @@ fn an_election_is_won_by_a_majority_of_distinct_voters() {
     assert!(bench.after(1100).vote_requests().is_empty(), "the epoch is not saved");
     // The first save may have been running when the election began. The next one contains its epoch.
     bench.persists = true;
-    let (outputs, all) = (bench.give(bench.outputs.persisted()), [0, 1, 2, 4, 5]);
+    let outputs = bench.give(bench.outputs.persisted());
+    let all = [0, 1, 2, 4, 5];
     assert_eq!((outputs.receivers("auth-req"), outputs.first().header.current_epoch), (all.to_vec(), 7));
     for (node, epoch, reason) in [
         (1, 6, "a vote of an older epoch"),
@@ -80,7 +81,8 @@ fn an_election_is_won_by_a_majority_of_distinct_voters() {
     ] {
         assert_eq!(bench.receive(in_epoch(node, epoch), Body::AuthAck).orders(), [], "{reason}");
     }
-    (bench.persists, bench.applies) = (false, false);
+    bench.persists = false;
+    bench.applies = false;
     let won = bench.receive(in_epoch(2, 7), Body::AuthAck);
     assert_eq!(won.orders(), [NodeOrder::BecomePrimary]);
     let view = won.view();
@@ -120,15 +122,16 @@ fn only_a_member_of_a_durable_shard_starts_an_election() {
     }
 }
 
-/// Nodes 3 and 4 are replicas of node 0, and the state machine is node 3. `priorities` and `offsets` are those of nodes 3
-/// and 4.
+/// Nodes 3 and 4 are replicas of node 0, and the state machine is node 3.
+/// `priorities` and `offsets` are those of nodes 3 and 4.
 fn siblings(priorities: [u32; 2], offsets: [u64; 2], is_shoal: bool) -> Bench {
     let mut bench = Bench::new(3);
     bench.configure(ClusterConfig { replica_priority: priorities[0], ..config() });
     bench.tell(NodeMessage::Status(just_cut_off(offsets[0])));
-    let (primary, shoal_version) = (Some(id(0)), u8::from(is_shoal));
+    let primary = Some(id(0));
+    let shoal_version = u8::from(is_shoal);
     let header = Header { primary, replication_offset: offsets[1], shoal_version, ..header(4) };
-    let replica_priority = Some(priorities[1]).filter(|_| is_shoal);
+    let replica_priority = is_shoal.then_some(priorities[1]);
     bench.receive(header, Body::Pong(extended(Extensions { replica_priority, ..Extensions::default() })));
     bench.fail(0);
     bench
@@ -143,8 +146,8 @@ fn a_replica_with_less_data_waits_longer() {
 
 #[test]
 fn a_replica_with_a_lower_priority_comes_first() {
-    // Each case has the priorities and offsets of this replica and the other one, and whether the other one runs Shoal. The
-    // expected result is the rank of this replica, and whether it skips the delay.
+    // Each case has the priorities and offsets of this replica and the other one, and whether the other one
+    // runs Shoal. The expected result is the rank of this replica, and whether it skips the delay.
     let cases = [
         ([100, 100], [100, 100], true, (0, true)),
         ([50, 100], [100, 500], true, (0, true)),
@@ -221,8 +224,8 @@ fn a_promotion_is_announced_over_both_links() {
     assert_eq!(bench.failover(FailoverKind::Takeover).sent(), [0, 1, 2, 2, 4, 5].map(|node| ("pong", node)));
 }
 
-/// A replica that was disconnected may have keys of slots that have left its shard. If it does not know their owner at its
-/// promotion, it deletes the keys as soon as it learns the owner.
+/// A replica that was disconnected may have keys of slots that have left its shard.
+/// If it does not know their owner at its promotion, it deletes the keys as soon as it learns the owner.
 #[test]
 fn keys_of_unowned_slots_are_deleted_when_the_owner_is_known() {
     let mut bench = Bench::new(3);

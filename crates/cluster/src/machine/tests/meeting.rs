@@ -6,7 +6,8 @@ use super::*;
 fn meeting_adds_a_node_on_both_sides() {
     let mut bench = Bench::start(config(), None);
     assert_eq!(bench.outputs.saves().len(), 1, "a new node saves its name");
-    let (host, reached_at) = ("10.0.0.9".into(), "10.0.0.8".into());
+    let host = "10.0.0.9".into();
+    let reached_at = "10.0.0.8".into();
     let outputs = bench.command(ClusterCommand::Meet { host, port: 7000, bus_port: None, reached_at });
     let [(link, 17000)] = outputs.connects("10.0.0.9")[..] else { panic!("{outputs:?}") };
     assert_eq!(pick!(outputs.all, Output::Connect { own_host, .. } => &**own_host), ["10.0.0.8"]);
@@ -28,7 +29,8 @@ fn meeting_adds_a_node_on_both_sides() {
 #[test]
 fn a_meeting_survives_a_broken_link_and_a_stuck_executor() {
     let mut bench = Bench::start(config(), None);
-    let (host, reached_at) = ("10.0.0.9".into(), "10.0.0.8".into());
+    let host = "10.0.0.9".into();
+    let reached_at = "10.0.0.8".into();
     let outputs = bench.command(ClusterCommand::Meet { host, port: 7000, bus_port: None, reached_at });
     let [(link, _)] = outputs.connects("10.0.0.9")[..] else { panic!("{outputs:?}") };
     bench.give(Input::LinkOpened { link });
@@ -42,7 +44,8 @@ fn a_meeting_survives_a_broken_link_and_a_stuck_executor() {
     assert!(matches!(bench.give(Input::LinkOpened { link }).first().body, Body::Meet(_)));
 }
 
-/// `redis-cli --cluster add-node` waits one second after the meeting. Then it may name any node as the primary to follow.
+/// `redis-cli --cluster add-node` waits one second after the meeting.
+/// Then it may name any node as the primary to follow.
 #[test]
 fn a_joining_node_learns_about_all_nodes() {
     let mut bench = Bench::new(0);
@@ -55,8 +58,8 @@ fn a_joining_node_learns_about_all_nodes() {
     // The new node sends MEET to this one.
     assert_eq!(told_after(&mut bench, Body::Meet), 5, "all others");
 
-    // This node has met the new node, which now pings for the first time. The new node may have ignored earlier gossip, because
-    // it knew no other node then.
+    // This node has met the new node, which now pings for the first time.
+    // The new node may have ignored earlier gossip, because it knew no other node then.
     let [(link, 17000)] = bench.after(100).connects("10.0.0.9")[..] else { panic!() };
     bench.give(Input::LinkOpened { link });
     let outputs = bench.receive_on(link, stranger(), Body::Pong(Gossip::default()));

@@ -1,12 +1,13 @@
-//! A batch for a cluster. This process coordinates a span that locks all slots, so no slot moves during a batch.
+//! A batch for a cluster. This process coordinates a span that locks all slots, so no slot moves during a
+//! batch.
 //!
-//! Each lock is followed by a question for the record. Each step of the commit is followed by WAIT. So a failover to a replica
-//! that keeps up loses no part of a batch, also without `durability`.
+//! Each lock is followed by a question for the record. Each step of the commit is followed by WAIT.
+//! So a failover to a replica that keeps up loses no part of a batch, also without `durability`.
 
 use super::scratch::EmptyKeys;
 use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of};
 use crate::links::Link;
-use crate::live::batch::Step;
+use crate::live::batch::DestinationCommand;
 use crate::side::{Shard, Side};
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::command::{Categories, Properties};
@@ -23,9 +24,10 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The time that a participant waits for this process, beyond the usual. Its readers wait too if this machine fails.
+/// The additional time that a participant waits for this process. If this machine fails, clients that read
+/// from the participant wait as long.
 const SILENCE_MS: u64 = 2000;
-/// The bytes of large values that take one further millisecond.
+/// That time grows by one millisecond for this many bytes of large values.
 const BYTES_PER_MS: u64 = 20_000;
 /// From this size on, a value stays at its node, and the other operands travel there.
 const LARGE_OPERAND_BYTES: u64 = 16 * 1024;
@@ -57,7 +59,7 @@ struct Member {
 
 /// A step whose calls are not all sent.
 struct Work<'a> {
-    step: &'a Step,
+    step: &'a DestinationCommand,
     /// Only a step with keys of several slots, or with partners there, has one.
     plan: Option<Box<Plan>>,
     /// The places of the replies that the plan needs.
@@ -111,20 +113,21 @@ fn owner(members: &[Member], slot: u16) -> Option<Peer> {
     members.iter().find(|member| member.slots.contains(slot)).map(|member| member.peer)
 }
 
-/// SORT with a pattern and a flush are such steps.
-fn uses_unnamed_keys(step: &Step) -> bool {
+/// Whether a command uses keys that its arguments do not name, as a flush or SORT with a pattern does.
+fn uses_unnamed_keys(step: &DestinationCommand) -> bool {
     uses_all_keys(step.command) || reads_other_keys(step.command, &step.call.words.request())
 }
 
-/// Whether a step can change links or delete aggregates. It must keep its order with the changes of all rules.
-fn disturbs_rules(step: &Step) -> bool {
+/// Whether a step can change links or delete aggregates.
+/// It must keep its order with the changes of all rules.
+fn disturbs_rules(step: &DestinationCommand) -> bool {
     let categories = step.command.categories;
     let adds_samples = ["ts.add", "ts.madd", "ts.incrby", "ts.decrby"].contains(&step.command.name);
     categories.contains(Categories::KEYSPACE) || step.command.name.starts_with("ts.") && !adds_samples
 }
 
 impl<'a> Work<'a> {
-    fn new(step: &'a Step, expects_partners: bool) -> Self {
+    fn new(step: &'a DestinationCommand, expects_partners: bool) -> Self {
         let follows_links = expects_partners && step.command.has(Properties::FOLLOWS_LINKS);
         let needs_plan = step.slot.is_none() || uses_unnamed_keys(step) || follows_links;
         let plan = needs_plan.then(|| Plan::new(step.command, step.call.clone())).flatten();
@@ -165,16 +168,18 @@ impl Span<'_> {
         Ok(Committed::Done { before: self.stored(), fault: self.fault })
     }
 
-    fn add(&mut self, step: &Step, calls: impl IntoIterator<Item = Call>) {
+    fn add(&mut self, step: &DestinationCommand, calls: impl IntoIterator<Item = Call>) {
         for call in calls {
             self.sent.push(call.may_write.then(|| step.call.words.clone()));
             self.calls.push(call);
         }
     }
 
-    /// Adds the calls that need no further reply. Leaves the steps that wait for values, and the later ones with the same keys.
+    /// Adds the calls that need no further reply.
+    /// Leaves the steps that wait for values, and the later ones with the same keys.
     fn add_wave<'a>(&mut self, work: &mut Vec<Work<'a>>) {
-        let (mut busy, mut is_blocked) = (HashSet::<&'a [u8]>::new(), false);
+        let mut busy = HashSet::<&'a [u8]>::new();
+        let mut is_blocked = false;
         work.retain_mut(|work| {
             let step = work.step;
             let uses_any_key = work.plan.is_some() && uses_unnamed_keys(step)
@@ -228,7 +233,8 @@ impl Span<'_> {
         self.moved_bytes = self.moved_bytes.max(calls.iter().map(|call| call.step.size_bytes() as u64).sum());
         self.attempt.call(&|slot| owner(&self.members, slot), calls, is_last);
         loop {
-            let (progress, messages) = (self.attempt.proceed(), self.attempt.take_messages());
+            let progress = self.attempt.proceed();
+            let messages = self.attempt.take_messages();
             match progress {
                 Progress::Failed(Failure::Refused(text)) if text == NEEDS_PARTNERS.as_bytes() => {
                     self.carry(&messages)?;

@@ -1,13 +1,13 @@
 //! A batch for one Redis or Valkey, after a switch has reversed the copy.
 //!
-//! `min-replicas-to-write` closes that server. A transaction lowers it, runs the batch, and raises it again. The batch is a script,
-//! because the server would refuse to queue a write.
+//! `min-replicas-to-write` closes that server. A transaction lowers it, runs the batch, and raises it again.
+//! The batch is a script, because the server would refuse to queue a write.
 
 use super::splitting::split;
 use super::{Change, Committed, Note, Status, Stored, error_of, fault_of, invalid_reply, run};
 use crate::choice::STATE_KEY;
 use crate::links::Link;
-use crate::live::batch::Step;
+use crate::live::batch::DestinationCommand;
 use crate::live::position::Position;
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
@@ -21,9 +21,10 @@ pub(in crate::live) const CLOSED_MIN_REPLICAS: u64 = 1_000_000;
 /// The time for which an opened server keeps the last answer.
 const ANSWER_MS: &str = "60000";
 
-/// Each command has its database and its number of words before it. The reply is the index and the error of one that has failed.
-/// A full server refuses only the first write of a script. So the first command must need memory, and its failure ends the script.
-/// That command writes the key of the record. The expiry of another key was changed at the source, so it must change here too.
+/// Each command has its database and its number of words before it. The reply is the index and the error of
+/// one that has failed. A full server refuses only the first write of a script. So the first command must
+/// need memory, and its failure ends the script. That command writes the key of the record. The expiry of
+/// another key was changed at the source, so it must change here too.
 const SCRIPT: &str = "local at, index, fault = 1, 0, {}
 while at <= #ARGV do
   local last = at + 1 + tonumber(ARGV[at + 1])
@@ -111,23 +112,23 @@ pub(super) fn forget(link: &mut Link) -> Outcome {
 }
 
 /// A flush in the batch deletes the notes too, so they are written again.
-fn own_steps(record: &CopyRecord, status: &Status) -> Vec<Step> {
+fn own_steps(record: &CopyRecord, status: &Status) -> Vec<DestinationCommand> {
     let fields = [("answer", status.answer.clone()), ("record", record.to_string().into_bytes())];
     let expiry = [b"PEXPIRE", STATE_KEY.as_bytes(), ANSWER_MS.as_bytes()];
     let end = if record.is_closed() {
-        Step::of(CommandId::Persist, 0, &[b"PERSIST", expiry[1]])
+        DestinationCommand::of(CommandId::Persist, 0, &[b"PERSIST", expiry[1]])
     } else {
-        Step::of(CommandId::Pexpire, 0, &expiry)
+        DestinationCommand::of(CommandId::Pexpire, 0, &expiry)
     };
     fields.iter().map(|(name, value)| set_field(name, value)).chain([end]).collect()
 }
 
-fn set_field(name: &str, value: &[u8]) -> Step {
-    Step::of(CommandId::Hset, 0, &[b"HSET", STATE_KEY.as_bytes(), name.as_bytes(), value])
+fn set_field(name: &str, value: &[u8]) -> DestinationCommand {
+    DestinationCommand::of(CommandId::Hset, 0, &[b"HSET", STATE_KEY.as_bytes(), name.as_bytes(), value])
 }
 
 /// The key must be watched. Returns the description of a step that has failed.
-fn write(link: &mut Link, steps: &[&Step], min_replicas: u64) -> Outcome<Option<String>> {
+fn write(link: &mut Link, steps: &[&DestinationCommand], min_replicas: u64) -> Outcome<Option<String>> {
     let numbers = Vec::from_iter(
         steps
             .iter()
@@ -153,8 +154,8 @@ fn write(link: &mut Link, steps: &[&Step], min_replicas: u64) -> Outcome<Option<
         return Err(ErrorKind::Server.error("another process has written its key"));
     };
     let Some([index, error]) = result.as_elements() else { return Ok(None) };
-    let (step, error) =
-        (index.as_integer().and_then(|index| steps.get(index as usize)), error.as_text().unwrap_or_default());
+    let step = index.as_integer().and_then(|index| steps.get(index as usize));
+    let error = error.as_text().unwrap_or_default();
     // The last steps write the record.
     match step {
         Some(step) if step.call.words.get(1) != STATE_KEY.as_bytes() => {

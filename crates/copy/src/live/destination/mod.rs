@@ -14,11 +14,11 @@ mod splitting;
 
 pub(super) use foreign::{CLOSED_MIN_REPLICAS, MIN_REPLICAS};
 
-use super::batch::Step;
+use super::batch::DestinationCommand;
 use super::definitions;
 use super::feed::LEASE_S;
 use super::libraries;
-use super::position::{Place, Position};
+use super::position::{Position, StreamPosition};
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_client::{ClientError, is_passing};
@@ -80,7 +80,7 @@ pub(super) struct Status {
 /// The answers of all primaries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stored {
-    /// That of the primary with the first slot, but with the newest record of all.
+    /// The status of the primary with the first slot, but with the newest record of all primaries.
     pub status: Status,
     /// No shard has lost a batch, and all are open or all are closed.
     pub is_agreed: bool,
@@ -99,7 +99,7 @@ pub(super) enum Committed {
 /// A batch, and the condition for it.
 #[derive(Clone, Copy)]
 pub(super) struct Change<'a> {
-    pub steps: &'a [Step],
+    pub steps: &'a [DestinationCommand],
     /// `None` accepts any record.
     pub expected: Option<&'a CopyRecord>,
     pub record: &'a CopyRecord,
@@ -119,14 +119,17 @@ pub(super) fn status_of(link: &mut Link) -> Outcome<Option<Status>> {
     }
 }
 
-/// The record of a side that may be no destination, without a lock.
+/// Reads the record of a side without taking a lock. The side does not have to be a destination.
 pub(super) fn record_of(side: &mut Side) -> Option<CopyRecord> {
-    let shard = side.serving().into_iter().next().filter(|_| side.topology.parts.len() == 1)?;
+    let shard = side.serving().into_iter().next()?;
+    if side.topology.parts.len() != 1 {
+        return None;
+    }
     let read = |link: &mut Link| status_of(link)?.map_or_else(|| Ok(foreign::status(link)?.0), Ok);
     side.at(&shard, read).ok().map(|status| status.record)
 }
 
-/// Makes a connection one of the writer's.
+/// Registers a connection as one of the writer with this token. With `is_forced`, it replaces another writer.
 pub(super) fn claim(link: &mut Link, token: u64, is_forced: bool) -> Outcome {
     if !link.is_claimed || is_forced {
         let token = token.to_string();
@@ -144,7 +147,7 @@ pub(super) fn new_token() -> u64 {
 }
 
 impl Destination {
-    /// The side must have had a survey.
+    /// Call [`Side::survey`] first, so that the side knows its primaries.
     pub fn open(mut side: Side) -> Outcome<Self> {
         let name = side.topology.name.clone();
         let first = first_shard(&side)?;
@@ -179,8 +182,11 @@ impl Destination {
 
     /// Makes this process the only writer. With `is_forced`, it replaces a running one.
     pub fn claim(&mut self, is_forced: bool) -> Outcome {
+        if self.kind == Kind::Foreign {
+            return Ok(());
+        }
         let token = self.token;
-        for shard in self.side.serving().iter().filter(|_| self.kind != Kind::Foreign) {
+        for shard in &self.side.serving() {
             self.side.at(shard, |link| {
                 link.client.set_reply_timeout(Some(REPLY_LIMIT)).map_err(ClientError::from)?;
                 claim(link, token, is_forced)
@@ -197,7 +203,8 @@ impl Destination {
         }
     }
 
-    /// After an error, the batch may be applied. Another call then finds its record.
+    /// Applies a batch. The batch may have been applied even if this returns an error. A repeated call then
+    /// finds the batch's record.
     pub fn commit(&mut self, change: Change<'_>) -> Outcome<Committed> {
         self.claim(false)?;
         self.require_database(change.steps.iter().map(|step| step.call.database as u64).max().unwrap_or(0))?;
@@ -210,7 +217,9 @@ impl Destination {
         self.change_definitions(change.steps)?;
         let committed = self.apply(Some(change))?;
         // One transaction can flush a database and then define an index.
-        if matches!(committed, Committed::Done { .. }) && change.steps.iter().any(Step::is_flush) {
+        if matches!(committed, Committed::Done { .. })
+            && change.steps.iter().any(DestinationCommand::is_flush)
+        {
             self.change_definitions(change.steps)?;
         }
         // Redis takes no library while it is closed.
@@ -220,8 +229,9 @@ impl Destination {
         Ok(committed)
     }
 
-    /// The places from which its own streams can be read. No batch may change keys after this.
-    pub fn origins(&mut self) -> Outcome<Vec<Place>> {
+    /// The positions from which the destination's own streams can be read. No batch may change keys after
+    /// this call.
+    pub fn origins(&mut self) -> Outcome<Vec<StreamPosition>> {
         let is_foreign = self.is_foreign();
         let origin = |link: &mut Link| {
             if is_foreign {
@@ -238,7 +248,7 @@ impl Destination {
         };
         let origins = self.side.serving().into_iter().map(|shard| {
             let (replication_id, offset) = self.side.at(&shard, origin)?;
-            Ok(Place::of_shard(&shard, true).at(replication_id, offset))
+            Ok(StreamPosition::of_shard(&shard, true).at(replication_id, offset))
         });
         let places = origins.collect();
         // A server that begins a backlog gets another ID.
@@ -287,7 +297,7 @@ impl Destination {
         if self.is_foreign() { self.side.at(&first_shard(&self.side)?, foreign::forget) } else { Ok(()) }
     }
 
-    /// A closed Shoal evicts nothing, but Redis would.
+    /// Checks that the destination cannot evict keys. A closed Shoal evicts nothing, but Redis would.
     pub fn require_no_eviction(&mut self) -> Outcome {
         if self.is_foreign() {
             self.side.at(&first_shard(&self.side)?, foreign::require_no_eviction)
@@ -312,7 +322,10 @@ impl Destination {
     }
 
     pub fn require_database(&mut self, number: u64) -> Outcome {
-        for shard in self.side.serving().iter().filter(|_| number >= self.databases) {
+        if number < self.databases {
+            return Ok(());
+        }
+        for shard in &self.side.serving() {
             if !self.side.at(shard, |link| Ok(link.select(number)? && link.select(0)?))? {
                 let directive = if shard.slots.is_some() { "cluster-databases" } else { "databases" };
                 return Err(ErrorKind::Refused.error(format!(
@@ -355,12 +368,12 @@ impl Destination {
         result
     }
 
-    fn change_definitions(&mut self, steps: &[Step]) -> Outcome {
+    fn change_definitions(&mut self, steps: &[DestinationCommand]) -> Outcome {
         self.lost_definitions.extend(definitions::apply(&mut self.side, steps, self.kind == Kind::Foreign)?);
         Ok(())
     }
 
-    fn change_libraries(&mut self, steps: &[&Step], record: &CopyRecord) -> Outcome {
+    fn change_libraries(&mut self, steps: &[&DestinationCommand], record: &CopyRecord) -> Outcome {
         for step in steps {
             if step.command.id == CommandId::FunctionFlush {
                 let deletions = libraries::deletions(&mut self.side, &Position::of(record)?.own_libraries)?;
@@ -372,7 +385,7 @@ impl Destination {
         Ok(())
     }
 
-    fn change_library(&mut self, step: &Step) -> Outcome {
+    fn change_library(&mut self, step: &DestinationCommand) -> Outcome {
         let words = Vec::from_iter(step.call.words.iter());
         for shard in self.side.serving() {
             let reply = self.side.at(&shard, |link| Ok(link.client.call(&words)?))?;
@@ -389,7 +402,7 @@ impl Destination {
 }
 
 impl Status {
-    /// Its clock at an uptime of this process.
+    /// The time that this primary's clock shows at an uptime of this process.
     pub fn clock_ms(&self, uptime_ms: u64) -> u64 {
         uptime_ms.saturating_add_signed(self.lead_ms)
     }
@@ -447,7 +460,7 @@ impl<'a> Change<'a> {
         self.expected.is_none_or(|expected| stored.has(expected))
     }
 
-    fn data_steps(&self) -> impl Iterator<Item = &'a Step> + use<'a> {
+    fn data_steps(&self) -> impl Iterator<Item = &'a DestinationCommand> + use<'a> {
         self.steps.iter().filter(|step| !step.is_of_library() && !step.is_of_definition())
     }
 }

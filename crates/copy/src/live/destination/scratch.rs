@@ -20,7 +20,7 @@ pub(super) struct EmptyKeys {
 }
 
 impl EmptyKeys {
-    /// It has the databases up to this one.
+    /// Creates a keyspace with the databases from 0 up to and including `database`.
     pub fn new(database: usize) -> Self {
         Self { databases: database.min(DATABASES_MAX) + 1, keys: None }
     }
@@ -45,11 +45,14 @@ impl Scratch for EmptyKeys {
         let keys = self.keys.get_or_insert_with(|| {
             Keyspace::new(self.databases, Layout::Single, Hasher::new(random(0), random(1)))
         });
-        let (request, mut output, mut effects) =
-            (step.words.request(), OutputBuffer::new(), Effects::default());
-        (effects.skip_propagation, effects.track_changed_keys, effects.track_events) = (true, true, true);
+        let request = step.words.request();
+        let mut output = OutputBuffer::new();
+        let mut effects = Effects::default();
+        effects.skip_propagation = true;
+        effects.track_changed_keys = true;
+        effects.track_events = true;
         let mut reply = Reply::new(&mut output, false);
-        let command = command_of(&request).filter(|_| step.database < keys.database_count());
+        let command = if step.database < keys.database_count() { command_of(&request) } else { None };
         let found = command.and_then(|command| Some((command, shoal_commands::handler(command.id)?)));
         let outcome = found.ok_or(errors::SYNTAX).and_then(|(command, handler)| {
             let mut context = KeyContext {

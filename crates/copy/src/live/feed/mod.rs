@@ -5,10 +5,10 @@
 //!             └─ INFO ──▶ the watcher ─▶ rounds, cuts ──┴─▶ the merger ─▶ batches
 //! ```
 
-mod line;
 mod reading;
 mod recorder;
 mod snapshots;
+mod source_stream;
 mod spool;
 mod watcher;
 
@@ -19,9 +19,9 @@ pub(super) use watcher::RETRY_RULES;
 
 use super::batch::{Batch, Filter, Flow, Halt, Supply};
 use super::merge::{Merger, Round, queue_round};
-use super::position::{Place, Position};
-use line::Line;
+use super::position::{Position, StreamPosition};
 use shoal_source::{Outcome, spawn};
+use source_stream::SourceStream;
 use spool::Spool;
 use std::collections::VecDeque;
 use std::path::Path;
@@ -32,7 +32,7 @@ use watcher::Watcher;
 /// The longest wait for a round.
 const WAIT_TIME: Duration = Duration::from_millis(50);
 
-/// Its threads end soon after it is dropped.
+/// The supply that reads the source's replication streams. Its threads end soon after it is dropped.
 pub(super) struct Feed {
     merger: Merger,
     spools: Vec<Arc<Spool>>,
@@ -50,7 +50,7 @@ struct Mailbox {
 
 #[derive(Default)]
 struct Mail {
-    streams: Vec<(Place, Arc<Spool>)>,
+    streams: Vec<(StreamPosition, Arc<Spool>)>,
     /// The index of a stream, and the offset after which its bytes were replaced. The rounds here are later.
     cuts: Vec<(usize, u64)>,
     rounds: VecDeque<Round>,
@@ -61,24 +61,29 @@ struct Mail {
 
 impl Feed {
     /// Continues the streams at their places. `is_whole` is false if no round has followed the snapshots yet.
-    pub fn resume(filter: &Filter, directory: &Path, places: &[Place], is_whole: bool) -> Outcome<Self> {
-        let lines = Vec::from_iter(places.iter().map(|place| Line::new(place, directory)));
-        let mut feed = Self::start(filter, directory, lines, is_whole)?;
+    pub fn resume(
+        filter: &Filter,
+        directory: &Path,
+        places: &[StreamPosition],
+        is_whole: bool,
+    ) -> Outcome<Self> {
+        let streams = Vec::from_iter(places.iter().map(|place| SourceStream::new(place, directory)));
+        let mut feed = Self::start(filter, directory, streams, is_whole)?;
         feed.add_streams(places.to_vec());
         Ok(feed)
     }
 
-    /// The merger gets the streams of these lines with [`Feed::add_streams`].
-    fn start(filter: &Filter, directory: &Path, lines: Vec<Line>, is_whole: bool) -> Outcome<Self> {
-        let (mailbox, spools) =
-            (Arc::new(Mailbox::default()), lines.iter().map(|line| Arc::clone(&line.spool)).collect());
-        let watcher = Watcher::new(&filter.topology, directory, lines, &mailbox)?;
+    /// The merger learns about these streams later, through [`Feed::add_streams`].
+    fn start(filter: &Filter, directory: &Path, streams: Vec<SourceStream>, is_whole: bool) -> Outcome<Self> {
+        let mailbox = Arc::new(Mailbox::default());
+        let spools = streams.iter().map(|stream| Arc::clone(&stream.spool)).collect();
+        let watcher = Watcher::new(&filter.topology, directory, streams, &mailbox)?;
         spawn("watcher", move || watcher.run())?;
         let merger = Merger::new(filter.clone(), is_whole);
         Ok(Self { merger, spools, mailbox, is_idle: false })
     }
 
-    fn add_streams(&mut self, places: Vec<Place>) {
+    fn add_streams(&mut self, places: Vec<StreamPosition>) {
         places
             .into_iter()
             .zip(&self.spools)
@@ -97,7 +102,13 @@ impl Feed {
         let has_rounds = !mail.rounds.is_empty();
         mail.rounds.drain(..).for_each(|round| self.merger.add_round(round));
         // The rounds before a halt are still good.
-        mail.halt.clone().filter(|_| self.is_idle && !has_rounds).map_or(Ok(has_rounds), Err)
+        if let Some(halt) = &mail.halt
+            && self.is_idle
+            && !has_rounds
+        {
+            return Err(halt.clone());
+        }
+        Ok(has_rounds)
     }
 
     fn merge(&mut self, position: &mut Position) -> Flow<Batch> {
@@ -148,7 +159,7 @@ impl Mailbox {
         self.arrival.notify_all();
     }
 
-    /// Must precede the cut of the spool.
+    /// Announces that a stream's bytes after `offset` are replaced. Call it before the spool is cut.
     fn send_cut(&self, index: usize, offset: u64) {
         let mut mail = self.open();
         mail.rounds.retain(|round| round.entries.get(index).is_none_or(|entry| entry.offset <= offset));

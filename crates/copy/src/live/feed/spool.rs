@@ -1,4 +1,5 @@
-//! The bytes of a stream that the destination does not have yet. They wait in files, so a slow destination never slows the source.
+//! The bytes of a stream that the destination does not have yet.
+//! They wait in files, so a slow destination never slows the source.
 
 use crate::live::merge::Recorded;
 use shoal_source::{Error, ErrorKind, Outcome};
@@ -108,7 +109,8 @@ mod tests {
     #[test]
     fn bytes_are_read_across_files_and_after_a_cut() {
         let directory = tempfile::tempdir().unwrap();
-        let (spool, border) = (Spool::new(directory.path(), 100), 100 + FILE_BYTES);
+        let spool = Spool::new(directory.path(), 100);
+        let border = 100 + FILE_BYTES;
         let read = |offset| {
             let mut buffer = [0; 4];
             let count = spool.read(offset, &mut buffer).unwrap();

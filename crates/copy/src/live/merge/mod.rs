@@ -1,13 +1,15 @@
-//! Merges the streams of the source's shards into one order of transactions. It has no clock and no connection.
+//! Merges the streams of the source's shards into one order of transactions.
+//! It has no clock and no connection.
 //!
-//! A *round* has an offset of each stream. All of them were read after those of the round before. So the causes of a change in one
-//! round lie within the next round, which is its *horizon*. The streams advance round by round, with these exceptions:
+//! A *round* has an offset of each stream. All of them were read after those of the round before. So the
+//! causes of a change in one round lie within the next round, which is its *horizon*. The streams advance
+//! round by round, with these exceptions:
 //!
-//! | change | waits for |
-//! |---|---|
-//! | a key that arrives, or one in a slot that the stream does not hold yet | the changes of that key in other streams, up to the horizon |
-//! | the decision of a span | its prepared branches. Their changes are then read ahead, and applied with it |
-//! | the end of a branch | the decision |
+//! - A key that arrives, or one in a slot that the stream does not hold yet, waits for the changes of that
+//!   key in other streams, up to the horizon.
+//! - The decision of a span waits for its prepared branches. Their changes are then read ahead, and applied
+//!   with the decision.
+//! - The end of a branch waits for the decision.
 
 mod fuzz;
 mod narrowing;
@@ -20,8 +22,8 @@ mod walker;
 
 pub use fuzz::fuzz;
 
-use super::batch::{Batch, Filter, Flow, Halt, Step};
-use super::position::{Place, Position, Process, Size, SpanKey, span_key};
+use super::batch::{Batch, DestinationCommand, Filter, Flow, Halt};
+use super::position::{Position, Process, Size, SpanKey, StreamPosition, span_key};
 use scouts::{KeyScout, SpanScout};
 use shoal_protocol::SlotRanges;
 use shoal_source::{Fingerprint, Outcome};
@@ -33,7 +35,7 @@ use walker::{Kind, Unit, Walker};
 
 /// The maximum length of a queue of rounds. A further round replaces the last one.
 const ROUNDS_MAX: usize = 4096;
-/// A usual failover undoes the writes of a shorter time.
+/// The assumed limit for the age of the writes that a usual failover undoes.
 const UNDOABLE_MS: u64 = 60_000;
 
 /// The bytes of a stream.
@@ -82,7 +84,7 @@ pub(super) struct Merger {
 }
 
 struct Stream {
-    place: Place,
+    place: StreamPosition,
     recorded: Arc<dyn Recorded>,
     walker: Walker,
     /// The unit after the place, if it has had to wait.
@@ -95,10 +97,10 @@ struct Stream {
     spans: Option<SpanScout>,
 }
 
-/// The answer to the question whether a unit can be applied.
+/// Whether a unit can be applied now, or what it waits for.
 enum Turn {
-    /// The changes of these branches of other streams belong to it.
-    Now(Vec<(usize, Vec<Step>)>),
+    /// The unit can be applied, together with the changes of these branches in other streams.
+    Now(Vec<(usize, Vec<DestinationCommand>)>),
     /// This stream must advance first.
     After(usize),
     /// Further rounds are needed.
@@ -118,7 +120,7 @@ impl Merger {
         Self { filter: Arc::new(filter), streams, rounds, passed, doubtful: is_whole.then(BTreeSet::new) }
     }
 
-    pub fn add_stream(&mut self, place: Place, recorded: Arc<dyn Recorded>) {
+    pub fn add_stream(&mut self, place: StreamPosition, recorded: Arc<dyn Recorded>) {
         let walker = Walker::new(&recorded, &self.filter, &place);
         self.streams.push(Stream {
             place,
@@ -155,7 +157,9 @@ impl Merger {
             ));
         }
         stream.walker = Walker::new(&stream.recorded, &self.filter, &stream.place);
-        (stream.next, stream.keys, stream.spans) = (None, None, None);
+        stream.next = None;
+        stream.keys = None;
+        stream.spans = None;
         self.rounds.retain(|round| round.offset(index) <= offset);
         Ok(())
     }
@@ -198,7 +202,8 @@ impl Merger {
         self.streams.iter().map(|stream| stream.place.offset)
     }
 
-    /// Applies the next unit of a stream, or one that it waits for. Returns false if that needs further rounds.
+    /// Applies the next unit of a stream, or one that it waits for.
+    /// Returns false if that needs further rounds.
     fn advance(&mut self, index: usize, batch: &mut Batch, depth: usize) -> Flow<bool> {
         if depth > self.streams.len() {
             return Err(Halt::Lost(
@@ -305,7 +310,7 @@ impl Merger {
     fn earlier_owner(
         &mut self,
         own: usize,
-        steps: &[Step],
+        steps: &[DestinationCommand],
         arrives: bool,
         horizon: usize,
     ) -> Flow<Option<usize>> {
@@ -322,12 +327,17 @@ impl Merger {
         Ok(None)
     }
 
-    /// Leaves out the deletion of keys that another shard has got. So they are never missing, and their arrival replaces them.
+    /// Leaves out the deletion of keys that have moved to another shard. So the destination never lacks these
+    /// keys, and their arrival at the other shard overwrites them.
     fn keep_moving_keys(&mut self, own: usize, unit: &mut Unit, horizon: usize) -> Flow {
         for step in std::mem::take(&mut unit.steps) {
             for (database, key) in step.keys() {
                 if self.other_with(own, &key, horizon, |arrives| arrives)?.is_none() {
-                    unit.steps.push(Step::of(step.command.id, database, &[step.call.words.get(0), &key]));
+                    unit.steps.push(DestinationCommand::of(
+                        step.command.id,
+                        database,
+                        &[step.call.words.get(0), &key],
+                    ));
                 }
             }
         }
@@ -343,7 +353,8 @@ impl Merger {
         is_meant: fn(bool) -> bool,
     ) -> Flow<Option<usize>> {
         for (index, stream) in self.streams.iter_mut().enumerate().filter(|(index, _)| *index != own) {
-            let (place, end) = (stream.place.offset, self.rounds[horizon].offset(index));
+            let place = stream.place.offset;
+            let end = self.rounds[horizon].offset(index);
             if stream.key_scout(&self.filter).changes(key, place, end)?.any(is_meant) {
                 return Ok(Some(index));
             }
@@ -355,7 +366,7 @@ impl Merger {
         &mut self,
         index: usize,
         mut unit: Unit,
-        branches: Vec<(usize, Vec<Step>)>,
+        branches: Vec<(usize, Vec<DestinationCommand>)>,
         batch: &mut Batch,
     ) -> Flow {
         let has_unmarked = || self.streams.iter().any(|stream| stream.place.counted.marked.is_none());
@@ -413,7 +424,8 @@ impl Merger {
         Ok(())
     }
 
-    /// Lets a stream hold the slots that only its primary has claimed. Their old owners have no changes of them after this round.
+    /// Lets a stream hold the slots that only its primary has claimed.
+    /// Their old owners have no changes of them after this round.
     fn hand_over(&mut self, index: usize, round: &Round) {
         let place = &self.streams[index].place;
         let mut gained = place.counted.owned(&round.entries[index].own.minus(&place.held));
@@ -440,14 +452,16 @@ impl Round {
 }
 
 impl Stream {
-    /// Moves the place behind a unit.
+    /// Advances the position past a unit.
     fn pass(&mut self, unit: Unit, batch: &mut Batch) {
         let place = &mut self.place;
-        (place.offset, place.database) = (unit.end, unit.database);
+        place.offset = unit.end;
+        place.database = unit.database;
         place.changed = if unit.steps.is_empty() { place.changed } else { unit.end };
         self.time_ms = unit.time_ms.unwrap_or(self.time_ms);
         if let Some(counted) = unit.counted {
-            (place.held, place.counted) = (counted.owned(&place.held), *counted);
+            place.held = counted.owned(&place.held);
+            place.counted = *counted;
         }
         if unit.kind == Kind::Arrival {
             // A slot that returns must not overtake the shard that had it meanwhile.
@@ -468,7 +482,8 @@ impl Stream {
     fn age(&mut self, at_ms: u64) {
         let (since_ms, changed) = *self.changed_at.get_or_insert((at_ms, self.place.changed));
         if at_ms >= since_ms + UNDOABLE_MS {
-            (self.place.changed_earlier, self.changed_at) = (changed, Some((at_ms, self.place.changed)));
+            self.place.changed_earlier = changed;
+            self.changed_at = Some((at_ms, self.place.changed));
         }
     }
 
@@ -483,7 +498,7 @@ impl Stream {
     }
 }
 
-fn add_steps(place: &mut Place, mut steps: Vec<Step>, batch: &mut Batch) {
+fn add_steps(place: &mut StreamPosition, mut steps: Vec<DestinationCommand>, batch: &mut Batch) {
     if place.is_of_cluster {
         // A node without slots deletes and loads libraries while it joins.
         steps.retain(|step| !(step.is_of_library() || step.is_of_definition()) || !place.held.is_empty());

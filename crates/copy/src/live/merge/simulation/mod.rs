@@ -26,7 +26,7 @@ struct World {
     position: String,
     is_whole: bool,
     /// The shards whose snapshots are still missing, and the places of the others.
-    snapshots: Option<(usize, Vec<Place>)>,
+    snapshots: Option<(usize, Vec<StreamPosition>)>,
     /// The round that is being read. Each shard gives its slots first, and its offset in a later step.
     probing: Option<(Round, Vec<u8>)>,
     /// The data of the source at each time.
@@ -104,7 +104,8 @@ impl World {
             8..16 if self.snapshots.is_some() => self.take_snapshot(),
             8..16 => self.probe(has_faults),
             16 if has_faults && self.rng.chance(1, 15) && self.snapshots.is_none() => {
-                (self.merger, self.probing) = (None, None);
+                self.merger = None;
+                self.probing = None;
             }
             17 if self.merger.is_none() && self.snapshots.is_none() && self.rng.chance(1, 5) => self.resume(),
             18 | 19 => self.apply_batch(),
@@ -125,8 +126,10 @@ impl World {
     }
 
     fn begin_again(&mut self) {
-        (self.merger, self.probing, self.snapshots, self.is_whole) =
-            (None, None, Some((0, Vec::new())), false);
+        self.merger = None;
+        self.probing = None;
+        self.snapshots = Some((0, Vec::new()));
+        self.is_whole = false;
         self.losses += 1;
     }
 
@@ -147,10 +150,8 @@ impl World {
     }
 
     fn resume(&mut self) {
-        let (position, mut merger) = (
-            serde_json::from_str::<Position>(&self.position).unwrap(),
-            Merger::new(whole_filter(), self.is_whole),
-        );
+        let position = serde_json::from_str::<Position>(&self.position).unwrap();
+        let mut merger = Merger::new(whole_filter(), self.is_whole);
         position
             .streams
             .into_iter()
@@ -161,7 +162,8 @@ impl World {
     }
 
     fn probe(&mut self, has_faults: bool) {
-        let (Some(merger), count) = (&mut self.merger, self.source.shard_count()) else { return };
+        let count = self.source.shard_count();
+        let Some(merger) = &mut self.merger else { return };
         self.readers.follow(self.now_ms, has_faults, &mut self.rng);
         if !self.readers.are_complete() {
             self.probing = None;
@@ -175,7 +177,10 @@ impl World {
         };
         let (round, stages) = self.probing.get_or_insert_with(new);
         let index = self.rng.index(count);
-        let Some(answer) = self.source.answer(index).filter(|_| stages[index] < 2) else { return };
+        let Some(answer) = self.source.answer(index) else { return };
+        if stages[index] >= 2 {
+            return;
+        }
         round.entries[index] = if stages[index] == 0 {
             answer
         } else {

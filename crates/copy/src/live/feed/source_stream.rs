@@ -4,7 +4,7 @@ use super::reading::Reading;
 use super::recorder::Recorder;
 use super::spool::Spool;
 use crate::live::merge::Entry;
-use crate::live::position::Place;
+use crate::live::position::StreamPosition;
 use shoal_client::Address;
 use shoal_manager::Access;
 use shoal_source::probe::Probe;
@@ -14,10 +14,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The time for which no round counts after a replica has left. It may be the new primary, without the later writes.
+/// The time for which no round counts after a replica has left. That replica may have become the new primary,
+/// and would then lack the later writes.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
-pub(super) struct Line {
+pub(super) struct SourceStream {
     pub part: usize,
     pub is_of_cluster: bool,
     /// The merger relies on its marks.
@@ -25,7 +26,7 @@ pub(super) struct Line {
     pub spool: Arc<Spool>,
     /// The last answer about this stream.
     pub last: Reading,
-    /// The primary that has given it.
+    /// The primary that has given that answer.
     pub address: Option<Address>,
     /// The number of the recorder in the assignment of its part. It stays until the watcher has reported the
     /// recorder's end.
@@ -37,8 +38,8 @@ pub(super) struct Line {
     held_until: Option<Instant>,
 }
 
-impl Line {
-    pub fn new(place: &Place, directory: &Path) -> Self {
+impl SourceStream {
+    pub fn new(place: &StreamPosition, directory: &Path) -> Self {
         let entry = Entry {
             replication_id: place.replication_id.clone(),
             offset: place.offset,
@@ -88,19 +89,25 @@ impl Line {
             && (self.has_ended() || self.last.confirmed.is_none_or(|confirmed| confirmed >= offset))
     }
 
-    /// The recorder must write to the spool of this line.
+    /// Makes the primary at `address` the provider of this stream. The recorder must write to this stream's
+    /// spool.
     pub fn attach(&mut self, address: &Address, recorder: Recorder, reading: Reading) {
-        (self.address, self.recorder, self.last) = (Some(address.clone()), Some(recorder), reading);
+        self.address = Some(address.clone());
+        self.recorder = Some(recorder);
+        self.last = reading;
     }
 
     pub fn detach(&mut self) {
         self.recorder.take().into_iter().for_each(Recorder::stop);
-        (self.probe, self.held_until) = (None, None);
+        self.probe = None;
+        self.held_until = None;
     }
 
-    /// Ends the stream of a shard that has given all its slots away. Returns false if changes of clients may be missing.
+    /// Ends the stream of a shard that has given all its slots away.
+    /// Returns false if changes of clients may be missing.
     pub fn end(&mut self, access: &Access) -> bool {
-        // A primary that has become a replica shows the end of its own stream, until it has the data of another one.
+        // A primary that has become a replica shows the end of its own stream, until it has the data of
+        // another one.
         let final_offset = || {
             let status = Probe::open(access, self.address.as_ref()?, true).ok()?.read().ok()?;
             let served = if status.node.slots.is_empty() { status.served } else { None };
@@ -122,7 +129,10 @@ impl Line {
             self.detach();
             return Err(error);
         }
-        let Some(address) = self.address.as_ref().filter(|_| self.is_attached()) else { return Ok(()) };
+        let Some(address) = &self.address else { return Ok(()) };
+        if !self.is_attached() {
+            return Ok(());
+        }
         let probe = self.probe.take().map_or_else(|| Probe::open(access, address, self.is_of_cluster), Ok);
         let asked = probe.and_then(|mut probe| probe.ask().map(|()| probe));
         self.probe =
@@ -130,7 +140,7 @@ impl Line {
         Ok(())
     }
 
-    /// Takes the answers, if [`Line::ask`] has sent questions.
+    /// Takes the answers, if [`SourceStream::ask`] has sent questions.
     pub fn answer(&mut self) -> Outcome {
         let Some((mut probe, address)) = self.probe.take().zip(self.address.clone()) else { return Ok(()) };
         let status =
@@ -139,7 +149,8 @@ impl Line {
         self.probe = Some(probe);
         let is_other = reading.entry.replication_id != self.id();
         if let Some(reason) = reading.obstacle.or(is_other.then_some("it has another stream now")) {
-            // Redis waits for each replica that has not confirmed all, and this one never does.
+            // A Redis that shuts down waits for each replica that has not acknowledged the whole stream, and
+            // a copy never acknowledges it. So the recorder disconnects as soon as it has all bytes.
             if !reading.is_shutting_down || self.spool.end() >= reading.entry.offset {
                 self.detach();
             }
@@ -151,7 +162,7 @@ impl Line {
             self.held_until = Some(Instant::now() + HOLD_TIME);
         }
         let is_idle = reading.entry.own.is_empty() && reading.entry.importing.is_empty();
-        self.idle_from = self.idle_from.or(Some(reading.entry.offset)).filter(|_| is_idle);
+        self.idle_from = if is_idle { self.idle_from.or(Some(reading.entry.offset)) } else { None };
         self.last = reading;
         Ok(())
     }
