@@ -6,6 +6,7 @@ use crate::messages::{Extensions, Header};
 use crate::view::NodeKey;
 use crate::{LogLevel, SafeSlots};
 use shoal_replication::quorum::Rule;
+use shoal_state_machine::record_situation;
 
 impl ClusterMachine {
     pub(super) fn review_provisional_primary(&mut self) {
@@ -17,10 +18,22 @@ impl ClusterMachine {
     pub(super) fn review_ratification(&mut self) {
         // The voters compare the announced claim.
         if self.announcements.is_current() {
-            let has_outdated_claim = self.slot_claims.needs_ratification(&self.state);
+            let has_outdated_claim = self.slot_claims.needs_ratification(&self.state) && !self.is_replaced();
             let requests = self.ratification.cron(&mut self.state, &mut self.rng, has_outdated_claim);
             self.carry_out(requests);
         }
+    }
+
+    /// Whether another primary leads this shard by now. The slots that this node still has are leftovers for
+    /// that one, and a greater epoch would keep them here.
+    fn is_replaced(&self) -> bool {
+        let me = self.state.me();
+        let has_successor = self.state.nodes().iter().any(|(_, node)| {
+            node.is_primary() && node.shard_id == me.shard_id && node.config_epoch > me.config_epoch
+        });
+        let is_replaced = has_successor && !self.election.is_leader(&self.state, self.health.status());
+        record_situation("a replaced primary has an unconfirmed claim", || is_replaced);
+        is_replaced
     }
 
     pub(super) fn learn_about_provisional_primaries(
