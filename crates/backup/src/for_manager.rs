@@ -5,7 +5,7 @@ use crate::archive::Archive;
 use crate::restore::stage::{self, Selection};
 use crate::restore::{Content, Wish};
 use crate::save::{self, SaveOptions, Status};
-use crate::{Target, periods};
+use crate::{Target, importers};
 use shoal_client::Address;
 use shoal_manager::backup::{Backup, Moment, NODES_FILE};
 use shoal_manager::restore::{self, Restore};
@@ -54,7 +54,7 @@ fn save_moment(address: Address, directory: &Path, context: &Context) -> Outcome
     save::run(&options, Target::at(scratch.path()), &Status::default())?;
     let target = Target::at(scratch.path());
     let catalog = Archive::open(&target)?.catalog;
-    let time_ms = periods::newest_ms(&catalog).unwrap_or(0);
+    let time_ms = importers::newest_ms(&catalog).unwrap_or(0);
     let staged =
         stage::at(&context.operator, &target, &catalog, time_ms, Selection::default(), scratch.path())?;
     Ok(Moment {

@@ -29,6 +29,7 @@ mod catalog;
 mod flushes;
 pub mod for_manager;
 mod fuzzing;
+mod importers;
 pub mod inspect;
 mod labels;
 mod losses;

@@ -5,6 +5,7 @@
 //! Each of these places is a [`DataPoint`], and any timeline that reaches a later time can contain it.
 
 use crate::catalog::{Catalog, Departure, HANDOVER_MS, Timeline, TimelineId};
+use crate::importers;
 use crate::periods::{self, Period};
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, Lineage, Proof, ReplicationId, Successor, Verdict, compare};
@@ -54,6 +55,8 @@ struct Legacy {
 struct Heir {
     /// All slots that it has had, and those that it is importing.
     slots: SlotRanges,
+    /// The slots that it migrates to a node that the backup lacks. They are not among `slots`.
+    unread: SlotRanges,
     lineage: Lineage,
     last_ms: u64,
 }
@@ -144,6 +147,11 @@ impl<'a> Succession<'a> {
             Verdict::Contains(proof) => return Fate::Contained(proof),
             Verdict::Lacks(slots) | Verdict::Unknown(slots) => slots,
         };
+        // The stream of a new target can arrive a moment later. A second snapshot without it ends the wait.
+        let others = heirs.iter().filter(|other| **other > id).filter_map(|other| self.heirs.get(other));
+        if others.filter(|heir| open.minus(&heir.unread).is_empty()).count() == 1 {
+            return Fate::Newest;
+        }
         // The state that follows tells "lacks" from "unknown".
         let Some(next_ms) = self.next_state_ms(id, last_ms_with(&open), &open) else {
             return Fate::Newest;
@@ -222,8 +230,9 @@ impl Heir {
         for dated in &timeline.owned {
             others = others.minus(&dated.slots);
         }
-        let slots = SlotRanges::all().minus(&others);
-        Some(Self { slots, lineage, last_ms })
+        let unread = importers::missing_for(catalog, timeline);
+        let slots = SlotRanges::all().minus(&others).minus(&unread);
+        Some(Self { slots, unread, lineage, last_ms })
     }
 }
 
@@ -231,6 +240,7 @@ impl Heir {
 pub(crate) mod tests {
     use super::*;
     use crate::catalog::{Chunk, Point};
+    use crate::importers::tests::{importer, migrating};
     use crate::periods::tests::{catalog, timeline};
     use shoal_replication::LineageRecord;
     use shoal_source::slots::Holding;
@@ -266,6 +276,18 @@ pub(crate) mod tests {
         assert_eq!(after(Timeline { lineage: None, ..descendant(3000, 2, &[]) }), [(0, 1900, false)]);
         let unread = Timeline { has_unread_snapshot: true, ..descendant(3000, 1, &[]) };
         assert_eq!(after(unread), [(0, 1900, false)]);
+    }
+
+    #[test]
+    fn a_migrating_slot_has_a_successor_only_together_with_its_target() {
+        let fate = |later: &[Timeline]| {
+            let catalog = catalog([descendant(1000, 1, &[])].into_iter().chain(later.to_vec()));
+            Succession::new(&catalog, &periods::of(&catalog)).fate(0, &catalog.timelines[&0])
+        };
+        let owner = |first_ms, stream| migrating(descendant(first_ms, stream, &[(1, 100)]));
+        assert!(matches!(fate(&[owner(3000, 2), importer(3000, 4000)]), Fate::Contained(_)));
+        assert_eq!(fate(&[owner(3000, 2), importer(4000, 5000)]), Fate::Newest);
+        assert!(matches!(fate(&[owner(3000, 2), owner(5000, 3)]), Fate::Broken(_)));
     }
 
     #[test]

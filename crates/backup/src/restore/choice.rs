@@ -4,7 +4,7 @@
 use crate::catalog::{Catalog, HANDOVER_MS};
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
-use crate::{flushes, losses, source};
+use crate::{flushes, importers, losses, source};
 use shoal_formats::mark::STEP_MS;
 use shoal_source::{Outcome, fail, time};
 
@@ -50,7 +50,7 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
             })?
         }
         (None, Some(newest)) if wish.is_partial => newest_of_most(catalog, *newest),
-        (None, Some(newest)) => newest.1,
+        (None, Some(newest)) => importers::newest_ms(catalog).unwrap_or(newest.1),
         (None, None) if any.is_empty() => fail!(Refused: "The backup has no time with all shards yet."),
         (None, None) => {
             fail!(Refused: "The backup has no time with all shards yet. --partial restores the others.")
@@ -68,6 +68,10 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
     }
     if wish.time_ms.is_none() {
         warnings.extend(warn_of_other_source(catalog, &whole, time_ms));
+        let unread = importers::missing_at(catalog, time_ms);
+        if !unread.is_empty() {
+            warnings.push(importers::warning(&unread));
+        }
     }
     Ok(Choice { time_ms, warnings })
 }

@@ -19,8 +19,9 @@ use super::upkeep::Upkept;
 use crate::archive::Archive;
 use crate::audit::Findings;
 use crate::catalog::{Catalog, Snapshot, TimelineId};
-use crate::{labels, losses, periods};
+use crate::{importers, labels, losses, periods};
 use shoal_manager::Operator;
+use shoal_protocol::SlotRanges;
 use shoal_source::view::SourceView;
 use shoal_source::{Error, ErrorKind, Outcome, fail, time};
 use shoal_stream::ReaderId;
@@ -28,6 +29,8 @@ use std::time::Duration;
 
 /// A single backup fails after a fault has lasted this long.
 pub(super) const FAULT_LIMIT_MS: u64 = 30_000;
+/// The time for which a single backup waits for the target of a migration after its last snapshot.
+const IMPORTER_LIMIT_MS: u64 = 5000;
 /// The time between two checks of the age of the timelines.
 const REVIEW_MS: u64 = 1000;
 /// The time for which the credentials must be refused before [`Settings::exits_on_refusal`] ends a follower.
@@ -253,10 +256,20 @@ impl Recorder {
     }
 
     fn review_single(&mut self) -> Outcome {
-        if self.has_own_moment() {
-            return self.close(None);
-        }
         let now_ms = self.journal.now_ms();
+        if let Some(unread) = self.unread_slots_of_own_moment() {
+            if unread.is_empty() {
+                return self.close(None);
+            }
+            if self.streams.is_waiting(&self.notices) {
+                self.progress_ms = now_ms;
+            }
+            if now_ms > self.progress_ms + IMPORTER_LIMIT_MS {
+                self.notices.warn(&importers::warning(&unread));
+                return self.close(None);
+            }
+            return Ok(());
+        }
         let is_busy = renewal::has_open_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
         if is_busy && !self.notices.has("target") {
             self.progress_ms = now_ms;
@@ -325,7 +338,7 @@ impl Recorder {
                 return Ok(None);
             }
         }
-        let Some(newest_ms) = self.journal.newest_ms() else {
+        let Some(newest_ms) = importers::newest_ms(self.journal.catalog()) else {
             fail!(Server: "The backup has ended before it could restore a time.")
         };
         Ok(Some(labels::clock_ms(self.journal.catalog(), newest_ms)))
@@ -490,10 +503,14 @@ impl Recorder {
         }
     }
 
-    /// Whether the timelines of this process restore a time.
-    fn has_own_moment(&self) -> bool {
+    /// Returns `None` until the timelines of this process restore a time. The result has the slots that are
+    /// migrating to a node that this time lacks.
+    fn unread_slots_of_own_moment(&self) -> Option<SlotRanges> {
+        if renewal::has_open_snapshots(&self.journal) {
+            return None;
+        }
         let mut own = self.journal.catalog().clone();
         own.timelines.retain(|id, _| *id >= self.first_timeline);
-        !renewal::has_open_snapshots(&self.journal) && periods::newest_ms(&own).is_some()
+        Some(importers::missing_at(&own, importers::newest_ms(&own)?))
     }
 }

@@ -1,6 +1,7 @@
 //! Decides when a follower that was told to stop has read the writes up to its signal.
 
 use super::journal::Journal;
+use crate::importers;
 use shoal_source::{ErrorKind, Outcome};
 
 /// A stream without data for this time has no more. Its primary may have stopped first, or lost its majority.
@@ -30,7 +31,7 @@ impl Stop {
             self.offsets_changed_ms = now_ms;
         }
         let is_silent = now_ms > self.offsets_changed_ms + SILENCE_LIMIT_MS;
-        if journal.newest_ms() >= Some(self.signal_ms) || is_silent {
+        if importers::newest_ms(journal.catalog()) >= Some(self.signal_ms) || is_silent {
             return Some(Ok(()));
         }
         let text =

@@ -4,7 +4,7 @@ use crate::archive::Archive;
 use crate::catalog::Catalog;
 use crate::restore::stage::{self, Selection};
 use crate::target::{Sink, Store};
-use crate::{Target, periods};
+use crate::{Target, importers, periods};
 use shoal_formats::mark::STEP_MS;
 use shoal_manager::Operator;
 use shoal_source::{Error, Outcome, fail};
@@ -42,7 +42,7 @@ impl Storage {
 
     /// The newest time that has all shards.
     pub fn newest_ms(&self) -> Option<u64> {
-        periods::newest_ms(&self.catalog)
+        importers::newest_ms(&self.catalog)
     }
 
     /// All times that have at least one shard, the newest first.
