@@ -9,6 +9,7 @@ mod defragmentation;
 mod eviction;
 mod expiry;
 mod indexing;
+mod needs;
 mod pace;
 mod pause;
 mod record;
@@ -21,9 +22,8 @@ pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use indexing::{Indexer, may_change_catalogue};
-pub(crate) use pause::{
-    Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, is_paused, may_write, needed_access,
-};
+pub(crate) use needs::{Needs, Runs};
+pub(crate) use pause::{Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, may_write};
 pub(crate) use record::Cause;
 pub use stats::NodeStats;
 pub(crate) use trial::{Trial, Verdict, Withheld};

@@ -5,7 +5,7 @@ use crate::clients::{Own, session_of};
 use shoal_cluster::SlotSet;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
-use shoal_server_core::{Handle, Session};
+use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 
 /// The commands that a pause defers.
@@ -224,12 +224,6 @@ impl Base {
     }
 }
 
-/// Whether a pause of this kind defers a command.
-pub fn is_paused(kind: PauseKind, session: &Session, command: &Command, flags: Flags) -> bool {
-    let has_write = || session.transaction.as_ref().is_some_and(|transaction| transaction.has_write);
-    kind == PauseKind::All || may_write(command, flags) && (command.id != CommandId::Exec || has_write())
-}
-
 /// Whether a pause of writes defers a command. `flags` are the flags of this request (see `Dataset::flags_of`).
 pub fn may_write(command: &Command, flags: Flags) -> bool {
     flags.contains(Flags::WRITE)
@@ -237,43 +231,12 @@ pub fn may_write(command: &Command, flags: Flags) -> bool {
         || command.has(Properties::SCRIPT) && !flags.contains(Flags::READONLY)
 }
 
-/// The commands that show keys or libraries, although their flags do not say so.
-const UNFLAGGED_READS: [CommandId; 5] = [
-    CommandId::ClusterCountkeysinslot,
-    CommandId::ClusterGetkeysinslot,
-    CommandId::ClusterSlotStats,
-    CommandId::FunctionDump,
-    CommandId::FunctionList,
-];
-
 /// Whether a request is a subcommand of DEBUG that shows keys.
 pub(crate) fn inspects_keys(command: &Command, request: &Request<'_>) -> bool {
     const NAMES: [&str; 7] =
         ["DIGEST", "DIGEST-VALUE", "HTSTATS", "HTSTATS-KEY", "LISTPACK", "OBJECT", "QUICKLIST"];
     let is_listed = |word: &[u8]| NAMES.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(word));
     command.id == CommandId::Debug && request.iter().nth(1).is_some_and(is_listed)
-}
-
-/// The smallest gate that stops a command. `None` if its reply shows no data. Messages of Pub/Sub are not data.
-pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) -> Option<Hold> {
-    let of = |command: &Command, flags: Flags| {
-        if command.id == CommandId::Publish || command.has(Properties::SHARD_CHANNELS) {
-            None
-        } else if may_write(command, flags) {
-            Some(Hold::Writes)
-        } else {
-            (flags.contains(Flags::READONLY)
-                || !command.key_specs.is_empty()
-                || UNFLAGGED_READS.contains(&command.id))
-            .then_some(Hold::All)
-        }
-    };
-    if command.id != CommandId::Exec {
-        return of(command, flags);
-    }
-    let queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
-    let watches = (!session.watches.keys.is_empty()).then_some(Hold::All);
-    queue.filter_map(|(command, _)| of(command, command.flags)).chain(watches).min()
 }
 
 #[cfg(test)]

@@ -12,3 +12,4 @@ mod links;
 mod logs;
 mod pubsub;
 mod redirects;
+mod refusals;

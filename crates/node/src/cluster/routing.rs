@@ -22,7 +22,7 @@
 //! at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a [stray copy](super::stray_copies) at the target.
 
 use super::stray_copies::StrayCopies;
-use crate::base::{Base, may_write};
+use crate::base::{Base, Needs, Runs, may_write};
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
 use shoal_config::Config;
@@ -167,22 +167,24 @@ impl<'a> RequestKeys<'a> {
         self.summary(base, session).slot
     }
 
-    /// Whether the command writes. For EXEC, whether a queued command writes.
-    pub fn writes(&self, session: &Session, flags: Flags) -> bool {
-        let transaction = session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec);
-        flags.contains(Flags::WRITE)
-            || transaction.is_some_and(|transaction| transaction.any_flags.contains(Flags::WRITE))
+    /// The needs of the request. `flags` are those of `Dataset::flags_of`.
+    #[inline]
+    pub fn needs(&self, session: &Session, flags: Flags) -> Needs<'a> {
+        Needs::new(session, self.command, self.request, flags)
     }
 
     /// Whether the request may write a key that also exists at the target of its slot.
-    fn may_write_stray_copy(&self, session: &Session, flags: Flags, slot: u16, copies: &StrayCopies) -> bool {
-        let writes = match &session.transaction {
-            Some(transaction) if self.command.id == CommandId::Exec => {
-                transaction.queue.iter().any(|(command, _)| may_write(command, command.flags))
-            }
-            // A queued command is checked at EXEC.
-            Some(_) => false,
-            None => may_write(self.command, flags),
+    fn may_write_stray_copy(
+        &self,
+        session: &Session,
+        needs: &Needs<'_>,
+        slot: u16,
+        copies: &StrayCopies,
+    ) -> bool {
+        let writes = match needs.runs {
+            Runs::Itself => needs.may_write,
+            Runs::Queue => needs.commands(session).any(|(command, _)| may_write(command, command.flags)),
+            Runs::Nothing => false,
         };
         let mut has_copy = false;
         self.for_each(session, |key| has_copy |= copies.may_exist(slot, key));
@@ -200,50 +202,49 @@ impl<'a> RequestKeys<'a> {
 
     /// Visits the keys. For EXEC, these are the keys of all queued commands. Shard channels have slots too.
     fn for_each<'k>(&'k self, session: &'k Session, mut visit: impl FnMut(&'k [u8])) {
-        if self.command.id == CommandId::Exec {
-            for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
+        let needs = self.needs(session, self.command.flags);
+        // Each forwarded request comes here, so a single command avoids the loop.
+        if needs.runs == Runs::Queue {
+            for (command, request) in needs.commands(session) {
                 if needs_slot(command, session) {
-                    for_each_key(command, &request.as_request(), &mut visit);
+                    for_each_key(command, &request, &mut visit);
                 }
             }
         } else if !self.command.has(Properties::SHARD_CHANNELS) || needs_slot(self.command, session) {
             for_each_key(self.command, &self.request, visit);
         }
     }
+}
 
-    /// Whether the request, or the transaction that it runs, names shard channels instead of keys.
-    fn are_channels(&self, session: &Session) -> bool {
-        let has_no_keys =
-            |command: &Command| command.has(Properties::SHARD_CHANNELS) || command.key_specs.is_empty();
-        match session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec) {
-            Some(transaction) => transaction.queue.iter().all(|(command, _)| has_no_keys(command)),
-            None => self.command.has(Properties::SHARD_CHANNELS),
-        }
+/// Whether a request that has a slot names only shard channels, and no keys.
+fn are_channels(session: &Session, needs: &Needs<'_>) -> bool {
+    if needs.runs != Runs::Queue {
+        return needs.command.has(Properties::SHARD_CHANNELS);
     }
-
-    /// Looks for the keys, each in the database in which its command will run.
-    fn presence(&self, keyspace: &Keyspace, now: Now, session: &Session) -> Presence {
-        let (mut presence, mut database) = (Presence::default(), session.database);
-        match &session.transaction {
-            Some(transaction) if self.command.id == CommandId::Exec => {
-                for (command, request) in &transaction.queue {
-                    let request = request.as_request();
-                    if let Some(selected) = selected_by(keyspace, command, &request) {
-                        (database, presence.selects) = (selected, true);
-                    }
-                    presence.add(keyspace, database, now, command, &request);
-                }
-            }
-            transaction => {
-                let queued = transaction.as_ref().and_then(|transaction| transaction.database);
-                presence.add(keyspace, queued.unwrap_or(database), now, self.command, &self.request);
-            }
-        }
-        presence
-    }
+    needs
+        .commands(session)
+        .all(|(command, _)| command.has(Properties::SHARD_CHANNELS) || command.key_specs.is_empty())
 }
 
 impl Presence {
+    /// Looks for the keys, each in the database in which its command will run.
+    fn of(keyspace: &Keyspace, now: Now, session: &Session, needs: &Needs<'_>) -> Self {
+        let mut presence = Self::default();
+        let mut database = session.database;
+        if needs.runs == Runs::Nothing {
+            let selected = session.transaction.as_ref().and_then(|transaction| transaction.database);
+            database = selected.unwrap_or(database);
+        }
+        for (command, request) in needs.commands(session) {
+            if let Some(selected) = selected_by(keyspace, command, &request) {
+                database = selected;
+                presence.selects = true;
+            }
+            presence.add(keyspace, database, now, command, &request);
+        }
+        presence
+    }
+
     /// Expired keys count as missing. Shard channels and cursors do not count, because the owner of a slot
     /// serves them until the whole slot has moved. Only a cursor for the target of the move is missing.
     fn add(&mut self, keyspace: &Keyspace, index: usize, now: Now, command: &Command, request: &Request<'_>) {
@@ -311,7 +312,8 @@ fn check_route(
     if summary.crosses_slots {
         return Err(Misroute::Split);
     }
-    check_view(base.config(), view, now, command, keys.writes(session, flags))?;
+    let needs = keys.needs(session, flags);
+    check_view(base.config(), view, now, command, needs.writes())?;
     let target = route.migrating_to.filter(|_| route.is_mine);
     let is_importing = target.is_none() && route.importing_from.is_some();
     let is_open = target.is_some() || is_importing;
@@ -320,7 +322,7 @@ fn check_route(
         return Ok(());
     }
     let Presence { here, missing, selects, crosses_databases } =
-        if is_open { keys.presence(base.keys(), now, session) } else { Presence::default() };
+        if is_open { Presence::of(base.keys(), now, session, &needs) } else { Presence::default() };
     let is_asked = is_importing && (session.is_asking || command.flags.contains(Flags::ASKING));
     if crosses_databases && (target.is_some() || is_asked) {
         return Err(Misroute::HalfMoved);
@@ -329,7 +331,7 @@ fn check_route(
         && missing > 0
     {
         return match here {
-            0 if asks_only_at_exec(base, session, command) => {
+            0 if asks_only_at_exec(base, session, &needs) => {
                 record_situation("a queued command names a key that has moved", || true);
                 Ok(())
             }
@@ -340,7 +342,7 @@ fn check_route(
     if target.is_some()
         && here > 0
         && base.is_durable()
-        && keys.may_write_stray_copy(session, flags, slot, stray_copies)
+        && keys.may_write_stray_copy(session, &needs, slot, stray_copies)
     {
         record_situation("a write meets a key whose MIGRATE was interrupted", || true);
         return Err(Misroute::StrayCopy);
@@ -349,8 +351,8 @@ fn check_route(
         let has_several = summary.has_several || selects && here + missing > 1;
         return if has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
     }
-    let may_read_here = session.choices.is_readonly || keys.are_channels(session);
-    if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
+    let may_read_here = session.choices.is_readonly || are_channels(session, &needs);
+    if route.is_mine || route.is_my_primarys && may_read_here && !needs.writes() {
         return Ok(());
     }
     Err(Misroute::Elsewhere { slot, node: owner.key, is_ask: false })
@@ -358,10 +360,8 @@ fn check_route(
 
 /// Whether a queued command gets no ASK. The target can have an old copy of a key that a later command names,
 /// after a MIGRATE that has failed. A write to that copy would be lost.
-fn asks_only_at_exec(base: &Base, session: &Session, command: &Command) -> bool {
-    session.transaction.is_some()
-        && command.id != CommandId::Exec
-        && (session.takes_trials() || base.is_durable())
+fn asks_only_at_exec(base: &Base, session: &Session, needs: &Needs<'_>) -> bool {
+    needs.runs == Runs::Nothing && (session.takes_trials() || base.is_durable())
 }
 
 /// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also receives an

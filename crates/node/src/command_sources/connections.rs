@@ -3,7 +3,7 @@
 //! The replies on links are not sent. An error reply means that the datasets may differ. A reply to a replica would corrupt the
 //! stream.
 
-use crate::base::{Base, inspects_keys, needed_access};
+use crate::base::{Base, Needs, inspects_keys};
 use crate::context::{Caller, Source};
 use crate::dataset::Libraries;
 use crate::host::{Crash, Host};
@@ -103,7 +103,8 @@ impl Node {
         let command = self.base.core().names.find(&request).ok();
         let is_free = session.output.is_approved()
             && command.is_none_or(|command| {
-                needed_access(session, command, command.flags).is_none() && !inspects_keys(command, &request)
+                let needs = Needs::new(session, command, request, command.flags);
+                needs.access(session).is_none() && !inspects_keys(command, &request)
             });
         let changed_until = self.base.stream().changed_until();
         let status = self.dispatch(now, host, connection(handle, session), request);

@@ -1,6 +1,6 @@
 //! The requests on the forwarding port that the short paths have not served.
 
-use crate::base::is_paused;
+use crate::base::Needs;
 use crate::cluster::{Arrival, Knowledge, Majority, Place, Question, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
@@ -73,7 +73,8 @@ impl Node {
             && let (Ok(command), Some(session)) =
                 (self.base.core().names.find(&request), self.base.session(handle))
         {
-            lacks_settings = needs_shared_settings(session, command, &request);
+            let needs = Needs::new(session, command, request, command.flags);
+            lacks_settings = needs_shared_settings(session, &needs);
             if lacks_settings && knowledge != Knowledge::Overdue {
                 self.base.defer(handle, &mut None);
                 return RequestStatus::Deferred;
@@ -119,7 +120,8 @@ impl Node {
         };
         let command = self.base.core().names.find(request);
         command.is_ok_and(|command| {
-            is_paused(kind, session, command, self.base.dataset().flags_of(command, request))
+            let flags = self.base.dataset().flags_of(command, request);
+            Needs::new(session, command, *request, flags).is_paused_by(kind)
         })
     }
 

@@ -1,6 +1,6 @@
 //! Continues commands that have waited: blocked clients whose keys have changed, and slow scripts.
 
-use crate::base::is_paused;
+use crate::base::Needs;
 use crate::clients::{NOBODY, end_asking};
 use crate::commands::continue_script;
 use crate::context::{Caller, NodeContext, Source};
@@ -88,11 +88,8 @@ impl Node {
             return true;
         };
         let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
-        let is_held = self
-            .base
-            .pauses()
-            .kind()
-            .is_some_and(|kind| is_paused(kind, session, command, command.flags))
+        let needs = Needs::new(session, command, request.as_request(), command.flags);
+        let is_held = self.base.pauses().kind().is_some_and(|kind| needs.is_paused_by(kind))
             || self.base.has_locks()
                 && !self.base.dataset().taken_slots(now, command, &request.as_request(), false).is_empty();
         if is_held || session.close != Close::No {

@@ -1,9 +1,10 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
 
-use super::{Admission, Refusal, indexed, locks};
-use crate::base::{Base, Hold, PauseKind, Pressure, inspects_keys, is_paused, may_write, needed_access};
+use super::waits::{self, Wait};
+use super::{Admission, Refusal};
+use crate::base::{Base, Hold, Needs, Pressure, Runs, inspects_keys};
 use crate::cluster::{Knowledge, Misroute, RequestKeys, UNINFORMED};
-use crate::commands::{needs_shared_settings, waits_for_name};
+use crate::commands::needs_shared_settings;
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
@@ -29,7 +30,10 @@ impl Node {
         match &mut caller.source {
             Source::Connection => return self.admit_connection(now, host, (caller.handle, session), keys),
             Source::File => return Ok(run_or_queue(session, command, command.flags)),
-            Source::Unblocked(..) => self.check(now, session, keys, command.flags, false)?,
+            Source::Unblocked(..) => {
+                let needs = keys.needs(session, command.flags);
+                self.check(now, session, keys, &needs, false)?;
+            }
             Source::Transaction(_) => {
                 check_queued_rights(self.base.core_mut(), now, session, command, &keys.request)?;
             }
@@ -54,7 +58,8 @@ impl Node {
     ) -> Result<Admission, Refusal> {
         let (command, base) = (keys.command, &mut self.base);
         base.core_mut().check_place(session, command, &keys.request)?;
-        if session.is_stopped && uses_keys_now(session, command) {
+        let needs = &keys.needs(session, base.dataset().flags_of(command, &keys.request));
+        if session.is_stopped && uses_keys_now(session, needs) {
             return Err(Refusal::Stopped);
         }
         if !limit_clients(base, now, host, (handle, session), true) {
@@ -62,11 +67,15 @@ impl Node {
         }
         // A load has its own error.
         if self.cluster.knowledge() != Knowledge::Informed
-            && needs_shared_settings(session, command, &keys.request)
+            && needs_shared_settings(session, needs)
             && !base.is_loading()
         {
             let is_overdue = self.cluster.knowledge() == Knowledge::Overdue;
-            return if is_overdue { Err(UNINFORMED.into()) } else { Ok(Admission::Defer) };
+            return if is_overdue {
+                Err(UNINFORMED.into())
+            } else {
+                Ok(Admission::Wait(Wait::SharedSettings))
+            };
         }
         let may_evict = self.eviction.is_due(base, host) && !base.is_script_running();
         let is_out_of_memory =
@@ -74,46 +83,22 @@ impl Node {
         let base = &mut self.base;
         prepare_tracking(base, handle, session, command);
         self.scripts.set_out_of_memory(is_out_of_memory);
-        let flags = base.dataset().flags_of(command, &keys.request);
-        match self.check(now, session, keys, flags, is_out_of_memory) {
-            Err(Refusal::Gate) if self.base.pauses().gate().is_some_and(|gate| !gate.refuses) => {
-                return Ok(Admission::Defer);
-            }
-            // The target of a failover would send the client back until it is the primary.
-            Err(Refusal::Redirect(_)) if self.replication.is_failing_over() => return Ok(Admission::Defer),
-            checked => checked?,
-        }
-        let pauses = self.base.pauses();
-        // No client may get an old value after the new primary has confirmed a write.
-        let could_be_stale = || {
-            pauses.may_be_replaced()
-                && self.base.is_cluster()
-                && needed_access(session, command, flags).is_some()
+        let wait = match self.check(now, session, keys, needs, is_out_of_memory) {
+            Ok(()) => waits::find(self, now, host, handle, session, keys, needs)?,
+            Err(refusal) => Some(self.wait_instead_of(refusal)?),
         };
-        let must_wait = pauses.kind().is_some_and(|kind| {
-            !matches!(session.kind, ClientKind::Replica | ClientKind::Member)
-                && (is_paused(kind, session, command, flags) || could_be_stale())
-                && (kind == PauseKind::All
-                    || pauses.awaits_replica()
-                    || !locks::passes_pause(&self.base, keys))
-        }) || self.base.is_script_running() && session.kind == ClientKind::Import
-            || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
-            || pauses.holds_slots() && is_held(&self.base, session, keys, flags)
-            || indexed::must_wait(self, now, (handle, session), keys)?;
-        Ok(if must_wait {
-            Admission::Defer
-        } else if self.base.budget().pace.is_ahead(now.monotonic, session)
-            && writes_now(session, command, flags)
-        {
-            Admission::Slowed
-        } else if self.base.has_locks()
-            && session.kind == ClientKind::Normal
-            && locks::must_wait(&mut self.base, now, handle, session, keys)
-        {
-            Admission::Locked
-        } else {
-            run_or_queue(session, command, flags)
-        })
+        Ok(wait.map_or_else(|| run_or_queue(session, command, needs.own_flags), Admission::Wait))
+    }
+
+    /// Turns a refusal into a wait if its cause will end soon.
+    fn wait_instead_of(&self, refusal: Refusal) -> Result<Wait, Refusal> {
+        match refusal {
+            Refusal::Gate if self.base.pauses().gate().is_some_and(|gate| !gate.refuses) => {
+                Ok(Wait::Majority)
+            }
+            Refusal::Redirect(_) if self.replication.is_failing_over() => Ok(Wait::Promotion),
+            refusal => Err(refusal),
+        }
     }
 
     /// The error that SET of this key would get now. It changes nothing, and does not include the reasons for a wait.
@@ -124,7 +109,8 @@ impl Node {
         let request = shoal_protocol::OwnedRequest::new(["SET", key, ""]);
         let command = self.base.core().names.find(&request.as_request()).ok()?;
         let keys = RequestKeys::new(command, request.as_request());
-        let error = match self.check(now, &session, &keys, command.flags, self.eviction.has_failed()).err()? {
+        let needs = keys.needs(&session, command.flags);
+        let error = match self.check(now, &session, &keys, &needs, self.eviction.has_failed()).err()? {
             Refusal::Route(misroute) => misroute.reply(&self.base, &session),
             Refusal::Gate if self.base.pauses().gate().is_some_and(|gate| gate.refuses) => {
                 crate::base::NO_MAJORITY
@@ -140,22 +126,23 @@ impl Node {
         now: Now,
         session: &Session,
         keys: &RequestKeys<'_>,
-        flags: Flags,
+        needs: &Needs<'_>,
         is_out_of_memory: bool,
     ) -> Result<(), Refusal> {
-        let command = keys.command;
+        let command = needs.command;
+        let flags = needs.own_flags;
         self.base.core().check_login(session, flags)?;
         check_protected(self.config(), session, command)?;
         self.base.core_mut().check_rights(now, session, command, &keys.request)?;
-        let lacks_memory = is_out_of_memory && wants_memory(session, keys, flags);
+        let lacks_memory = is_out_of_memory && needs.wants_memory();
         match session.kind {
             ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
-            ClientKind::Import => return Ok(self.check_releases(session, keys)?),
+            ClientKind::Import => return Ok(self.check_releases(session, needs)?),
             ClientKind::Primary => return Ok(()),
             _ => {}
         }
         if session.choices.follows_redirects
-            && needs_primary(session, keys, flags)
+            && needs_primary(session, needs)
             && let Some(error) = self.replication.redirection(&self.base, session)
         {
             return Err(Refusal::Redirect(error));
@@ -171,7 +158,8 @@ impl Node {
                     Misroute::HalfMoved | Misroute::StrayCopy | Misroute::Elsewhere { is_ask: true, .. }
                 )
             )
-            && needed_access(session, command, flags)
+            && needs
+                .access(session)
                 .or(inspects_keys(command, &keys.request).then_some(Hold::All))
                 .is_some_and(|needed| needed <= gate.stops)
         {
@@ -184,18 +172,19 @@ impl Node {
         if lacks_memory {
             return Err(errors::OUT_OF_MEMORY.into());
         }
-        Ok(self.check_state(session, keys, flags)?)
+        Ok(self.check_state(session, needs)?)
     }
 
     /// Checks the disk, the role, and work that keeps the node busy.
-    fn check_state(&self, session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> Outcome {
-        let (command, config, writes) = (keys.command, self.config(), keys.writes(session, flags));
+    fn check_state(&self, session: &Session, needs: &Needs<'_>) -> Outcome {
+        let command = needs.command;
+        let config = self.config();
+        let writes = needs.writes();
         if writes || command.id == CommandId::Ping {
             self.persistence.check_disk(config)?;
         }
         if session.kind == ClientKind::Replica
-            && command.id != CommandId::Exec
-            && (flags.contains(Flags::READONLY) || may_write(command, flags))
+            && (needs.any_flags.contains(Flags::READONLY) || needs.may_write)
         {
             return Err(ErrorReply::new("ERR Replica can't interact with the keyspace"));
         }
@@ -205,74 +194,66 @@ impl Node {
         } else if writes {
             self.replication.check_write(&self.base, session)?;
         }
-        self.check_releases(session, keys)?;
+        self.check_releases(session, needs)?;
         check_subscriber(session, command)?;
-        if self.replication.has_replaced_data() && needed_access(session, command, flags).is_some() {
+        if self.replication.has_replaced_data() && needs.access(session).is_some() {
             return Err(ErrorReply::new(
                 "MASTERDOWN This former primary has not caught up with the new one.",
             ));
         }
-        if self.replication.quorum.is_damaged() && needed_access(session, command, flags).is_some() {
+        if self.replication.quorum.is_damaged() && needs.access(session).is_some() {
             return Err(ErrorReply::new(
                 "MASTERDOWN This member has damaged files, and has not caught up yet.",
             ));
         }
         if self.replication.quorum.is_in_doubt()
-            && (needed_access(session, command, flags).is_some() || inspects_keys(command, &keys.request))
+            && (needs.access(session).is_some() || inspects_keys(command, &needs.request))
         {
             return Err(ErrorReply::new(
                 "MASTERDOWN No majority has confirmed the last writes of this replica.",
             ));
         }
-        if self.replication.is_stale(config) {
-            let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
-            if !flags.contains(Flags::STALE)
-                || queued.is_some_and(|queued| !queued.common_flags.contains(Flags::STALE))
-            {
-                return Err(errors::MASTER_DOWN);
-            }
+        if self.replication.is_stale(config) && !needs.common_flags.contains(Flags::STALE) {
+            return Err(errors::MASTER_DOWN);
         }
         let refuses_while_loading = match self.replication.load_kind() {
-            LoadKind::Hidden => self.base.is_loading() && !flags.contains(Flags::LOADING),
-            LoadKind::Blocking => !flags.contains(Flags::LOADING),
-            LoadKind::Async => flags.contains(Flags::NO_ASYNC_LOADING),
+            LoadKind::Hidden => self.base.is_loading() && !needs.common_flags.contains(Flags::LOADING),
+            LoadKind::Blocking => !needs.common_flags.contains(Flags::LOADING),
+            LoadKind::Async => needs.any_flags.contains(Flags::NO_ASYNC_LOADING),
         };
         if refuses_while_loading {
             return Err(errors::LOADING);
         }
-        self.scripts.check_busy(command, &keys.request)?;
-        if session.transaction.is_some() && flags.contains(Flags::NO_MULTI) {
+        self.scripts.check_busy(command, &needs.request)?;
+        if session.transaction.is_some() && needs.own_flags.contains(Flags::NO_MULTI) {
             return Err(ErrorReply::new("ERR Command not allowed inside a transaction"));
         }
         Ok(())
     }
 
     /// Checks that the other nodes can hold the data of a request. An old node may have arrived since a transaction began.
-    fn check_releases(&self, session: &Session, keys: &RequestKeys<'_>) -> Outcome {
+    fn check_releases(&self, session: &Session, needs: &Needs<'_>) -> Outcome {
         let outdated = &self.replication.outdated;
-        match &session.transaction {
-            Some(transaction) if keys.command.id == CommandId::Exec && !outdated.is_empty() => {
-                transaction.queue.iter().try_for_each(|(command, request)| {
-                    outdated.check(&self.base, command, &request.as_request())
-                })
-            }
-            _ => outdated.check(&self.base, keys.command, &keys.request),
+        if outdated.is_empty() {
+            return Ok(());
         }
+        needs
+            .commands(session)
+            .try_for_each(|(command, request)| outdated.check(&self.base, command, &request))
     }
 }
 
-/// Whether a replica redirects a command: all writes, and the reads of a client without READONLY.
-fn needs_primary(session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
-    let queued = session.transaction.as_ref().filter(|_| keys.command.id == CommandId::Exec);
-    let reads = queued.map_or(flags, |queued| queued.any_flags).contains(Flags::READONLY);
-    keys.writes(session, flags) || reads && !session.choices.is_readonly
+/// Whether a replica redirects a request: all writes, and the reads of a client without READONLY.
+fn needs_primary(session: &Session, needs: &Needs<'_>) -> bool {
+    needs.writes() || needs.any_flags.contains(Flags::READONLY) && !session.choices.is_readonly
 }
 
 /// A transaction with a refused command runs nothing, and its reply names the cause.
-fn uses_keys_now(session: &Session, command: &Command) -> bool {
-    match &session.transaction {
-        Some(transaction) => command.id == CommandId::Exec && !transaction.is_spoilt,
-        None => !command.key_specs.is_empty(),
+fn uses_keys_now(session: &Session, needs: &Needs<'_>) -> bool {
+    match needs.runs {
+        Runs::Itself => !needs.command.key_specs.is_empty(),
+        Runs::Queue => session.transaction.as_ref().is_some_and(|transaction| !transaction.is_spoilt),
+        Runs::Nothing => false,
     }
 }
 
@@ -282,13 +263,6 @@ fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission
     } else {
         Admission::Run
     }
-}
-
-/// Whether a client or the primary sends a command that may write, and that is not only queued.
-fn writes_now(session: &Session, command: &Command, flags: Flags) -> bool {
-    matches!(session.kind, ClientKind::Normal | ClientKind::Primary)
-        && (session.transaction.is_none() || command.id == CommandId::Exec)
-        && is_paused(PauseKind::Writes, session, command, flags)
 }
 
 /// Checks a queued command again when EXEC runs it, because the rules may have changed since the transaction began.
@@ -373,37 +347,4 @@ pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Se
     if !base.core().pushes_after_reply.is_empty() && !may_suppress_reply {
         session.output.append(&mut base.core_mut().pushes_after_reply);
     }
-}
-
-/// Whether a command must wait because the slot of its keys is about to move to another node.
-fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
-    let command = keys.command;
-    if session.kind != ClientKind::Normal {
-        return false;
-    }
-    // FLUSHALL and FLUSHDB would also delete keys in slots whose last changes were already sent to the target.
-    if command.has(Properties::FLUSH) {
-        return true;
-    }
-    // Queued commands are checked at EXEC.
-    if session.transaction.is_some() && command.id != CommandId::Exec {
-        return false;
-    }
-    match keys.slot(base, session).and_then(|slot| base.pauses().hold_of(slot)) {
-        Some(Hold::All) => true,
-        Some(Hold::Writes) => is_paused(PauseKind::Writes, session, command, flags),
-        None => false,
-    }
-}
-
-/// Whether a command is refused while the memory is full. Queued commands count for the limits of clients.
-fn wants_memory(session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
-    let command = keys.command;
-    // Another node asks for a change in the name of its client.
-    let inner =
-        (command.id == CommandId::FtShardChange).then(|| Command::lookup(keys.request.argument(2))).flatten();
-    let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
-    queued
-        .map_or(inner.map_or(flags, |inner| inner.flags), |queued| queued.any_flags)
-        .contains(Flags::DENYOOM)
 }

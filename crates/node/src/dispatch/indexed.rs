@@ -1,6 +1,8 @@
 //! The commands that use search indexes. In a cluster, they concern all shards.
 
 use super::labelled::Scope;
+use super::waits::Wait;
+use crate::base::{Needs, Runs};
 use crate::clients::is_obeyed;
 use crate::cluster::{OrderKind, RequestKeys};
 use crate::context::{Caller, Source};
@@ -55,48 +57,44 @@ pub(super) fn prepare(
     check_reach(base, session, &catalogue, keys.command, keys.request).map(|()| Scope::Here)
 }
 
-/// Whether a request must wait for long work on an index. Each call does a slice of that work.
+/// Lets a request wait for long work on an index. Each call does a slice of that work.
 ///
 /// # Errors
 /// The documents of an index may not be deleted.
 #[inline]
-pub(super) fn must_wait(
+pub(super) fn wait_for_indexing(
     node: &mut Node,
     now: Now,
-    own: (Handle, &mut Session),
-    keys: &RequestKeys<'_>,
-) -> Result<bool, ErrorReply> {
-    let may_search = keys.command.family.is_some() || keys.command.id == CommandId::Exec;
-    if may_search && own.1.kind == ClientKind::Normal && !node.keyspace().indexed().is_empty() {
-        work_for(node, now, own, keys)
-    } else {
-        Ok(false)
-    }
+    handle: Handle,
+    session: &mut Session,
+    needs: &Needs<'_>,
+) -> Result<Option<Wait>, ErrorReply> {
+    let may_search = session.kind == ClientKind::Normal
+        && !node.keyspace().indexed().is_empty()
+        && needs.commands_now(session).any(|(command, _)| command.family.is_some());
+    let must_wait = may_search && work_for(node, now, handle, session, needs)?;
+    Ok(must_wait.then_some(Wait::Indexing))
 }
 
 fn work_for(
     node: &mut Node,
     now: Now,
-    (handle, session): (Handle, &mut Session),
-    keys: &RequestKeys<'_>,
+    handle: Handle,
+    session: &mut Session,
+    needs: &Needs<'_>,
 ) -> Result<bool, ErrorReply> {
-    let (Node { base, indexer, .. }, command, request) = (node, keys.command, keys.request);
+    let Node { base, indexer, .. } = node;
+    let Needs { command, request, runs, .. } = *needs;
+    if runs == Runs::Itself && matches!(Role::of(command), Some(Role::Change)) && !base.is_cluster() {
+        let catalogue = DatabaseIndexes::catalogue_of(base.keys().database(session.database));
+        return Ok(catalogue.purges(command.id, Arguments::of(command, request))
+            && check_reach(base, session, &catalogue, command, request).is_ok()
+            && indexer.purge(base, now, (handle, session), request.argument(1))?);
+    }
     let settings = base.dataset().options().search;
-    let awaited = match &session.transaction {
-        Some(transaction) if command.id == CommandId::Exec => transaction
-            .queue
-            .iter()
-            .filter_map(|(command, request)| upcoming(command, request.as_request(), &settings))
-            .collect(),
-        Some(_) => Vec::new(),
-        None if matches!(Role::of(command), Some(Role::Change)) && !base.is_cluster() => {
-            let catalogue = DatabaseIndexes::catalogue_of(base.keys().database(session.database));
-            return Ok(catalogue.purges(command.id, Arguments::of(command, request))
-                && check_reach(base, session, &catalogue, command, request).is_ok()
-                && indexer.purge(base, now, (handle, session), request.argument(1))?);
-        }
-        None => Vec::from_iter(upcoming(command, request, &settings)),
-    };
+    let commands = needs.commands_now(session);
+    let awaited =
+        Vec::from_iter(commands.filter_map(|(command, request)| upcoming(command, request, &settings)));
     Ok(!awaited.is_empty() && indexer.must_wait(base, now, session, &awaited))
 }
 

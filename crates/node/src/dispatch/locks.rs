@@ -1,34 +1,46 @@
 //! Lets commands wait for the keys that transactions across shards have locked.
 
-use crate::base::{Base, may_write};
-use crate::cluster::RequestKeys;
+use super::waits::Wait;
+use crate::base::{Base, Needs, Runs, may_write};
 use crate::dataset::Dataset;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
-use shoal_server_core::{Handle, Session};
+use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_spanning::{Message, Need, Verb};
 use shoal_state_machine::Now;
 
-/// Returns true if the client must wait. [`Base::resume_unlocked`] then resumes it.
-pub(super) fn must_wait(
+/// Puts the client into the queue of the locks if it must wait. [`Base::resume_unlocked`] then resumes it.
+#[inline]
+pub(super) fn wait_for_locks(
     base: &mut Base,
     now: Now,
     handle: Handle,
     session: &Session,
-    keys: &RequestKeys<'_>,
-) -> bool {
-    let (command, request) = (keys.command, &keys.request);
+    needs: &Needs<'_>,
+) -> Option<Wait> {
+    if !base.has_locks() || session.kind != ClientKind::Normal {
+        return None;
+    }
+    let (need, slots) = match needs.runs {
+        Runs::Itself => slots_of_command(base, now, needs.command, &needs.request)?,
+        Runs::Queue => (Need::Use, slots_of_transaction(base.dataset(), now, session, needs)),
+        Runs::Nothing => return None,
+    };
+    base.dataset_mut().spans.must_wait(handle.0, need, slots).then_some(Wait::Locks)
+}
+
+/// The slots that a single command needs, and its use of them. `None` if it never waits.
+fn slots_of_command(
+    base: &Base,
+    now: Now,
+    command: &Command,
+    request: &Request<'_>,
+) -> Option<(Need, SlotRanges)> {
     let mut slots = SlotRanges::default();
     let need = match command.id {
-        CommandId::Span => {
-            let Some((need, awaited)) = Message::awaited_slots(request) else { return false };
-            slots = awaited;
-            need
-        }
-        // Queued commands are checked at EXEC.
-        _ if session.transaction.is_some() && command.id != CommandId::Exec => return false,
+        CommandId::Span => return Message::awaited_slots(request),
         // A paused transaction would keep its keys from the readers.
         CommandId::ClientPause if request.argument(3).eq_ignore_ascii_case(b"write") => {
             slots = SlotRanges::all();
@@ -47,32 +59,32 @@ pub(super) fn must_wait(
             slots.extend(slot_of_setslot(request));
             Need::Move
         }
-        CommandId::Exec => {
-            for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
-                add_taken_slots(&mut slots, base.dataset(), now, command, &request.as_request());
-                // EXEC cannot wait after a trial, because it has ended its watch.
-                if command.has(Properties::SCRIPT) && !session.takes_trials()
-                    || command.has(Properties::INDEXED)
-                {
-                    slots = SlotRanges::all();
-                }
-            }
-            let watched = session.watches.keys.iter().filter(|(_, key)| base.dataset().is_taken(key, true));
-            slots.extend(watched.map(|(_, key)| key_slot(key)));
-            Need::Use
-        }
         _ => {
             add_taken_slots(&mut slots, base.dataset(), now, command, request);
             if only_reads(command) { Need::Read } else { Need::Use }
         }
     };
-    base.dataset_mut().spans.must_wait(handle.0, need, slots)
+    Some((need, slots))
+}
+
+fn slots_of_transaction(dataset: &Dataset, now: Now, session: &Session, needs: &Needs<'_>) -> SlotRanges {
+    let mut slots = SlotRanges::default();
+    for (command, request) in needs.commands_now(session) {
+        add_taken_slots(&mut slots, dataset, now, command, &request);
+        // EXEC cannot wait after a trial, because it has ended its watch.
+        if command.has(Properties::SCRIPT) && !session.takes_trials() || command.has(Properties::INDEXED) {
+            slots = SlotRanges::all();
+        }
+    }
+    let watched = session.watches.keys.iter().filter(|(_, key)| dataset.is_taken(key, true));
+    slots.extend(watched.map(|(_, key)| key_slot(key)));
+    slots
 }
 
 /// Whether a request is a message of a span that can run while writes are paused. Readers share their connections with other
 /// spans, so each message passes that changes no key and does not wait anyway. TRY is refused then.
-pub(super) fn passes_pause(base: &Base, keys: &RequestKeys<'_>) -> bool {
-    let message = (keys.command.id == CommandId::Span).then(|| Message::parse(&keys.request)).flatten();
+pub(super) fn passes_pause(base: &Base, needs: &Needs<'_>) -> bool {
+    let message = (needs.command.id == CommandId::Span).then(|| Message::parse(&needs.request)).flatten();
     let spans = &base.dataset().spans;
     message.is_some_and(|Message { id, verb }| match verb {
         Verb::Lock(claim) => claim.need == Need::Share || !claim.waits,

@@ -7,6 +7,7 @@ mod labelled;
 mod locks;
 mod partners;
 mod run;
+mod waits;
 
 use crate::base::{NO_MAJORITY, may_write};
 use crate::clients::end_asking;
@@ -18,10 +19,11 @@ use crate::scripts::unknown_call;
 use crate::spanning::error_reply;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
-use shoal_server_core::{ClientKind, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
+use shoal_server_core::{ClientKind, Handle, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
 use shoal_state_machine::Now;
 use shoal_upstream::STOPPED;
 use shoal_upstream::replies::Redirection;
+use waits::Wait;
 
 /// The reason why a command does not run.
 enum Refusal {
@@ -40,11 +42,7 @@ enum Admission {
     Run,
     /// The command belongs to an open transaction. The value has the flags of the request.
     Queue(Flags),
-    Defer,
-    /// The client writes too fast for the budget beside `maxmemory`.
-    Slowed,
-    /// The command waits for a transaction across shards.
-    Locked,
+    Wait(Wait),
     /// The client was disconnected to save memory.
     Closed,
 }
@@ -140,23 +138,35 @@ impl Node {
                 queue(caller.session, keys.command, flags, &keys.request, selected);
                 self.base.core_mut().check_queue(now, host, caller.session);
             }
-            // The reader of the primary's stream keeps the request and retries it.
-            Admission::Defer if caller.session.kind == ClientKind::Primary => return RequestStatus::Deferred,
-            Admission::Defer => {
-                self.base.defer(caller.handle, &mut Some((caller.handle, caller.session)));
-                return RequestStatus::Deferred;
-            }
-            Admission::Slowed => {
-                self.base.slow_down(caller.handle, caller.session);
-                return RequestStatus::Deferred;
-            }
-            Admission::Locked => {
-                caller.session.is_deferred = true;
+            Admission::Wait(wait) => {
+                self.defer(caller.handle, caller.session, wait);
                 return RequestStatus::Deferred;
             }
             Admission::Closed => {}
         }
         if caller.session.is_blocked { RequestStatus::Blocked } else { RequestStatus::Done }
+    }
+
+    /// Lets a client wait. The part of the node that ends the wait resumes it.
+    fn defer(&mut self, handle: Handle, session: &mut Session, wait: Wait) {
+        match wait {
+            Wait::Budget => self.base.slow_down(handle, session),
+            // The client is already in the queue of the locks.
+            Wait::Locks => session.is_deferred = true,
+            Wait::SharedSettings
+            | Wait::Majority
+            | Wait::Promotion
+            | Wait::Pause
+            | Wait::Script
+            | Wait::HostName
+            | Wait::MovingSlot
+            | Wait::Indexing => {
+                // The reader of the primary's stream keeps the request and retries it.
+                if session.kind != ClientKind::Primary {
+                    self.base.defer(handle, &mut Some((handle, session)));
+                }
+            }
+        }
     }
 
     /// Answers a command that does not run.
