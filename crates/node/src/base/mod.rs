@@ -23,7 +23,7 @@ pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use indexing::{Indexer, may_change_catalogue};
 pub(crate) use needs::{Needs, Runs};
-pub(crate) use pause::{Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, may_write};
+pub(crate) use pause::{Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys};
 pub(crate) use record::Cause;
 pub use stats::NodeStats;
 pub(crate) use trial::{Trial, Verdict, Withheld};

@@ -3,9 +3,10 @@
 //! Checks ask [`Needs`], and never look into a transaction themselves. So a check that is right for a single
 //! command is also right for EXEC.
 
-use super::pause::{Hold, PauseKind, may_write};
+use super::pause::{Hold, PauseKind};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, Request};
+use shoal_script_store::may_write;
 use shoal_server_core::Session;
 
 /// The commands that show keys or libraries, although their flags do not say so.

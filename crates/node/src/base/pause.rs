@@ -3,7 +3,6 @@
 use super::Base;
 use crate::clients::{Own, session_of};
 use shoal_cluster::SlotSet;
-use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
@@ -222,13 +221,6 @@ impl Base {
     pub fn resume_deferred(&mut self) {
         std::mem::take(&mut self.pauses.deferred).into_iter().for_each(|handle| self.resume(handle));
     }
-}
-
-/// Whether a pause of writes defers a command. `flags` are the flags of this request (see `Dataset::flags_of`).
-pub fn may_write(command: &Command, flags: Flags) -> bool {
-    flags.contains(Flags::WRITE)
-        || command.has(Properties::PROPAGATES)
-        || command.has(Properties::SCRIPT) && !flags.contains(Flags::READONLY)
 }
 
 /// Whether a request is a subcommand of DEBUG that shows keys.

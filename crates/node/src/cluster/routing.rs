@@ -22,7 +22,7 @@
 //! at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a [stray copy](super::stray_copies) at the target.
 
 use super::stray_copies::StrayCopies;
-use crate::base::{Base, Needs, Runs, may_write};
+use crate::base::{Base, Needs, Runs};
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
 use shoal_config::Config;
@@ -31,6 +31,7 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, SlotCursor, errors, keys};
+use shoal_script_store::may_write;
 use shoal_server_core::Session;
 use shoal_state_machine::{Monotonic, Now, record_situation};
 use shoal_store::{Database, Keyspace};

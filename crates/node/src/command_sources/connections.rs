@@ -5,12 +5,12 @@
 
 use crate::base::{Base, Needs, inspects_keys};
 use crate::context::{Caller, Source};
-use crate::dataset::Libraries;
 use crate::host::{Crash, Host};
 use crate::node::Node;
 use crate::requests::Path;
 use shoal_config::{LogLevel, PropagationErrorBehavior};
 use shoal_protocol::{CommandId, Request};
+use shoal_script_store::Libraries;
 use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session, held_bytes};
 use shoal_state_machine::Now;
 

@@ -4,12 +4,11 @@ use super::running::run_script;
 use super::scripting::show_to_monitors;
 use crate::clients::is_obeyed;
 use crate::context::NodeContext;
-use crate::dataset::{Function, Joining, Libraries, Library, configured_limit};
-use crate::scripts::ScriptName;
 use shoal_formats::function_payload;
 use shoal_protocol::glob::Case;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, glob};
 use shoal_script::MemoryLimit;
+use shoal_script_store::{Function, Joining, Libraries, Library, ScriptName, configured_limit};
 
 pub(super) fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);

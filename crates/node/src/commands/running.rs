@@ -5,15 +5,15 @@ use crate::change_log::Recipients;
 use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
-use crate::dataset::{ScriptFlags, configured_limit, log_of_script};
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
-use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended, take_key_count};
+use crate::scripts::{Conditions, Rest, Rules, Run, Suspended};
 use shoal_config::LogLevel;
 use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_script::{Interpreter, Invocation, MemoryLimit, Progress, Server, Turn};
+use shoal_script_store::{ScriptFlags, ScriptName, configured_limit, log_of_script, take_key_count};
 use shoal_server_core::Session;
 
 /// The time that a suspended script may run in each tick.

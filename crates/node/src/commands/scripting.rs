@@ -2,9 +2,8 @@
 
 use super::running::run_script;
 use crate::context::NodeContext;
-use crate::dataset::{Digest, digest_of, digest_text, parse_digest};
-use crate::scripts::ScriptName;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
+use shoal_script_store::{Digest, ScriptName, digest_of, digest_text, parse_digest};
 
 /// The error of SCRIPT SHOW. Unlike that of EVALSHA, it does not ask the client for the script.
 const UNKNOWN_SCRIPT: ErrorReply = ErrorReply::new("NOSCRIPT No matching script.");

@@ -1,6 +1,6 @@
 //! The commands that a transaction across shards runs or queues at this node.
 
-use crate::base::{Base, may_write};
+use crate::base::Base;
 use crate::context::{Caller, NodeContext, Source};
 use crate::dataset::{Conditions, Use, record_use, run_privately};
 use crate::spanning::{error_reply, find_command};
@@ -11,6 +11,7 @@ use shoal_protocol::encoded::{array_reply, bulk_reply};
 use shoal_protocol::partners::{Exchange, NEEDS_PARTNERS, Partners};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, errors, keys};
+use shoal_script_store::may_write;
 use shoal_server_core::{ClientKind, Session};
 use shoal_spanning::plans::uses_all_keys;
 use shoal_spanning::{Changes, Memory, PartOf, Refusal, SlotCommand, SpanId, StepKind, Words};

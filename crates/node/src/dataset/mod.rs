@@ -4,15 +4,10 @@ mod destination;
 mod footprint;
 mod own_keys;
 mod patches;
-mod scripts;
 mod unrecorded;
 mod workspace;
 
 pub(crate) use footprint::Use;
-pub(crate) use scripts::{
-    Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
-    digest_text, log_of_script, names_all_keys, parse_digest,
-};
 pub(crate) use workspace::{Conditions, Workspace, record_use, run_privately};
 
 use crate::host::Host;
@@ -23,6 +18,7 @@ use shoal_formats::destination::{AUX as COPY_AUX, CopyRecord};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, Features, Request};
+use shoal_script_store::{Libraries, ScriptCache, Shebang, parse_digest};
 use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::{Evicts, Keys};
@@ -246,7 +242,7 @@ impl Dataset {
         let source = request.argument(1);
         let flags = match command.id {
             // Only the shebang matters, so the script need not be in the cache.
-            Eval | EvalRo => scripts::Shebang::read(source).ok().map(|shebang| shebang.flags),
+            Eval | EvalRo => Shebang::read(source).ok().map(|shebang| shebang.flags),
             Evalsha | EvalshaRo => parse_digest(source).and_then(|digest| self.scripts.flags(&digest)),
             _ => self.libraries.function(source).map(|function| function.flags),
         };

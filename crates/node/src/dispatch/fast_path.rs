@@ -14,7 +14,7 @@
 use super::Refusal;
 use super::checks::{limit_clients, prepare_tracking};
 use super::run::Handled;
-use crate::base::{Pressure, may_write};
+use crate::base::Pressure;
 use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
@@ -22,6 +22,7 @@ use crate::node::Node;
 use crate::replication::LoadKind;
 use crate::requests::Path;
 use shoal_protocol::{Command, CommandId, Request};
+use shoal_script_store::may_write;
 use shoal_server_core::{Handle, RequestStatus, Session, TrackingSummary};
 use shoal_state_machine::Now;
 

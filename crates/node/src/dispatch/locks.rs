@@ -1,12 +1,13 @@
 //! Lets commands wait for the keys that transactions across shards have locked.
 
 use super::waits::Wait;
-use crate::base::{Base, Needs, Runs, may_write};
+use crate::base::{Base, Needs, Runs};
 use crate::dataset::Dataset;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
+use shoal_script_store::may_write;
 use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_spanning::{Message, Need, Verb};
 use shoal_state_machine::Now;

@@ -9,16 +9,16 @@ mod partners;
 mod run;
 mod waits;
 
-use crate::base::{NO_MAJORITY, may_write};
+use crate::base::NO_MAJORITY;
 use crate::clients::end_asking;
 use crate::cluster::{Misroute, RequestKeys, selected_by};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use crate::scripts::unknown_call;
 use crate::spanning::error_reply;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
+use shoal_script_store::{may_write, unknown_call};
 use shoal_server_core::{ClientKind, Handle, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
 use shoal_state_machine::Now;
 use shoal_upstream::STOPPED;

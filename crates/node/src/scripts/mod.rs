@@ -14,61 +14,17 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use rules::{
-    Conditions, KEY_LOCKED, NEEDS_MEMORY, NOT_IN_SCRIPTS, Rules, check_permission, take_key_count,
-    unknown_call,
-};
+pub(crate) use rules::{Conditions, KEY_LOCKED, Rules};
 
 use crate::base::Base;
 use crate::clients::NOBODY;
-use crate::dataset::{Digest, digest_text};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request};
 use shoal_script::Interpreter;
+use shoal_script_store::{ScriptName, killed_error};
 use shoal_server_core::{Handle, Identity, Restriction, Session};
 use shoal_state_machine::Now;
 use std::sync::Arc;
-
-/// The script or function that is run.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum ScriptName {
-    Script(Digest),
-    Function(Vec<u8>),
-}
-
-pub(crate) fn killed_error(is_function: bool) -> &'static str {
-    if is_function {
-        "ERR Script killed by user with FUNCTION KILL."
-    } else {
-        "ERR Script killed by user with SCRIPT KILL."
-    }
-}
-
-impl ScriptName {
-    pub fn is_function(&self) -> bool {
-        matches!(self, Self::Function(_))
-    }
-
-    /// The name in error messages and in FUNCTION STATS.
-    pub fn text(&self) -> String {
-        match self {
-            Self::Script(digest) => digest_text(digest),
-            Self::Function(name) => String::from_utf8_lossy(name).into_owned(),
-        }
-    }
-
-    /// The error that other clients get while the script is running.
-    pub fn busy_error(&self) -> ErrorReply {
-        ErrorReply::new(match self {
-            Self::Script(_) => {
-                "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-            }
-            Self::Function(_) => {
-                "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
-            }
-        })
-    }
-}
 
 /// A script that has begun.
 pub(crate) struct Run {

@@ -1,30 +1,23 @@
 //! Checks whether a script, and each command in it, may run. The order of the checks and the error texts are those of Redis
 //! 7.2.
 
-use super::{ScriptName, Scripts};
-use crate::base::{Base, Below, Verdict, may_write};
+use super::Scripts;
+use crate::base::{Base, Below, Verdict};
 use crate::clients::is_obeyed;
 use crate::cluster::{ClusterState, Misroute, RequestKeys};
-use crate::dataset::ScriptFlags;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
 use crate::requests::may_use_fast_path;
-use shoal_acl::LogContext;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, ErrorReply, SlotRanges, errors, keys};
-use shoal_server_core::{ClientCore, Session};
+use shoal_protocol::{Command, ErrorReply, SlotRanges, errors, keys};
+use shoal_script_store::{NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptFlags, check_permission, may_write};
+use shoal_server_core::Session;
 use shoal_spanning::plans::{reads_other_keys, uses_all_keys};
 use shoal_state_machine::Now;
 use shoal_upstream::CROSS_SHARD;
 use std::collections::BTreeSet;
 
-pub(crate) const NOT_IN_SCRIPTS: ErrorReply =
-    ErrorReply::new("ERR This Redis command is not allowed from script");
-
-pub(crate) const NEEDS_MEMORY: ErrorReply = ErrorReply::new(
-    "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
-);
 pub(crate) const KEY_LOCKED: ErrorReply = ErrorReply::new(
     "TRYAGAIN Script attempted to access an undeclared key that a transaction across shards has locked",
 );
@@ -142,7 +135,15 @@ impl Rules {
         if !flags.contains(Flags::STALE) && conditions.replication.is_stale(base.config()) {
             return Err(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
-        check_permission(base.core_mut(), now, session, keys, self.is_read_only, &self.caller_line)?;
+        check_permission(
+            base.core_mut(),
+            now,
+            session,
+            keys.command,
+            &keys.request,
+            self.is_read_only,
+            &self.caller_line,
+        )?;
         let is_obeyed = is_obeyed(session);
         if !is_obeyed {
             conditions.replication.outdated.check(base, keys.command, &keys.request)?;
@@ -235,27 +236,6 @@ fn named_keys(request: &RequestKeys<'_>) -> BTreeSet<Vec<u8>> {
     named
 }
 
-/// Checks the rights of a script's user, and the script's promise to only read. `caller_line` is for the log.
-pub(crate) fn check_permission(
-    core: &mut ClientCore,
-    now: Now,
-    session: &Session,
-    keys: &RequestKeys<'_>,
-    is_read_only: bool,
-    caller_line: &[u8],
-) -> Result<(), ErrorReply> {
-    let (command, request) = (keys.command, &keys.request);
-    if let Some(denial) = core.find_denial(session, command, request) {
-        core.record_denial(now, session, (command, request), denial, LogContext::Lua, caller_line.to_vec());
-        let reason = core.explain_denial(session, command, denial);
-        return Err(ErrorReply::with_words("ERR ACL failure in script: {}", &[&reason]));
-    }
-    if is_read_only && may_write(command, command.flags) {
-        return Err(ErrorReply::new("ERR Write commands are not allowed from read-only scripts."));
-    }
-    Ok(())
-}
-
 /// Checks whether a script may start that declares flags without `no-writes`.
 fn check_writing_script(
     base: &Base,
@@ -286,28 +266,5 @@ fn misroute_error(misroute: Misroute) -> ErrorReply {
         }
         Misroute::Down => "ERR Script attempted to execute a command while the cluster is down",
         _ => "ERR Script attempted to access a non local key in a cluster node",
-    })
-}
-
-/// Reads the number of keys. At least this many words must follow.
-pub(crate) fn take_key_count(name: &ScriptName, arguments: &mut Arguments<'_>) -> Result<usize, ErrorReply> {
-    let count = arguments.take_i64().map_err(|error| match name {
-        ScriptName::Script(_) => error,
-        ScriptName::Function(_) => ErrorReply::new("ERR Bad number of keys provided"),
-    })?;
-    let count =
-        usize::try_from(count).map_err(|_| ErrorReply::new("ERR Number of keys can't be negative"))?;
-    if count > arguments.remaining() {
-        return Err(ErrorReply::new("ERR Number of keys can't be greater than number of args"));
-    }
-    Ok(count)
-}
-
-/// The error for a command of a script that the table of names has refused.
-pub(crate) fn unknown_call(is_known: bool) -> ErrorReply {
-    ErrorReply::new(if is_known {
-        "ERR Wrong number of args calling Redis command from script"
-    } else {
-        "ERR Unknown Redis command called from script"
     })
 }

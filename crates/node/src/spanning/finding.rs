@@ -3,10 +3,10 @@
 use super::links::{LinkId, Links, Owner};
 use crate::base::Below;
 use crate::cluster::Order;
-use crate::dataset::{Digest, digest_of, digest_text, parse_digest};
 use shoal_cluster::NodeFlags;
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::bulk;
+use shoal_script_store::{Digest, digest_of, digest_text, parse_digest};
 use shoal_spanning::Peer;
 use std::collections::BTreeSet;
 

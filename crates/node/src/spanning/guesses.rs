@@ -4,8 +4,8 @@
 //! with others. If the real reply is an error or differs, the attempt is repeated without guesses for this site. Nothing was
 //! committed until then.
 
-use crate::scripts::ScriptName;
 use shoal_protocol::{CommandId, Request};
+use shoal_script_store::ScriptName;
 use shoal_spanning::Call;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -10,13 +10,13 @@ use super::{Surroundings, error_reply, find_command, owner_of, replica_wait, sha
 use crate::base::{Base, Below};
 use crate::cluster::{Order, OrderKind, all_keep_order, selected_by};
 use crate::dataset::{Conditions, run_privately};
-use crate::scripts::ScriptName;
 use shoal_cluster::ClusterView;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::array_reply;
 use shoal_protocol::partners::Partners;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request, SlotRanges, keys};
+use shoal_script_store::ScriptName;
 use shoal_search::Catalogue;
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Retry, Scratch, Scratched, Wait};

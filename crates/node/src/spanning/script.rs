@@ -5,18 +5,16 @@ use super::libraries::Codes;
 use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply, owner_of};
 use crate::base::Below;
-use crate::cluster::{Order, RequestKeys, has_one_key, selected_by};
-use crate::dataset::{
-    Joining, Libraries, ScriptCache, ScriptFlags, configured_limit, digest_of, log_of_script, parse_digest,
-};
-use crate::scripts::{
-    NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call,
-};
+use crate::cluster::{Order, has_one_key, selected_by};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::integer_reply;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, SlotRanges, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
+use shoal_script_store::{
+    Joining, Libraries, NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptCache, ScriptFlags, ScriptName, check_permission,
+    configured_limit, digest_of, log_of_script, parse_digest, take_key_count, unknown_call,
+};
 use shoal_spanning::plans::{Next, Plan, may_write, uses_all_keys};
 use shoal_spanning::{Call, Memory, SlotCommand, StepKind};
 use std::collections::BTreeSet;
@@ -336,8 +334,15 @@ impl Serving<'_> {
         } else {
             base.core().line_for_log(now, &self.client.session)
         };
-        let keys = RequestKeys::new(command, request);
-        check_permission(base.core_mut(), now, &self.client.session, &keys, self.state.is_read_only, &line)?;
+        check_permission(
+            base.core_mut(),
+            now,
+            &self.client.session,
+            command,
+            &request,
+            self.state.is_read_only,
+            &line,
+        )?;
         super::program::check_labelled(base, &self.client.session, command, &request)?;
         if self.state.memory.is_none() && command.flags.contains(Flags::WRITE) {
             let needs_memory = command.flags.contains(Flags::DENYOOM);

@@ -2,7 +2,7 @@
 //!
 //! A node gives back the call of a script that it lacks. So the first call at each node lets the next request of its client wait.
 
-use crate::dataset::{Digest, ScriptCache};
+use shoal_script_store::{Digest, ScriptCache};
 use std::collections::BTreeSet;
 
 const KNOWN_MAX: usize = 4096;

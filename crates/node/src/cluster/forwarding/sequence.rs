@@ -12,9 +12,9 @@ use super::pipelines::{KeptRequest, REQUEST_MAX_BYTES};
 use super::spans::{has_older_nodes, slots_of};
 use super::{Arrival, Forwarding};
 use crate::base::{Base, Below};
-use crate::dataset::{ScriptFlags, names_all_keys, parse_digest};
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, Request};
+use shoal_script_store::{ScriptFlags, names_all_keys, parse_digest};
 use shoal_server_core::{ClientCore, RequestStatus};
 use shoal_upstream::{Call, PauseCause, Route};
 

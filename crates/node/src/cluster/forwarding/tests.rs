@@ -1,12 +1,12 @@
 //! A forwarding node whose peers are played by the tests.
 
-use crate::dataset::{digest_of, digest_text};
 use crate::host::{Action, NodeLink};
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners};
 use shoal_cluster::{ClusterView, MachineMessage};
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::slot::SLOT_COUNT;
+use shoal_script_store::{digest_of, digest_text};
 use shoal_server_core::{ClientService, Handle, Identity};
 use std::collections::BTreeMap;
 use std::sync::Arc;

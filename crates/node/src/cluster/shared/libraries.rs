@@ -1,8 +1,8 @@
 //! Makes the libraries of a primary agree with the shared entries. Replicas and the append-only file get the changes as commands.
 
 use crate::base::Below;
-use crate::dataset::Joining;
 use shoal_protocol::ErrorReply;
+use shoal_script_store::Joining;
 
 /// `entries` has the names and codes, the newest first. If two libraries have a function of the same name, only the newer one is
 /// loaded. So all nodes end with the same libraries, whichever arrived first.

@@ -6,7 +6,7 @@ use shoal_protocol::quoting::split_arguments;
 use shoal_script::functions::FLAGS;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ScriptFlags(u8);
+pub struct ScriptFlags(u8);
 
 impl ScriptFlags {
     pub const NO_WRITES: Self = Self(1);
@@ -72,7 +72,7 @@ impl ScriptFlags {
 
 /// The first line of a script, if it begins with `#!`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shebang {
+pub struct Shebang {
     pub flags: ScriptFlags,
     /// The bytes before the end of the line, which Lua does not see.
     pub length: usize,

@@ -1,14 +1,21 @@
 //! The stored scripts (EVAL) and functions (FCALL), with the flags that they declare.
+//!
+//! A node and its coordinator both run scripts, so both use this crate. `shoal-script` has the interpreter.
 
 mod cache;
+mod calls;
 mod flags;
 mod libraries;
 mod reach;
 
-pub(crate) use cache::{Digest, ScriptCache, digest_of, digest_text, parse_digest};
-pub(crate) use flags::{ScriptFlags, Shebang};
-pub(crate) use libraries::{Function, Joining, Libraries, Library, log_of_script};
-pub(crate) use reach::names_all_keys;
+pub use cache::{Digest, ScriptCache, digest_of, digest_text, parse_digest};
+pub use calls::{
+    NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptName, check_permission, killed_error, may_write, take_key_count,
+    unknown_call,
+};
+pub use flags::{ScriptFlags, Shebang};
+pub use libraries::{Function, Joining, Libraries, Library, LoadedLibrary, log_of_script};
+pub use reach::names_all_keys;
 
 use shoal_config::Config;
 use shoal_protocol::ErrorReply;
@@ -18,7 +25,7 @@ use shoal_script::{Environment, Interpreter, MemoryLimit};
 const MEMORY_MIN_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The memory that scripts can use. By default it is as much as data.
-pub(crate) fn configured_limit(config: &Config) -> MemoryLimit {
+pub fn configured_limit(config: &Config) -> MemoryLimit {
     let bytes = match (config.lua_memory_limit_bytes, config.maxmemory_bytes) {
         (0, 0) => u64::MAX,
         (0, data) => data.max(MEMORY_MIN_BYTES),

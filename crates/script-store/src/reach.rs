@@ -9,7 +9,7 @@ use shoal_protocol::command::{Flags, Properties};
 const TEXT_MAX_BYTES: usize = 2048;
 
 /// Whether each command has a fixed name and one key, which is `KEYS[n]` or a local name for that.
-pub(crate) fn names_all_keys(text: &[u8]) -> bool {
+pub fn names_all_keys(text: &[u8]) -> bool {
     if text.len() > TEXT_MAX_BYTES {
         return false;
     }

@@ -2,12 +2,12 @@
 
 use super::flags::ScriptFlags;
 use super::new_interpreter;
-use crate::host::Host;
 use shoal_config::LogLevel;
 use shoal_protocol::quoting::split_arguments;
 use shoal_protocol::{ErrorReply, Reply, Request};
 use shoal_script::functions::{INVALID_NAME, Registration, is_valid_name};
 use shoal_script::{Compiled, Environment, Interpreter, Invocation, MemoryLimit, Progress, Server, Turn};
+use shoal_server_core::CoreHost;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long the code of a library may run while it is loaded.
@@ -16,7 +16,7 @@ const LOAD_MAX_MS: u64 = 500;
 const FUNCTION_OVERHEAD_BYTES: usize = 128;
 
 #[derive(Debug)]
-pub(crate) struct Function {
+pub struct Function {
     /// The name in its original case.
     pub name: Vec<u8>,
     pub compiled: Compiled,
@@ -26,7 +26,7 @@ pub(crate) struct Function {
 }
 
 #[derive(Debug)]
-pub(crate) struct Library {
+pub struct Library {
     /// The code, including the first line.
     pub code: Vec<u8>,
     pub functions: Vec<Vec<u8>>,
@@ -34,7 +34,7 @@ pub(crate) struct Library {
 
 /// A library whose code has run, but whose functions cannot be called yet.
 #[derive(Debug)]
-pub(crate) struct LoadedLibrary {
+pub struct LoadedLibrary {
     pub name: Vec<u8>,
     code: Vec<u8>,
     functions: Vec<Registration>,
@@ -42,7 +42,7 @@ pub(crate) struct LoadedLibrary {
 
 /// The way in which new libraries join the existing ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Joining {
+pub enum Joining {
     /// A new library is refused if its name exists.
     Append,
     /// A new library replaces an existing one of the same name.
@@ -53,7 +53,7 @@ pub(crate) enum Joining {
 
 /// All libraries, and the interpreter that has compiled their functions.
 #[derive(Default)]
-pub(crate) struct Libraries {
+pub struct Libraries {
     /// The value of `redis.REDIS_VERSION`.
     redis_version: String,
     interpreter: Option<Box<Interpreter>>,
@@ -147,7 +147,7 @@ impl Libraries {
     /// Returns an error for the client.
     pub fn load(
         &mut self,
-        host: &mut dyn Host,
+        host: &mut dyn CoreHost,
         code: &[u8],
         limit: Option<MemoryLimit>,
     ) -> Result<LoadedLibrary, ErrorReply> {
@@ -220,7 +220,7 @@ impl Libraries {
     /// Returns an error for the client.
     pub fn restore(
         &mut self,
-        host: &mut dyn Host,
+        host: &mut dyn CoreHost,
         codes: &[Vec<u8>],
         joining: Joining,
         limit: Option<MemoryLimit>,
@@ -240,7 +240,7 @@ impl Libraries {
 
     /// Adds the libraries of a snapshot. If `joins` is false, they replace all existing libraries. Code that cannot run here is
     /// kept.
-    pub fn take_from_snapshot(&mut self, host: &mut dyn Host, codes: &[Vec<u8>], joins: bool) {
+    pub fn take_from_snapshot(&mut self, host: &mut dyn CoreHost, codes: &[Vec<u8>], joins: bool) {
         if !joins {
             self.flush();
         }
@@ -311,7 +311,7 @@ impl Libraries {
 /// Runs the code of a library to its end.
 fn register(
     interpreter: &mut Interpreter,
-    host: &mut dyn Host,
+    host: &mut dyn CoreHost,
     compiled: &Compiled,
     limit: Option<MemoryLimit>,
 ) -> Result<Vec<Registration>, ErrorReply> {
@@ -331,7 +331,7 @@ fn register(
 
 /// Serves the code of a library while it loads. The code can do little more than call `redis.register_function`.
 struct Registry<'a> {
-    host: &'a mut dyn Host,
+    host: &'a mut dyn CoreHost,
     deadline_us: u64,
 }
 
@@ -364,7 +364,7 @@ impl Server for Registry<'_> {
 }
 
 /// Writes a log line of a script.
-pub(crate) fn log_of_script(host: &mut dyn Host, level: u8, text: &[u8]) {
+pub fn log_of_script(host: &mut dyn CoreHost, level: u8, text: &[u8]) {
     let levels = [LogLevel::Debug, LogLevel::Verbose, LogLevel::Notice, LogLevel::Warning];
     let level = levels.get(usize::from(level)).copied().unwrap_or(LogLevel::Notice);
     host.log(level, &String::from_utf8_lossy(text));

@@ -15,14 +15,15 @@ const SENT_SCRIPTS_MAX_BYTES: usize = 16 * 1024 * 1024;
 const SCRIPT_OVERHEAD_BYTES: usize = 256;
 
 /// The SHA-1 digest of a script.
-pub(crate) type Digest = [u8; 20];
+pub type Digest = [u8; 20];
 
-pub(crate) fn digest_of(script: &[u8]) -> Digest {
+/// Computes the digest of the text of a script.
+pub fn digest_of(script: &[u8]) -> Digest {
     sha1_smol::Sha1::from(script).digest().bytes()
 }
 
 /// Parses a digest of 40 hexadecimal digits, as clients write it.
-pub(crate) fn parse_digest(text: &[u8]) -> Option<Digest> {
+pub fn parse_digest(text: &[u8]) -> Option<Digest> {
     /// The value of each hexadecimal digit. All other bytes have a value above 15.
     const VALUES: [u8; 256] = {
         let mut values = [0xFF; 256];
@@ -47,7 +48,7 @@ pub(crate) fn parse_digest(text: &[u8]) -> Option<Digest> {
 }
 
 /// Formats a digest as 40 hexadecimal digits.
-pub(crate) fn digest_text(digest: &Digest) -> String {
+pub fn digest_text(digest: &Digest) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digit = |value: u8| DIGITS[usize::from(value)] as char;
     digest.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
@@ -65,7 +66,7 @@ struct Script {
 
 /// All scripts, and the interpreter that has compiled them.
 #[derive(Default)]
-pub(crate) struct ScriptCache {
+pub struct ScriptCache {
     /// The value of `redis.REDIS_VERSION`.
     redis_version: String,
     interpreter: Option<Box<Interpreter>>,
@@ -84,6 +85,7 @@ impl ScriptCache {
         Self { redis_version, ..Self::default() }
     }
 
+    #[expect(clippy::len_without_is_empty, reason = "only INFO needs the number")]
     pub fn len(&self) -> usize {
         self.scripts.len()
     }
