@@ -1,6 +1,5 @@
 //! Access to sessions that also works for the client whose command is running. Its session is not in the table of clients.
 
-use shoal_config::Config;
 use shoal_server_core::{ClientCore, ClientKind, Handle, Session};
 
 /// The client whose command is running or about to run.
@@ -32,11 +31,4 @@ pub(crate) fn is_obeyed(session: &Session) -> bool {
 /// ASKING holds for one command, or for one transaction.
 pub(crate) fn end_asking(session: &mut Session) {
     session.is_asking &= session.transaction.is_some();
-}
-
-/// The request with which this node logs in at another one. `None` without a password.
-pub(crate) fn login(config: &Config) -> Option<Vec<&[u8]>> {
-    let mut login: Vec<&[u8]> = vec![b"AUTH", &config.primary_user, &config.primary_auth];
-    login.retain(|word| !word.is_empty());
-    (!config.primary_auth.is_empty()).then_some(login)
 }

@@ -32,7 +32,6 @@ mod requests;
 mod scripts;
 mod shutdown;
 mod snapshots;
-mod spanning;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod turn;

@@ -11,6 +11,7 @@
 //! frees them. So the limits disconnect a client only for the size of its replies, as in Redis.
 
 use crate::base::{Base, Below};
+use shoal_coordinator::search::ENDED_SEARCHERS_MAX;
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request};
 use shoal_server_core::{Close, Handle, Session};
@@ -22,8 +23,6 @@ use std::collections::{BTreeMap, VecDeque};
 const TURN_US: u64 = 250;
 /// The time between two measurements of the memory that reads hold.
 const REVIEW_MS: u64 = 10;
-/// The most clients without further input whose searches continue. Most such clients have given up, but TCP does not show that.
-pub(crate) const ENDED_SEARCHERS_MAX: usize = 4;
 /// A client that holds less is not hurried for the total of all clients.
 const SMALL_BYTES: u64 = 64 * 1024;
 

@@ -279,7 +279,10 @@ fn awaits_aof(persistence: &Persistence, request: ShutdownRequest) -> bool {
 
 /// Returns whether a forwarded command could still take a job.
 fn recall_workers(below: &mut Below<'_>, cluster: &mut ClusterState) -> bool {
-    cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.recall_workers(below))
+    cluster
+        .forwarding
+        .as_mut()
+        .is_some_and(|forwarding| forwarding.recall_workers(&mut below.for_forwarding()))
 }
 
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {

@@ -1,7 +1,7 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking};
-use crate::cluster::{ClusterState, Forwarding, Healing, SharedSettings, heal};
+use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
 use crate::commands::{info, is_implemented};
 use crate::cron::Cron;
 use crate::host::{Action, Host, NodeLink, SnapshotReport, SnapshotTarget};
@@ -13,9 +13,8 @@ use crate::replication::{Primary, PrimaryConnection, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
-use crate::spanning::Spanning;
-use crate::spanning::awaits_shards;
 use shoal_cluster::MachineMessage;
+use shoal_coordinator::{Forwarding, Spanning, awaits_shards};
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
 use shoal_server_core::{
@@ -55,7 +54,10 @@ impl Service for Node {
             below.base.core_mut().evict_clients(now, below.host, None);
         }
         let is_holding = self.replication.quorum.holding().is_some();
-        self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below, is_holding));
+        self.cluster
+            .forwarding
+            .iter_mut()
+            .for_each(|forwarding| forwarding.work(&mut below.for_forwarding(), is_holding));
         // A planned failover needs a stream that has ended.
         if !below.pauses().awaits_replica() {
             self.cluster.migrations.drop_keys(below);
@@ -248,7 +250,7 @@ impl ClientService for Node {
         self.base.dataset_mut().spans.end_connection(handle.0);
         self.spanning.iter_mut().for_each(|spanning| spanning.link_ended(handle));
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.disconnected(&mut self.base.below(now, host), handle, &session);
+            forwarding.disconnected(&mut self.base.below(now, host).for_forwarding(), handle, &session);
         }
         self.with_parts(now, host, |parts| match session.kind {
             ClientKind::Import | ClientKind::Export => {
@@ -318,7 +320,11 @@ impl ClientService for Node {
         identity: Identity,
     ) -> Option<Handle> {
         if let NodeLink::Span(ticket) = link {
-            return self.spanning.as_mut()?.link_opened(&mut self.base.below(now, host), ticket, identity);
+            return self.spanning.as_mut()?.link_opened(
+                &mut self.base.below(now, host).for_spanning(),
+                ticket,
+                identity,
+            );
         }
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
             NodeLink::Span(_) => None,
@@ -331,7 +337,9 @@ impl ClientService for Node {
                 cluster.record_member_port(below, ticket, true);
                 replication.quorum.link_opened(below, ticket, identity)
             }
-            NodeLink::Peer(link) => cluster.forwarding.as_mut()?.link_opened(below, link, identity),
+            NodeLink::Peer(link) => {
+                cluster.forwarding.as_mut()?.link_opened(&mut below.for_forwarding(), link, identity)
+            }
         })
     }
 
@@ -353,7 +361,10 @@ impl ClientService for Node {
                 replication.quorum.link_failed(below, ticket);
             }
             NodeLink::Peer(link) => {
-                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason));
+                cluster
+                    .forwarding
+                    .iter_mut()
+                    .for_each(|own| own.link_failed(&mut below.for_forwarding(), link, &failure.reason));
             }
         });
     }
@@ -377,10 +388,10 @@ impl ClientService for Node {
             session.last_input_at = now.monotonic;
         }
         if let (NodeLink::Peer(link), Some(forwarding)) = (link, &mut self.cluster.forwarding) {
-            return forwarding.link_input(&mut self.base.below(now, host), link, bytes);
+            return forwarding.link_input(&mut self.base.below(now, host).for_forwarding(), link, bytes);
         }
         if let (NodeLink::Span(ticket), Some(spanning)) = (link, &mut self.spanning) {
-            return spanning.link_input(&mut self.base.below(now, host), ticket, bytes);
+            return spanning.link_input(&mut self.base.below(now, host).for_spanning(), ticket, bytes);
         }
         if matches!(link, NodeLink::Member(_)) {
             return self.replication.quorum.link_input(&mut self.base.below(now, host), handle, bytes);
@@ -628,7 +639,10 @@ impl Node {
         self.cron.sample(&mut self.base.below(now, host), &mut self.eviction);
         self.look_after_clients(now, host);
         self.indexer.tick(&mut self.base.below(now, host));
-        self.spanning.iter_mut().for_each(|spanning| spanning.tick(&mut self.base.below(now, host)));
+        if let Some(spanning) = &mut self.spanning {
+            self.base.end_silent_branches(now);
+            spanning.tick(&mut self.base.below(now, host).for_spanning());
+        }
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
             persistence.aof.replace_deleted(below);
             persistence.aof.rewrite_if_due(below);

@@ -5,7 +5,7 @@ use super::{File, Finding};
 const SOURCES: &str = "crates/node/src/";
 
 /// The layers, from the lowest to the highest. ARCHITECTURE.md shows them.
-const LAYERS: [&str; 24] = [
+const LAYERS: [&str; 23] = [
     "host",
     "clients",
     "dataset",
@@ -23,7 +23,6 @@ const LAYERS: [&str; 24] = [
     "long_reads",
     "prefetch",
     "scripts",
-    "spanning",
     "node",
     "context",
     "commands",

@@ -5,6 +5,7 @@
 
 mod access;
 mod budget;
+mod coordinator;
 mod defragmentation;
 mod eviction;
 mod expiry;
@@ -185,6 +186,14 @@ impl Base {
         let spans = &mut self.dataset.spans;
         for handle in if is_replica { spans.step_down() } else { spans.wake() }.into_iter().map(Handle) {
             self.resume(handle);
+        }
+    }
+
+    /// Ends the branches of spans whose coordinator is silent.
+    pub fn end_silent_branches(&mut self, now: Now) {
+        for connection in self.dataset.spans.tick(now.monotonic) {
+            let (observers, mut audience) = self.observers_with(None);
+            observers.remote_waiters.give_up(&mut audience, Handle(connection));
         }
     }
 

@@ -5,16 +5,8 @@ use shoal_server_core::{Histogram, Rate};
 /// The counters of a node in addition to [`shoal_server_core::Stats`]. `CONFIG RESETSTAT` resets them.
 #[derive(Clone, Debug, Default)]
 pub struct NodeStats {
-    /// The requests on the forwarding port that were not run at once on this node.
-    pub forwarded_requests: u64,
-    /// The requests on that port that were refused before they reached a node, or have lost their node.
-    pub forwarding_errors: u64,
-    /// The transactions, scripts and commands across slots that this node has coordinated to their end.
-    pub span_commits: u64,
-    /// The groups of pipelined requests that it has committed together.
-    pub span_pipelines: u64,
-    /// The attempts of both that were repeated.
-    pub span_retries: u64,
+    /// The counters of forwarding, and of transactions across shards.
+    pub coordinator: shoal_coordinator::Stats,
     /// Bytes read from the primary.
     pub replication_input_bytes: u64,
     /// Bytes written to replicas.

@@ -5,7 +5,8 @@ mod claims;
 mod events;
 mod failover_pause;
 mod fences;
-mod forwarding;
+#[cfg(test)]
+mod forwarding_tests;
 mod handovers;
 mod healing;
 mod leftovers;
@@ -17,12 +18,8 @@ mod stray_copies;
 mod taken_slots;
 mod targets;
 
-pub(crate) use forwarding::{
-    Arrival, Forwarding, Majority, Order, OrderKind, Origin, Pipeline, Place, Question, SCRIPTS_MAX,
-    ShippedResults, SpanInput, address_of, all_keep_order,
-};
 pub(crate) use healing::{Healing, drop_old_libraries, heal};
-pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key, selected_by};
+pub(crate) use routing::{Misroute, RequestKeys, client_network};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
 pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
@@ -48,6 +45,7 @@ use shoal_cluster::{
     NodeOrder, NodeStatus, SlotRanges, SlotSet,
 };
 use shoal_config::Config;
+use shoal_coordinator::Forwarding;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_replication::Lineage;
 use shoal_server_core::{Channel, ClientCore};

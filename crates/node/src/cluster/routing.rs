@@ -24,11 +24,11 @@
 use super::stray_copies::StrayCopies;
 use crate::base::{Base, Needs, Runs};
 use shoal_cluster::view::{NodeFacts, NodeKey};
-use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
+use shoal_cluster::{ClientNetwork, ClusterView, NodeFlags, SlotSet};
 use shoal_config::Config;
+use shoal_coordinator::{database_named, endpoint, has_one_key, selected_by};
 use shoal_protocol::address::host_of;
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, SlotCursor, errors, keys};
 use shoal_script_store::may_write;
@@ -125,6 +125,31 @@ impl Router {
             return Ok(());
         }
         check_route(base, now, session, keys, flags, &self.stray_copies)
+    }
+}
+
+impl shoal_coordinator::Router<Base> for Router {
+    #[inline]
+    fn slot(
+        &self,
+        base: &Base,
+        session: &Session,
+        command: &'static Command,
+        request: Request<'_>,
+    ) -> Option<u16> {
+        RequestKeys::new(command, request).slot(base, session)
+    }
+
+    #[inline]
+    fn serves(
+        &self,
+        base: &Base,
+        now: Now,
+        session: &Session,
+        command: &'static Command,
+        request: Request<'_>,
+    ) -> bool {
+        self.check(base, now, session, &RequestKeys::new(command, request), command.flags).is_ok()
     }
 }
 
@@ -416,15 +441,6 @@ fn check_view(
     if writes { Err(Misroute::DownForWrites) } else { Ok(()) }
 }
 
-/// The database that a request selects, if it is a valid SELECT.
-pub(crate) fn selected_by(keyspace: &Keyspace, command: &Command, request: &Request<'_>) -> Option<usize> {
-    (command.id == CommandId::Select).then(|| database_named(keyspace, request.argument(1)))?
-}
-
-fn database_named(keyspace: &Keyspace, word: &[u8]) -> Option<usize> {
-    usize::try_from(parse_i64(word)?).ok().filter(|&index| index < keyspace.database_count())
-}
-
 /// Whether the keys or channels of a command decide which node runs it. SUNSUBSCRIBE changes only the connection, so each
 /// node runs it, as in Redis 8. The forwarding port keeps the usual rules.
 fn needs_slot(command: &Command, session: &Session) -> bool {
@@ -441,33 +457,11 @@ fn for_each_key<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
     }
 }
 
-/// Whether the only key of a request is its first argument.
-#[inline]
-pub(crate) fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
-    (command.first_key, command.last_key) == (1, 1)
-        && !command.flags.contains(Flags::MOVABLEKEYS)
-        && request.len() > 1
-}
-
 /// The kind of a client's network. It determines which node addresses the client receives.
 pub(crate) fn client_network(session: &Session) -> ClientNetwork {
     // The address is `[address]:port` or `address:port`. An IPv6 address contains colons itself.
     let host = host_of(&session.identity.address);
     ClientNetwork { is_ipv6: host.contains(':'), is_tls: session.identity.is_tls }
-}
-
-/// The address or hostname by which clients reach a node. If it is empty, the client uses the address that it is already
-/// connected to.
-pub(crate) fn endpoint<'a>(
-    node: &'a NodeFacts,
-    view: &ClusterView,
-    client_network: ClientNetwork,
-) -> &'a str {
-    match view.config.preferred_endpoint {
-        EndpointKind::Ip => node.host_for(client_network),
-        EndpointKind::Hostname => node.hostname.as_deref().unwrap_or("?"),
-        EndpointKind::Unknown => "",
-    }
 }
 
 #[cfg(test)]

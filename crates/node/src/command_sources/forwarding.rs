@@ -1,11 +1,12 @@
 //! The requests on the forwarding port that the short paths have not served.
 
 use crate::base::Needs;
-use crate::cluster::{Arrival, Knowledge, Majority, Place, Question, UNINFORMED, has_one_key};
+use crate::cluster::{Knowledge, UNINFORMED};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
+use shoal_coordinator::{Arrival, Majority, Place, Question, has_one_key};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, Request};
 use shoal_server_core::{Handle, RequestStatus, Session};
@@ -48,8 +49,12 @@ impl Node {
         core.clients.put_back(handle, session);
         if let (Some(command), Some(forwarding)) = (plain, &mut self.cluster.forwarding)
             && let slot = slot.unwrap_or_else(|| key_slot(request.argument(1)))
-            && let Some(status) =
-                forwarding.send_plain(&mut self.base.below(now, host), handle, (command, request), slot)
+            && let Some(status) = forwarding.send_plain(
+                &mut self.base.below(now, host).for_forwarding(),
+                handle,
+                (command, request),
+                slot,
+            )
         {
             self.requests.leave_short_paths();
             return status;
@@ -88,11 +93,11 @@ impl Node {
         let is_holding = self.replication.quorum.holding().is_some();
         let below = &mut self.base.below(now, host);
         if lacks_settings {
-            return forwarding.refuse(below, handle, &request, &UNINFORMED);
+            return forwarding.refuse(&mut below.for_forwarding(), handle, &request, &UNINFORMED);
         }
         let router = &self.cluster.router;
-        let arrival = Arrival { client: handle, request, known, router, is_holding, has_unconfirmed_write };
-        let command = match forwarding.take_request(below, arrival) {
+        let arrival = Arrival { client: handle, request, known, is_holding, has_unconfirmed_write };
+        let command = match forwarding.take_request(&mut below.for_forwarding(), router, arrival) {
             Place::Here(command) => command,
             Place::Elsewhere(status) => {
                 if self.is_forwarded(handle) {
@@ -107,7 +112,12 @@ impl Node {
         let earlier_output = forwarding.begin_here(&mut self.base, handle);
         let status = self.run_here(now, host, handle, request);
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.end_here(&mut self.base.below(now, host), handle, command, earlier_output);
+            forwarding.end_here(
+                &mut self.base.below(now, host).for_forwarding(),
+                handle,
+                command,
+                earlier_output,
+            );
         }
         self.take_back_script(now, host, handle, command, &request);
         status
@@ -137,7 +147,13 @@ impl Node {
         if let (Some(verdict), Some(forwarding)) =
             (self.scripts.given_back.take(), &mut self.cluster.forwarding)
         {
-            forwarding.take_back(&mut self.base.below(now, host), handle, command, request, verdict);
+            forwarding.take_back(
+                &mut self.base.below(now, host).for_forwarding(),
+                handle,
+                command,
+                request,
+                verdict,
+            );
             self.requests.leave_short_paths();
         }
     }
@@ -152,7 +168,7 @@ impl Node {
             has_confirmed: &|offset| quorum.has_confirmed(offset),
         };
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.release_messages(&mut self.base.below(host.now(), host), &majority);
+            forwarding.release_messages(&mut self.base.below(host.now(), host).for_forwarding(), &majority);
         }
     }
 
@@ -171,7 +187,7 @@ impl Node {
             && let Some(forwarding) = &mut self.cluster.forwarding
         {
             let own = std::mem::replace(output, earlier).to_vec();
-            forwarding.ask_others(&mut self.base.below(now, host), handle, question, &own);
+            forwarding.ask_others(&mut self.base.below(now, host).for_forwarding(), handle, question, &own);
         }
         self.requests.leave_short_paths();
         status

@@ -1,12 +1,10 @@
 //! Runs the coordinator of transactions across shards, its requests to this node, and its commands that use no keys.
 
-use crate::base::Below;
 use crate::clients::NOBODY;
-use crate::cluster::{Forwarding, Order};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use crate::spanning::Surroundings;
+use shoal_coordinator::{Below, Forwarding, Order, Surroundings};
 use shoal_protocol::Command;
 use shoal_protocol::request::Limits;
 use shoal_server_core::{ClientService, Close, Identity, RequestStatus, Session};
@@ -87,11 +85,12 @@ impl Node {
 
 impl Surroundings for Coordinating<'_> {
     fn below(&mut self) -> Below<'_> {
-        self.node.base.below(self.now, self.host)
+        Below { base: &mut self.node.base, host: &mut self.host, now: self.now }
     }
 
     fn forwarding(&mut self) -> Option<(&mut Forwarding, Below<'_>)> {
-        Some((self.node.cluster.forwarding.as_mut()?, self.node.base.below(self.now, self.host)))
+        let below: Below<'_> = Below { base: &mut self.node.base, host: &mut self.host, now: self.now };
+        Some((self.node.cluster.forwarding.as_mut()?, below))
     }
 
     fn run_here(

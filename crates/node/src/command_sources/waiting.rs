@@ -76,7 +76,7 @@ impl Node {
             self.retry(now, host, handle);
         }
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.users_changed(&mut self.base.below(now, host));
+            forwarding.users_changed(&mut self.base.below(now, host).for_forwarding());
         }
     }
 

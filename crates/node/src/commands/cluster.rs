@@ -1,7 +1,7 @@
 //! CLUSTER: commands that change state go to the cluster state machine. Commands that only read use the view.
 
 use crate::base::Cause;
-use crate::cluster::{client_network, endpoint};
+use crate::cluster::client_network;
 use crate::context::NodeContext;
 use crate::host::BusTraffic;
 use crate::node::Parts;
@@ -12,6 +12,7 @@ use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
     ResetKind, SlotSet, command,
 };
+use shoal_coordinator::endpoint;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};

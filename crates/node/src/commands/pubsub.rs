@@ -1,10 +1,10 @@
 //! PUBLISH, SPUBLISH and DELIVER.
 
 use crate::base::Withheld;
-use crate::cluster::all_keep_order;
 use crate::context::NodeContext;
 use shoal_cluster::NodeMessage;
 use shoal_cluster::messages::Publication;
+use shoal_coordinator::all_keep_order;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_server_core::ClientKind;
 
@@ -55,7 +55,7 @@ pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8]
         // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their receivers.
         if node.base.changes().is_collecting() || !session.identity.is_forwarding {
             forwarding.publish(
-                &mut node.base.below(*now, *host),
+                &mut node.base.below(*now, *host).for_forwarding(),
                 channel,
                 message,
                 node.replication.quorum.holding(),

@@ -3,8 +3,8 @@
 use super::config;
 use crate::base::{Base, Hold};
 use crate::context::NodeContext;
-use crate::spanning::search::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
 use shoal_config::OLD_SEARCH_NAMES;
+use shoal_coordinator::search::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, SlotSet, errors};
 use shoal_query::Subject;

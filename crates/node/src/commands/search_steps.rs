@@ -3,7 +3,7 @@
 use super::span_steps::NOT_SERVED;
 use crate::context::NodeContext;
 use crate::dataset::Use;
-use crate::spanning::search::{read_question, take_subject};
+use shoal_coordinator::search::{read_question, take_subject};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Reply, errors};
 use shoal_search::shard;
 use shoal_search::upkeep::{self, Delay};

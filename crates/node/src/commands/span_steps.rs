@@ -3,9 +3,9 @@
 use crate::base::Base;
 use crate::context::{Caller, NodeContext, Source};
 use crate::dataset::{Conditions, Use, record_use, run_privately};
-use crate::spanning::{error_reply, find_command};
 use shoal_cluster::ClusterView;
 use shoal_commands::may_need_partners;
+use shoal_coordinator::{error_reply, find_command};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::{array_reply, bulk_reply};
 use shoal_protocol::partners::{Exchange, NEEDS_PARTNERS, Partners};

@@ -3,12 +3,11 @@
 use super::span_steps::{self, NOT_SERVED, is_open};
 use super::transaction::has_expired_watch;
 use crate::base::{Base, Hold};
-use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
 use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
-use crate::spanning::find_command;
 use shoal_cluster::view::ViewRole;
+use shoal_coordinator::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, find_command};
 use shoal_formats::destination::CopyRecord;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Properties;

@@ -3,12 +3,12 @@
 use super::running::run_transaction;
 use super::trials::give_back;
 use crate::clients::is_obeyed;
-use crate::cluster::{OrderKind, selected_by};
 use crate::context::NodeContext;
 use crate::scripts::Rest;
-use crate::spanning::search::needs_all_shards;
 use shoal_acl::User;
 use shoal_commands::may_need_partners;
+use shoal_coordinator::search::needs_all_shards;
+use shoal_coordinator::{OrderKind, selected_by};
 use shoal_protocol::command::Properties;
 use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, errors};

@@ -1,9 +1,9 @@
 //! The commands that find their keys by labels. In a cluster, they answer for all shards, also on the ordinary port.
 
-use crate::cluster::{OrderKind, RequestKeys};
+use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
 use crate::node::Node;
-use crate::spanning::{FORBIDDEN_SERIES, begin_shard_reply};
+use shoal_coordinator::{FORBIDDEN_SERIES, OrderKind, begin_shard_reply};
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{CommandId, ErrorReply, errors};

@@ -11,11 +11,11 @@ mod waits;
 
 use crate::base::NO_MAJORITY;
 use crate::clients::end_asking;
-use crate::cluster::{Misroute, RequestKeys, selected_by};
+use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use crate::spanning::error_reply;
+use shoal_coordinator::{error_reply, selected_by};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
 use shoal_script_store::{may_write, unknown_call};

@@ -1,8 +1,8 @@
 //! Turns a command into a span when its handler needs [partners](shoal_protocol::partners) in other slots.
 
 use crate::base::Verdict;
-use crate::cluster::OrderKind;
 use crate::node::Node;
+use shoal_coordinator::OrderKind;
 use shoal_protocol::command::Properties;
 use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{Command, Outcome, Request};

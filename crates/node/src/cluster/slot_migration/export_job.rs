@@ -7,7 +7,6 @@ use super::facts::JobFacts;
 use super::import_job::{NO_ROOM, message_of, word_of};
 use crate::base::{Base, Below, Hold};
 use crate::change_log::encoded;
-use crate::clients::login;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::snapshots::SNAPSHOT_AHEAD_BYTES;
 use shoal_cluster::slot_migration::{
@@ -17,6 +16,7 @@ use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
 use shoal_cluster::{SafeSlots, SlotSet};
 use shoal_config::Durability;
+use shoal_coordinator::login;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};

@@ -93,6 +93,22 @@ pub(super) fn search(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("search_used_memory_indexes", totals.size_bytes);
 }
 
+fn spans(facts: &Facts<'_>, lines: &mut Lines) {
+    let stats = &facts.node.base.stats().coordinator;
+    let spans = &facts.node.base.dataset().spans;
+    lines.field("span_commits", stats.span_commits);
+    lines.field("span_pipelines", stats.span_pipelines);
+    lines.field("span_retries", stats.span_retries);
+    lines.field("span_locked_slots", spans.locked().len());
+    lines.field("span_prepared", spans.ledger().prepared().count());
+    lines.field("span_decisions", spans.ledger().decided().count());
+    let spanning = facts.node.spanning.as_ref();
+    if let Some((prefix, commits)) = spanning.and_then(|spanning| spanning.best_prefix(facts.now.monotonic)) {
+        lines.field("span_prefix", prefix.escape_ascii().to_string().as_str());
+        lines.field("span_prefix_commits", commits);
+    }
+}
+
 pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field(
         "cluster_enabled",
@@ -109,7 +125,7 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         forwarding.info(&facts.node.base, lines);
     }
     if facts.node.base.is_cluster() {
-        crate::spanning::info(facts.now.monotonic, &facts.node.base, facts.node.spanning.as_deref(), lines);
+        spans(facts, lines);
     }
     let view = facts.node.base.view().map(|view| &**view);
     if let Some(IdentityFacts { name, exclusion, twin, foreigner, .. }) = view.map(|view| &view.identity) {

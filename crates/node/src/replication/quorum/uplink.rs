@@ -2,8 +2,8 @@
 
 use crate::base::Below;
 use crate::change_log::encoded;
-use crate::clients::login;
 use crate::host::Action;
+use shoal_coordinator::login;
 use shoal_replication::quorum::{MESSAGE_MAX_BYTES, Notice, Report};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};
 use shoal_state_machine::Monotonic;

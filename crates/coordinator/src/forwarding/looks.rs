@@ -1,0 +1,86 @@
+//! The blocking commands that may still find data at once, although further requests of their clients wait.
+//!
+//! A client that closes its connection ends a blocked command, and drops the requests behind it. All must run if it does not block.
+
+use super::surveys::Surveys;
+use crate::requests::encoded;
+use crate::surroundings::{Action, Base, Below};
+use shoal_server_core::Handle;
+use shoal_state_machine::Monotonic;
+use shoal_upstream::{Look, Upstream};
+use std::collections::VecDeque;
+
+/// The time between two stages.
+const STAGE_MS: u64 = 80;
+
+/// A primary does not report that a forwarded command blocks. So it counts as blocked after all primaries have answered a later PING.
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Sent,
+    /// The number of the survey.
+    Probed(u64),
+    Answered,
+}
+
+/// Each with the end of its stage. A client has at most one for each of its commands within [`STAGE_MS`].
+#[derive(Debug, Default)]
+pub(super) struct Looks(VecDeque<(Monotonic, Handle, Stage)>);
+
+impl Looks {
+    /// Must follow the deferral of a request.
+    pub fn allow(&mut self, now: Monotonic, upstream: &mut Upstream, client: Handle) {
+        if let Some(look @ Look::Unknown) = upstream.client_mut(client).look() {
+            self.begin_stage(now, client, look, Stage::Sent);
+        }
+    }
+
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.0.front().map(|&(at, ..)| at)
+    }
+
+    pub fn work(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        surveys: &mut Surveys,
+    ) {
+        let now = below.now.monotonic;
+        while let Some((at, client, stage)) = self.0.pop_front_if(|(at, ..)| *at <= now) {
+            if upstream.client_mut(client).look().is_none_or(|look| *look != Look::RunningUntil(at)) {
+                continue;
+            }
+            let next = match stage {
+                Stage::Sent => Stage::Probed(surveys.tell(below, upstream, true, &encoded(&["PING"]))),
+                Stage::Probed(number) if surveys.awaits_primary(number) => stage,
+                Stage::Probed(_) => Stage::Answered,
+                Stage::Answered => {
+                    end(below, upstream, client, Look::RunningUntil(at));
+                    continue;
+                }
+            };
+            upstream
+                .client_mut(client)
+                .look()
+                .into_iter()
+                .for_each(|look| self.begin_stage(now, client, look, next));
+        }
+    }
+
+    fn begin_stage(&mut self, now: Monotonic, client: Handle, look: &mut Look, stage: Stage) {
+        *look = Look::RunningUntil(now.plus_ms(STAGE_MS));
+        self.0.push_back((now.plus_ms(STAGE_MS), client, stage));
+    }
+}
+
+/// Ends the look of a client if it has this state. The connection is then closed if the client has left.
+pub(super) fn end(
+    below: &mut Below<'_, impl Base + ?Sized>,
+    upstream: &mut Upstream,
+    client: Handle,
+    state: Look,
+) {
+    if let Some(look) = upstream.client_mut(client).look().filter(|look| **look == state) {
+        *look = Look::Ended;
+        below.ask(Action::Resume(client));
+    }
+}

@@ -1,0 +1,495 @@
+//! The requests on the forwarding port that have keys of several slots. The node's coordinator takes them from here.
+//!
+//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it. Only
+//! further scripts on the same keys can join it.
+
+use super::sequence::can_return;
+use super::{Forwarding, Pipeline, looks};
+use crate::requests::has_one_key;
+use crate::surroundings::{Base, Below};
+use shoal_protocol::command::Properties;
+use shoal_protocol::encoded::invalidation;
+use shoal_protocol::join::Targets;
+use shoal_protocol::request::Limits;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, CommandId, Request, RequestReader, SlotRanges, keys};
+use shoal_server_core::{ClientCore, Handle, RequestStatus, Session};
+use shoal_spanning::Words;
+use shoal_spanning::plans::reads_other_keys;
+use shoal_spanning::plans::uses_indexes;
+use shoal_state_machine::{Monotonic, Now};
+use shoal_upstream::replies::Answer;
+use shoal_upstream::{
+    Call, Expected, Handover, Look, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed, Upstream,
+    WatchCheck,
+};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// The maximum number of scripts that run together.
+pub const SCRIPTS_MAX: usize = 64;
+
+/// The kind of work that an [`Order`] needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderKind {
+    Command,
+    Transaction,
+    /// WATCH for other keys than those of the relay's connection.
+    Watch,
+    /// WAIT or WAITAOF.
+    Replicas,
+    /// A command that finds its keys by labels.
+    Query,
+    /// A command that uses search indexes.
+    Search,
+}
+
+/// The receiver of the reply to an order.
+#[derive(Debug)]
+pub enum Origin {
+    /// A client of the forwarding port.
+    Client(Expected),
+    /// A client of the ordinary port. It is blocked until the reply.
+    Blocked,
+    /// Another node has sent scripts of its client, and waits on its connection for all their replies.
+    Node { database: usize, is_resp3: bool, place: usize, results: Rc<RefCell<ShippedResults>> },
+}
+
+/// The answer to COORDINATE. Its last element lists the slots.
+#[derive(Debug, Default)]
+pub struct ShippedResults {
+    pub replies: Vec<Vec<u8>>,
+    /// One slot of each shard to which the scripts may have written.
+    pub written: SlotRanges,
+}
+
+/// The requests of one client that need several shards, and get one reply.
+#[derive(Debug)]
+pub struct Order {
+    pub client: Handle,
+    pub client_id: u64,
+    pub kind: OrderKind,
+    pub requests: Vec<(&'static Command, Words)>,
+    /// The slot of the keys that the relay watches for the transaction.
+    pub watched_slot: Option<u16>,
+    /// A node did not know one of the scripts.
+    pub lacks_script: bool,
+    /// The client caches the keys that it reads.
+    pub is_tracking: bool,
+    /// A blocking command has found no data in an earlier attempt.
+    pub has_waited: bool,
+    pub origin: Origin,
+}
+
+impl Order {
+    /// An order whose client neither watches nor caches keys.
+    pub fn new(
+        client: Handle,
+        client_id: u64,
+        kind: OrderKind,
+        requests: Vec<(&'static Command, Words)>,
+        origin: Origin,
+    ) -> Self {
+        Self {
+            client,
+            client_id,
+            kind,
+            requests,
+            watched_slot: None,
+            lacks_script: false,
+            is_tracking: false,
+            has_waited: false,
+            origin,
+        }
+    }
+
+    /// The session of the client, unless it has disconnected.
+    pub fn session<'a>(&self, base: &'a (impl Base + ?Sized)) -> Option<&'a Session> {
+        base.session(self.client).filter(|session| session.id == self.client_id)
+    }
+
+    fn is_due(&self, core: &ClientCore, upstream: &Upstream) -> bool {
+        !matches!(&self.origin, Origin::Client(expected) if !upstream.clients().is_next(core, expected))
+    }
+
+    /// The slots that the order declares, if it is one script.
+    pub(crate) fn slots_of_script(&self) -> Option<SlotRanges> {
+        let [(command, words)] = self.requests.as_slice() else { return None };
+        (self.kind == OrderKind::Command && command.has(Properties::SCRIPT))
+            .then(|| slots_of(command, &words.request()))
+    }
+
+    pub(crate) fn is_transaction(&self) -> bool {
+        self.kind == OrderKind::Transaction
+    }
+}
+
+/// Work for the coordinator.
+#[derive(Debug)]
+pub(crate) enum SpanInput {
+    /// One order, or scripts that a client has sent one after another.
+    Orders(Vec<Order>),
+    /// The watches of a client have ended.
+    Unwatch(Handle),
+    /// The reply to `Forwarding::check_watch`.
+    WatchChecked(Handle, Vec<u8>),
+    Pipeline(Pipeline),
+    /// The other nodes have the messages of this job.
+    Published(u64),
+    /// A client has disconnected while its order waited.
+    Left(Handle),
+    UsersChanged,
+}
+
+/// Each client has at most one list of orders, and one input of each other kind for each of its requests.
+#[derive(Debug, Default)]
+pub(super) struct Spans {
+    /// The orders that wait for earlier replies.
+    waiting: Vec<Vec<Order>>,
+    inputs: Vec<SpanInput>,
+    /// The clients for which the coordinator watches keys.
+    watchers: BTreeSet<Handle>,
+}
+
+impl Spans {
+    pub fn add_input(&mut self, input: SpanInput) {
+        self.inputs.push(input);
+    }
+}
+
+impl Forwarding {
+    /// Whether the coordinator has new work from the forwarding port.
+    #[inline]
+    pub fn has_span_inputs(&self, core: &ClientCore) -> bool {
+        !self.spans.inputs.is_empty()
+            || self.spans.waiting.iter().any(|orders| orders[0].is_due(core, &self.upstream))
+            || self.pipelines.has_due(core, &self.upstream)
+    }
+
+    /// Also continues the pipelines that go to one shard after another.
+    pub(crate) fn take_span_inputs(&mut self, below: &mut Below<'_, impl Base + ?Sized>) -> Vec<SpanInput> {
+        self.end_confirmations(below);
+        let now = below.now;
+        let mut context =
+            RelayContext { relay: &mut self.relay, upstream: &mut self.upstream, core: below.core_mut() };
+        self.spans
+            .inputs
+            .extend(self.pipelines.start(&mut context, now).into_iter().map(SpanInput::Pipeline));
+        self.settle(below);
+        let due = self.spans.waiting.extract_if(.., |orders| orders[0].is_due(below.core(), &self.upstream));
+        self.spans.inputs.extend(due.map(SpanInput::Orders));
+        std::mem::take(&mut self.spans.inputs)
+    }
+
+    /// Gives a client the replies to its pipeline.
+    pub(crate) fn end_pipeline<'a>(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        pipeline: &Pipeline,
+        replies: impl Iterator<Item = &'a [u8]>,
+    ) {
+        for (request, reply) in pipeline.requests().zip(replies) {
+            self.upstream.answer(below.core_mut(), &request.expected, Answer::Reply(reply));
+        }
+        self.has_new_output = true;
+        self.settle(below);
+    }
+
+    /// Takes a pipeline whose commit has applied nothing.
+    pub(crate) fn take_pipeline_back(&mut self, pipeline: Pipeline) {
+        self.pipelines.take_back(pipeline);
+    }
+
+    /// Records that an order may have written to the shards of these slots. `None` means all shards.
+    pub(crate) fn record_writes(
+        &mut self,
+        below: &Below<'_, impl Base + ?Sized>,
+        order: &Order,
+        slots: Option<&[u16]>,
+    ) {
+        if matches!(order.origin, Origin::Client(_)) && order.session(below.base).is_some() {
+            let servers = match slots {
+                Some(slots) => {
+                    slots.iter().filter_map(|&slot| self.upstream.primary_at(slot.into())).collect()
+                }
+                None => self.upstream.pool().primaries(),
+            };
+            self.upstream.record_writes(below.now, order.client, servers);
+        }
+    }
+
+    /// A slot of each shard that WAIT must ask, and the time of the first write on which no WAIT has reported. `None` if a
+    /// failover may have lost a write.
+    pub(crate) fn unconfirmed(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        client: Handle,
+    ) -> Option<(Vec<u16>, Option<Monotonic>)> {
+        // Requests for own keys do not pass the upstream. Without a reader of the changes, they leave no trace.
+        let has_written_here = below.session(client).is_some_and(|session| session.last_write.offset > 0);
+        let own = below.view().and_then(|view| view.my_facts()?.slots.iter().next());
+        match own {
+            _ if !has_written_here && self.upstream.unconfirmed(client) == Unconfirmed::InDoubt => {
+                return None;
+            }
+            Some(slot) if has_written_here || !below.has_log_readers() => {
+                let server = self.upstream.primary_at(slot.into());
+                self.upstream.record_writes(below.now, client, server);
+            }
+            None if has_written_here && below.is_replica() => return None,
+            _ => {}
+        }
+        let Unconfirmed::At { servers, since } = self.upstream.unconfirmed(client) else { return None };
+        let homes = servers.into_iter().filter_map(|server| self.upstream.pool().home_with(server));
+        Some((homes.map(|home| home as u16).collect(), since))
+    }
+
+    /// Records that an order has found no data, or too few replicas.
+    pub(crate) fn record_blocked(&mut self, below: &mut Below<'_, impl Base + ?Sized>, order: &Order) {
+        if order.session(below.base).is_some() {
+            looks::end(below, &mut self.upstream, order.client, Look::Running);
+        }
+    }
+
+    /// Records that a client knows that replicas have its writes, or that these are in doubt.
+    pub(crate) fn record_wait(&mut self, base: &mut (impl Base + ?Sized), client: Handle, is_in_doubt: bool) {
+        if let Some(session) = base.session_mut(client) {
+            session.last_write.offset = 0;
+        }
+        self.upstream.record_wait(client, is_in_doubt);
+    }
+
+    /// Asks the node of [`Order::watched_slot`] whether the keys are unchanged.
+    pub(crate) fn check_watch(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        client: Handle,
+        request: &[u8],
+    ) -> WatchCheck {
+        let now = below.now;
+        self.context(below.core_mut()).check_watch(now, client, request)
+    }
+
+    /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache them.
+    pub(crate) fn end_order(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        order: &Order,
+        reply: &[u8],
+        read_keys: &[Vec<u8>],
+    ) {
+        let (client, now) = (order.client, below.now);
+        let (Some(session), Origin::Client(expected)) = (order.session(below.base), &order.origin) else {
+            return;
+        };
+        let (database, is_resp3) = (session.database, session.is_resp3);
+        self.upstream.answer(below.core_mut(), expected, Answer::Reply(reply));
+        below.core_mut().record_client_memory(client);
+        if is_resp3 && !read_keys.is_empty() {
+            self.upstream.enqueue(below.core_mut(), client, &invalidation(read_keys));
+        }
+        if order.kind == OrderKind::Transaction {
+            self.context(below.core_mut()).discard(now, client);
+            self.upstream.client_mut(client).select(database as u32);
+            self.upstream.follow_session(below.core_mut(), now, client);
+            self.end_watch(client);
+        }
+        self.has_new_output = true;
+        self.settle(below);
+    }
+
+    /// Takes a script that this node has tried for its own client, with the verdict of the trial.
+    pub fn take_back(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        client: Handle,
+        command: &'static Command,
+        request: &Request<'_>,
+        verdict: &[u8],
+    ) {
+        self.order_request(below.now, below.base.core_mut(), client, OrderKind::Command, command, request);
+        self.spans
+            .waiting
+            .last_mut()
+            .into_iter()
+            .for_each(|orders| orders[0].lacks_script = verdict == MISSING_SCRIPT);
+    }
+
+    /// Orders a request outside of a transaction, if it needs the coordinator.
+    pub(super) fn order(
+        &mut self,
+        base: &mut (impl Base + ?Sized),
+        call: &Call<'_>,
+        command: &'static Command,
+    ) -> Option<RequestStatus> {
+        let Call { now, client, route, request, .. } = *call;
+        if command.has(Properties::SCRIPT) {
+            self.claim_watched_script(base, client, command, &request);
+        }
+        if let Some(kind) = kind_for_all_shards(base, command).filter(|_| !self.relay.is_collecting(client)) {
+            self.order_request(now, base.core_mut(), client, kind, command, &request);
+            return Some(RequestStatus::Done);
+        }
+        let is_watch = command.id == CommandId::Watch;
+        if !is_watch && !matches!(route, Route::Keys | Route::Waiting | Route::Split(_)) {
+            return None;
+        }
+        let context = self.context(base.core_mut());
+        if context.relay.is_collecting(client) || !is_watch && has_one_key(command, &request) {
+            return None;
+        }
+        let mut slot = context.relay.watched_home(client).filter(|_| is_watch);
+        let mut is_split = reads_other_keys(command, &request);
+        keys::for_each(command, &request, |key| {
+            let own = usize::from(key_slot(key));
+            is_split |= *slot.get_or_insert(own) != own;
+        });
+        if !is_split || matches!(route, Route::Split(_)) && self.splits(base, client) {
+            return None;
+        }
+        if is_watch {
+            self.relay.keep_for_owner(client);
+            self.spans.watchers.insert(client);
+        }
+        let kind = if is_watch { OrderKind::Watch } else { OrderKind::Command };
+        self.order_request(now, base.core_mut(), client, kind, command, &request);
+        Some(RequestStatus::Done)
+    }
+
+    /// The slots that the first waiting script of a client declares, if a further one can join it.
+    pub(super) fn slots_of_last_scripts(&self, core: &ClientCore, client: Handle) -> Option<SlotRanges> {
+        let orders = self.spans.waiting.last().filter(|orders| orders.len() < SCRIPTS_MAX)?;
+        let first = &orders[0];
+        (first.client == client && first.client_id == client_id(core, client))
+            .then(|| first.slots_of_script())?
+    }
+
+    /// Lets a script run with those of [`Forwarding::slots_of_last_scripts`].
+    pub(super) fn add_to_scripts(&mut self, core: &ClientCore, call: &Call<'_>, command: &'static Command) {
+        let Call { now, client, request, .. } = *call;
+        let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
+        let order =
+            self.new_order(core, client, OrderKind::Command, expected, vec![(command, request.into())]);
+        if let Some(orders) = self.spans.waiting.last_mut() {
+            orders.push(order);
+        }
+    }
+
+    pub(super) fn take_handover(&mut self, core: &mut ClientCore, handover: Handover) {
+        let Handover { client, expected, is_transaction, lacks_script, .. } = handover;
+        let limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
+        let mut reader = RequestReader::new();
+        reader.feed(&handover.requests);
+        let mut requests = Vec::new();
+        while let Ok(Some(request)) = reader.next(&limits) {
+            let is_frame = |command: &&Command| {
+                matches!(command.id, CommandId::Multi | CommandId::Restrict | CommandId::Exec)
+            };
+            let command = core.names.find(&request).ok().filter(|command| !is_frame(command));
+            requests.extend(command.map(|command| (command, request.into())));
+        }
+        let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
+        let watched_slot = self.relay.watched_home(client).filter(|_| is_transaction).map(|home| home as u16);
+        let order = self.new_order(core, client, kind, expected, requests);
+        self.spans.waiting.push(vec![Order { watched_slot, lacks_script, ..order }]);
+    }
+
+    /// Tells the coordinator if the transaction of a client has ended.
+    #[inline]
+    pub(super) fn end_watch(&mut self, client: Handle) {
+        if self.spans.watchers.contains(&client) && !self.relay.has_transaction(client) {
+            self.spans.watchers.remove(&client);
+            self.spans.inputs.push(SpanInput::Unwatch(client));
+        }
+    }
+
+    /// A primary cannot give back a transaction after WATCH, because EXEC ends the watch. So its scripts get no trial.
+    fn claim_watched_script(
+        &mut self,
+        base: &mut (impl Base + ?Sized),
+        client: Handle,
+        command: &Command,
+        request: &Request<'_>,
+    ) {
+        let context = self.context(base.core_mut());
+        let is_watched = context.relay.watched_home(client).is_some() && context.relay.is_collecting(client);
+        if is_watched && can_return(base, command, request) && !has_older_nodes(base) {
+            self.relay.keep_for_owner(client);
+        }
+    }
+
+    /// Whether MGET and similar commands are split without locks.
+    fn splits(&self, base: &(impl Base + ?Sized), client: Handle) -> bool {
+        base.config().cluster_forwarding_split
+            || self.upstream.clients().is_tracking(client)
+            || has_older_nodes(base)
+    }
+
+    fn order_request(
+        &mut self,
+        now: Now,
+        core: &mut ClientCore,
+        client: Handle,
+        kind: OrderKind,
+        command: &'static Command,
+        request: &Request<'_>,
+    ) {
+        let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
+        self.upstream.client_mut(client).wait_for_replies();
+        if self.routes.find(command, request) == Some(Route::Waiting) || kind == OrderKind::Replicas {
+            self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
+            self.upstream.client_mut(client).look().into_iter().for_each(|look| *look = Look::Running);
+        }
+        let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
+        self.spans.waiting.push(vec![order]);
+    }
+
+    fn new_order(
+        &self,
+        core: &ClientCore,
+        client: Handle,
+        kind: OrderKind,
+        expected: Expected,
+        requests: Vec<(&'static Command, Words)>,
+    ) -> Order {
+        let is_tracking = self.upstream.clients().is_tracking(client);
+        Order {
+            is_tracking,
+            ..Order::new(client, client_id(core, client), kind, requests, Origin::Client(expected))
+        }
+    }
+}
+
+fn client_id(core: &ClientCore, client: Handle) -> u64 {
+    core.clients.session(client).map_or(0, |session| session.id)
+}
+
+pub(super) fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
+    let mut slots = SlotRanges::default();
+    keys::for_each(command, request, |key| slots.insert(key_slot(key)));
+    slots
+}
+
+/// The order for a command without keys, if it needs the coordinator. KEYS, DBSIZE and FLUSHALL so have one moment.
+fn kind_for_all_shards(base: &(impl Base + ?Sized), command: &Command) -> Option<OrderKind> {
+    match (command.id, command.targets) {
+        (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),
+        (CommandId::Randomkey, _) => None,
+        _ if command.has(Properties::LABELLED) => Some(OrderKind::Query),
+        _ if uses_indexes(command) || command.id == CommandId::FtCursorRead => Some(OrderKind::Search),
+        (_, Targets::Database(_)) if !base.config().cluster_forwarding_split && all_keep_order(base) => {
+            Some(OrderKind::Command)
+        }
+        _ => None,
+    }
+}
+
+/// Whether no node is known to lack DELIVER and the newer forms of SPAN.
+pub fn all_keep_order(base: &(impl Base + ?Sized)) -> bool {
+    base.view().is_some_and(|view| !view.nodes.iter().any(|node| node.lacks_order))
+}
+
+pub(super) fn has_older_nodes(base: &(impl Base + ?Sized)) -> bool {
+    base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
+}

@@ -1,0 +1,362 @@
+//! Commands that run on the client's node, and whose reply then gets the answers of the other nodes.
+//!
+//! ```text
+//!  client ─▶ runs here ─▶ question to each node ─▶ all answers, or the time limit ─▶ joined reply
+//! ```
+//!
+//! The questions have their own connection to each node, so they never wait behind data. A node that is late
+//! or has failed gets no further questions, so it delays clients only once.
+//!
+//! Published messages travel as questions too, because their answers show that they have arrived.
+
+use super::peers::{ClusterPeer, ClusterPeers};
+use super::questions::{Answers, Question};
+use crate::surroundings::{Base, Below};
+use shoal_cluster::NodeMessage;
+use shoal_cluster::messages::Publication;
+use shoal_cluster::view::NodeKey;
+use shoal_protocol::scanner::ReplyScanner;
+use shoal_server_core::{ClientCore, Handle};
+use shoal_state_machine::Monotonic;
+use shoal_upstream::layout::Address;
+use shoal_upstream::replies::Answer;
+use shoal_upstream::resending::{Delivery, Effect, may_send_again};
+use shoal_upstream::{Expected, LinkId, Shape, Upstream};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+
+/// The longest time that a client waits for the answers.
+const WAIT_MS: u64 = 1000;
+/// A connection with a question of this age is replaced.
+const SILENT_MS: u64 = 10_000;
+/// The size of the messages that wait for a late node. Further ones take the bus.
+const LATE_MAX_BYTES: usize = 32 * 1024 * 1024;
+/// The pause after a connection has ended without its answers.
+const RETRY_MS: u64 = 250;
+
+#[derive(Default)]
+pub(super) struct Surveys {
+    members: ClusterPeers,
+    lines: Vec<Line>,
+    /// By their numbers, which have the order of their deadlines. The limits of clients bound the list.
+    open: BTreeMap<u64, Survey>,
+    last_number: u64,
+}
+
+/// The connection to another node.
+struct Line {
+    address: Address,
+    link: Option<LinkId>,
+    /// The questions without an answer. After [`WAIT_MS`], only messages are added.
+    asked: VecDeque<Asked>,
+    /// The size of these messages.
+    late_bytes: usize,
+    retry_at: Monotonic,
+}
+
+struct Asked {
+    survey: u64,
+    at: Monotonic,
+    publication: Option<(Publication, NodeKey)>,
+}
+
+struct Asker {
+    client: Handle,
+    expected: Expected,
+    /// The messages that the client has got with its own reply.
+    pushes: Vec<u8>,
+}
+
+struct Survey {
+    /// `None` for the message of a script or transaction.
+    asker: Option<Asker>,
+    question: Question,
+    answers: Answers,
+    /// The nodes whose answers can still arrive.
+    awaited: Vec<ClusterPeer>,
+    deadline: Monotonic,
+}
+
+impl Surveys {
+    /// Asks the other nodes. `output` is what the command has written on this node.
+    pub fn begin(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        client: Handle,
+        question: Question,
+        output: &[u8],
+    ) {
+        let (own, pushes) = split_pushes(output);
+        // A deferred request has no reply yet.
+        if own.is_empty() || question.is_answered_by(own) {
+            return upstream.enqueue(below.core_mut(), client, output);
+        }
+        let expected = upstream.expect(below.core(), below.now, client, None, Shape::Whole);
+        let number = self.new_number();
+        self.ask(below, upstream, (number, question), own, Some(Asker { client, expected, pushes }));
+    }
+
+    /// The number for a survey that [`Surveys::publish`] begins.
+    pub fn new_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    /// Gives a message to the subscribers of the other nodes.
+    pub fn publish(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        number: u64,
+        message: Question,
+    ) {
+        self.ask(below, upstream, (number, message), b"", None);
+    }
+
+    /// The numbers of the surveys from the first that lacks an answer to the last one.
+    pub fn open_numbers(&self) -> RangeInclusive<u64> {
+        self.open.first_key_value().map_or(self.last_number + 1, |(number, _)| *number)..=self.last_number
+    }
+
+    fn ask(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        (number, question): (u64, Question),
+        own: &[u8],
+        asker: Option<Asker>,
+    ) {
+        self.follow_view(below, upstream);
+        let now = below.now.monotonic;
+        let mut answers = Answers::new(own, below.is_replica());
+        let mut awaited = Vec::new();
+        for (member, line) in
+            self.members.iter().zip(&mut self.lines).filter(|(member, _)| question.concerns(member))
+        {
+            let publication = question.publication.clone().map(|publication| (publication, member.key));
+            let asked = Asked { survey: number, at: now, publication };
+            if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
+                upstream.send_aside(below.core_mut(), link, question.request());
+                line.asked.push_back(asked);
+                awaited.push(member.clone());
+            } else {
+                line.send_late(below, upstream, asked, question.request());
+                answers.others.push((member.clone(), None));
+            }
+        }
+        let survey = Survey { asker, question, answers, awaited, deadline: now.plus_ms(WAIT_MS) };
+        if survey.awaited.is_empty() {
+            survey.end(below.core_mut(), upstream);
+        } else {
+            self.open.insert(number, survey);
+        }
+    }
+
+    /// Sends the other nodes with slots, or those without, a request whose answers no client waits for. Returns its number.
+    pub fn tell(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        has_slots: bool,
+        request: &[u8],
+    ) -> u64 {
+        self.follow_view(below, upstream);
+        self.last_number += 1;
+        let now = below.now.monotonic;
+        for (member, line) in self
+            .members
+            .iter()
+            .zip(&mut self.lines)
+            .filter(|(member, _)| member.has_slots == has_slots && !member.is_myself)
+        {
+            if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
+                upstream.send_aside(below.core_mut(), link, request);
+                line.asked.push_back(Asked { survey: self.last_number, at: now, publication: None });
+            }
+        }
+        self.last_number
+    }
+
+    /// Whether a primary that has not failed owes an answer up to this number.
+    pub fn awaits_primary(&self, number: u64) -> bool {
+        let mut lines =
+            self.members.iter().zip(&self.lines).filter(|(member, _)| member.has_slots && !member.is_failing);
+        lines.any(|(_, line)| line.asked.front().is_some_and(|asked| asked.survey <= number))
+    }
+
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.open.first_key_value().map(|(_, survey)| survey.deadline)
+    }
+
+    /// Ends the surveys whose time is over.
+    pub fn work(&mut self, below: &mut Below<'_, impl Base + ?Sized>, upstream: &mut Upstream) {
+        while let Some(oldest) = self.open.first_entry()
+            && oldest.get().deadline <= below.now.monotonic
+        {
+            oldest.remove().end(below.core_mut(), upstream);
+        }
+    }
+
+    /// Takes an answer. Ignores other connections.
+    pub fn hear(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        link: LinkId,
+        frame: &[u8],
+    ) {
+        let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
+        if let Some(asked) = line.asked.pop_front() {
+            let address = line.address.clone();
+            self.record(below.core_mut(), upstream, asked.survey, &address, Some(frame.to_vec()));
+            if frame.starts_with(b"-") {
+                asked.use_bus(below);
+            }
+        }
+    }
+
+    /// Handles the end of a connection. Ignores other connections.
+    pub fn lose(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        link: LinkId,
+        was_ready: bool,
+    ) {
+        let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
+        line.link = None;
+        let address = line.address.clone();
+        if !line.asked.is_empty() {
+            line.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
+        }
+        for asked in std::mem::take(&mut line.asked) {
+            self.record(below.core_mut(), upstream, asked.survey, &address, None);
+            if may_send_again(Delivery::on_lost_connection(was_ready), Effect::Possible) {
+                asked.use_bus(below);
+            }
+        }
+    }
+
+    fn record(
+        &mut self,
+        core: &mut ClientCore,
+        upstream: &mut Upstream,
+        number: u64,
+        address: &Address,
+        answer: Option<Vec<u8>>,
+    ) {
+        let Some(survey) = self.open.get_mut(&number) else { return };
+        if let Some(place) = survey.awaited.iter().position(|member| member.address == *address) {
+            survey.answers.others.push((survey.awaited.swap_remove(place), answer));
+        }
+        if survey.awaited.is_empty()
+            && let Some(survey) = self.open.remove(&number)
+        {
+            survey.end(core, upstream);
+        }
+    }
+
+    /// Gives each member a line at the same index.
+    fn follow_view(&mut self, below: &mut Below<'_, impl Base + ?Sized>, upstream: &mut Upstream) {
+        if !self.members.follow(below.base) {
+            return;
+        }
+        let mut former = std::mem::take(&mut self.lines);
+        for ClusterPeer { address, .. } in self.members.iter() {
+            self.lines.push(match former.iter().position(|line| line.address == *address) {
+                Some(place) => former.swap_remove(place),
+                None => Line {
+                    address: address.clone(),
+                    link: None,
+                    asked: VecDeque::new(),
+                    late_bytes: 0,
+                    retry_at: Monotonic(0),
+                },
+            });
+        }
+        for link in former.into_iter().filter_map(|line| line.link) {
+            upstream.close_aside(below.core_mut(), link);
+        }
+    }
+}
+
+impl Line {
+    /// A message for a late node follows the earlier ones on their connection. On the bus, it could overtake them.
+    fn send_late(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        upstream: &mut Upstream,
+        asked: Asked,
+        request: &[u8],
+    ) {
+        self.late_bytes += request.len() + size_of::<Asked>();
+        match self.link.filter(|_| {
+            asked.publication.is_some() && !self.asked.is_empty() && self.late_bytes < LATE_MAX_BYTES
+        }) {
+            Some(link) => {
+                upstream.send_aside(below.core_mut(), link, request);
+                self.asked.push_back(asked);
+            }
+            None => asked.use_bus(below),
+        }
+    }
+
+    /// Returns `None` if the node would probably not answer in time.
+    fn usable_link(
+        &mut self,
+        core: &mut ClientCore,
+        upstream: &mut Upstream,
+        now: Monotonic,
+        member: &ClusterPeer,
+    ) -> Option<LinkId> {
+        let waited_ms = self.asked.front().map_or(0, |asked| now.ms_since(asked.at));
+        if let Some(link) = self.link.filter(|_| waited_ms >= SILENT_MS) {
+            upstream.close_aside(core, link);
+        }
+        if self.asked.is_empty() {
+            self.late_bytes = 0;
+        }
+        let is_usable = waited_ms < WAIT_MS && self.retry_at <= now && !member.is_failing;
+        is_usable.then(|| *self.link.get_or_insert_with(|| upstream.open_aside(self.address.clone())))
+    }
+}
+
+impl Asked {
+    fn use_bus(self, below: &mut Below<'_, impl Base + ?Sized>) {
+        if let Some((publication, node)) = self.publication {
+            below.host.notify(NodeMessage::PublishedFor { publication, node });
+        }
+    }
+}
+
+impl Survey {
+    fn end(mut self, core: &mut ClientCore, upstream: &mut Upstream) {
+        let Some(Asker { client, expected, pushes }) = self.asker else { return };
+        self.answers.others.extend(self.awaited.into_iter().map(|member| (member, None)));
+        let mut reply = self.question.join(&self.answers);
+        reply.extend(pushes);
+        // The reply shows no keys, so it does not wait for the majority of this node's shard.
+        let is_free = core.output_mut(client).is_some_and(|output| output.is_approved());
+        upstream.answer(core, &expected, Answer::Reply(&reply));
+        if let Some(output) = core.output_mut(client).filter(|_| is_free) {
+            output.approve_new();
+        }
+    }
+}
+
+/// Returns the reply in some output, and the push messages around it.
+fn split_pushes(mut output: &[u8]) -> (&[u8], Vec<u8>) {
+    let mut reply: &[u8] = &[];
+    let mut pushes = Vec::new();
+    while let Ok(Some(length)) = ReplyScanner::default().end(output) {
+        let (frame, rest) = output.split_at(length);
+        if reply.is_empty() && !frame.starts_with(b">") {
+            reply = frame;
+        } else {
+            pushes.extend_from_slice(frame);
+        }
+        output = rest;
+    }
+    (reply, pushes)
+}

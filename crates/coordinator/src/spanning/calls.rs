@@ -1,0 +1,100 @@
+//! Requests to several primaries, each on its own connection.
+
+use super::links::{LinkId, Links, Owner};
+use crate::surroundings::Below;
+use shoal_cluster::NodeFlags;
+use shoal_cluster::view::NodeFacts;
+use shoal_spanning::Peer;
+use shoal_state_machine::Monotonic;
+
+/// The time for the reply to a query without a timeout.
+pub(super) const DAY_MS: u64 = 86_400_000;
+
+/// The means to reach other nodes for one database.
+pub(super) struct Line<'a, 'b> {
+    pub below: &'a mut Below<'b>,
+    pub links: &'a mut Links,
+    pub owner: Owner,
+    pub database: usize,
+}
+
+/// The requests without a reply. Each has a note of the caller.
+#[derive(Default)]
+pub(super) struct Calls<T>(Vec<Call<T>>);
+
+struct Call<T> {
+    note: T,
+    peer: Peer,
+    link: LinkId,
+    has_selected: bool,
+    deadline: Monotonic,
+}
+
+impl<T> Calls<T> {
+    pub fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn send(&mut self, line: &mut Line<'_, '_>, peer: Peer, words: &[Vec<u8>], limit_ms: u64, note: T) {
+        let link = line.links.take(line.below, peer);
+        self.send_on(line, (peer, link), words, limit_ms, note);
+    }
+
+    /// Uses a connection that the caller has taken and prepared.
+    pub fn send_on(
+        &mut self,
+        line: &mut Line<'_, '_>,
+        (peer, link): (Peer, LinkId),
+        words: &[impl AsRef<[u8]>],
+        limit_ms: u64,
+        note: T,
+    ) {
+        let owner = Some(line.owner);
+        line.links.send_words(line.below, link, owner, &["SELECT", &line.database.to_string()]);
+        line.links.send_words(line.below, link, owner, words);
+        let deadline = line.below.now.monotonic.plus_ms(limit_ms);
+        self.0.push(Call { note, peer, link, has_selected: false, deadline });
+    }
+
+    /// The next request that has ended. It lacks a reply if its node has failed, or is late.
+    pub fn next(&mut self, line: &mut Line<'_, '_>) -> Option<(T, Option<Vec<u8>>)> {
+        let (now, mut index) = (line.below.now.monotonic, 0);
+        while let Some(call) = self.0.get_mut(index) {
+            let node = line.below.view().and_then(|view| view.node_by_name(&call.peer.0));
+            match line.links.receive(call.link, line.owner) {
+                Ok(None) if now < call.deadline && node.is_some_and(|node| !is_failing(node)) => index += 1,
+                Ok(Some(reply)) if !call.has_selected && !reply.starts_with(b"-") => call.has_selected = true,
+                Ok(Some(reply)) => {
+                    line.links.release(now, call.link);
+                    return Some((self.0.swap_remove(index).note, Some(reply)));
+                }
+                _ => {
+                    line.links.close(line.below, call.link);
+                    return Some((self.0.swap_remove(index).note, None));
+                }
+            }
+        }
+        None
+    }
+
+    /// The nodes then stop their work.
+    pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
+        self.0.drain(..).for_each(|call| line.links.close(line.below, call.link));
+    }
+}
+
+pub(super) fn is_failing(node: &NodeFacts) -> bool {
+    node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED)
+}
+
+/// Whether a later attempt can succeed after this reply, which says that the request has not run.
+pub(super) fn is_passing(reply: &[u8]) -> bool {
+    let code = reply.split(|byte| *byte == b' ').next().unwrap_or_default();
+    "-TRYAGAIN -LOADING -CLUSTERDOWN -MASTERDOWN -READONLY -BUSY -NOREPLICAS"
+        .split(' ')
+        .any(|known| known.as_bytes() == code)
+}
