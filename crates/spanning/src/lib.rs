@@ -7,9 +7,12 @@
 //!                              Recovery ◀─── orphans ─────┘
 //! ```
 //!
+//! [`gather`] serves the questions for all shards that need no locks.
+//!
 //! The crate knows neither keys nor connections. Its owner carries the messages, and runs the commands.
 
 mod attempt;
+pub mod gather;
 mod ledger;
 mod message;
 mod participant;

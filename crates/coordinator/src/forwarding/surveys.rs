@@ -7,6 +7,9 @@
 //! The questions have their own connection to each node, so they never wait behind data. A node that is late
 //! or has failed gets no further questions, so it delays clients only once.
 //!
+//! A [`Gather`] tracks the open answers and the time limit. No question is repeated, because some change the
+//! node that gets them.
+//!
 //! Published messages travel as questions too, because their answers show that they have arrived.
 
 use super::peers::{ClusterPeer, ClusterPeers};
@@ -17,6 +20,7 @@ use shoal_cluster::messages::Publication;
 use shoal_cluster::view::NodeKey;
 use shoal_protocol::scanner::ReplyScanner;
 use shoal_server_core::{ClientCore, Handle};
+use shoal_spanning::gather::{Gaps, Gather, Ticket};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::layout::Address;
 use shoal_upstream::replies::Answer;
@@ -56,6 +60,8 @@ struct Line {
 
 struct Asked {
     survey: u64,
+    /// `None` if the survey does not wait for this answer.
+    ticket: Option<Ticket>,
     at: Monotonic,
     publication: Option<(Publication, NodeKey)>,
 }
@@ -73,8 +79,7 @@ struct Survey {
     question: Question,
     answers: Answers,
     /// The nodes whose answers can still arrive.
-    awaited: Vec<ClusterPeer>,
-    deadline: Monotonic,
+    gather: Gather<ClusterPeer>,
 }
 
 impl Surveys {
@@ -130,23 +135,23 @@ impl Surveys {
         self.follow_view(below, upstream);
         let now = below.now.monotonic;
         let mut answers = Answers::new(own, below.is_replica());
-        let mut awaited = Vec::new();
+        let mut gather = Gather::new(Gaps::Allowed, Some(now.plus_ms(WAIT_MS)));
         for (member, line) in
             self.members.iter().zip(&mut self.lines).filter(|(member, _)| question.concerns(member))
         {
             let publication = question.publication.clone().map(|publication| (publication, member.key));
-            let asked = Asked { survey: number, at: now, publication };
+            let asked = Asked { survey: number, ticket: None, at: now, publication };
             if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, question.request());
-                line.asked.push_back(asked);
-                awaited.push(member.clone());
+                let ticket = gather.record_request(member.clone());
+                line.asked.push_back(Asked { ticket: Some(ticket), ..asked });
             } else {
                 line.send_late(below, upstream, asked, question.request());
                 answers.others.push((member.clone(), None));
             }
         }
-        let survey = Survey { asker, question, answers, awaited, deadline: now.plus_ms(WAIT_MS) };
-        if survey.awaited.is_empty() {
+        let survey = Survey { asker, question, answers, gather };
+        if survey.gather.is_complete() {
             survey.end(below.core_mut(), upstream);
         } else {
             self.open.insert(number, survey);
@@ -172,7 +177,12 @@ impl Surveys {
         {
             if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, request);
-                line.asked.push_back(Asked { survey: self.last_number, at: now, publication: None });
+                line.asked.push_back(Asked {
+                    survey: self.last_number,
+                    ticket: None,
+                    at: now,
+                    publication: None,
+                });
             }
         }
         self.last_number
@@ -186,13 +196,13 @@ impl Surveys {
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {
-        self.open.first_key_value().map(|(_, survey)| survey.deadline)
+        self.open.first_key_value().and_then(|(_, survey)| survey.gather.deadline())
     }
 
     /// Ends the surveys whose time is over.
     pub fn work(&mut self, below: &mut Below<'_, impl Base + ?Sized>, upstream: &mut Upstream) {
         while let Some(oldest) = self.open.first_entry()
-            && oldest.get().deadline <= below.now.monotonic
+            && oldest.get().gather.has_ended(below.now.monotonic) == Ok(true)
         {
             oldest.remove().end(below.core_mut(), upstream);
         }
@@ -208,8 +218,7 @@ impl Surveys {
     ) {
         let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
         if let Some(asked) = line.asked.pop_front() {
-            let address = line.address.clone();
-            self.record(below.core_mut(), upstream, asked.survey, &address, Some(frame.to_vec()));
+            self.record(below.core_mut(), upstream, &asked, Some(frame.to_vec()));
             if frame.starts_with(b"-") {
                 asked.use_bus(below);
             }
@@ -226,12 +235,11 @@ impl Surveys {
     ) {
         let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
         line.link = None;
-        let address = line.address.clone();
         if !line.asked.is_empty() {
             line.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
         }
         for asked in std::mem::take(&mut line.asked) {
-            self.record(below.core_mut(), upstream, asked.survey, &address, None);
+            self.record(below.core_mut(), upstream, &asked, None);
             if may_send_again(Delivery::on_lost_connection(was_ready), Effect::Possible) {
                 asked.use_bus(below);
             }
@@ -242,16 +250,15 @@ impl Surveys {
         &mut self,
         core: &mut ClientCore,
         upstream: &mut Upstream,
-        number: u64,
-        address: &Address,
+        asked: &Asked,
         answer: Option<Vec<u8>>,
     ) {
-        let Some(survey) = self.open.get_mut(&number) else { return };
-        if let Some(place) = survey.awaited.iter().position(|member| member.address == *address) {
-            survey.answers.others.push((survey.awaited.swap_remove(place), answer));
+        let Some(survey) = self.open.get_mut(&asked.survey) else { return };
+        if let Some(member) = asked.ticket.and_then(|ticket| survey.gather.end_request(ticket)) {
+            survey.answers.others.push((member, answer));
         }
-        if survey.awaited.is_empty()
-            && let Some(survey) = self.open.remove(&number)
+        if survey.gather.is_complete()
+            && let Some(survey) = self.open.remove(&asked.survey)
         {
             survey.end(core, upstream);
         }
@@ -333,7 +340,7 @@ impl Asked {
 impl Survey {
     fn end(mut self, core: &mut ClientCore, upstream: &mut Upstream) {
         let Some(Asker { client, expected, pushes }) = self.asker else { return };
-        self.answers.others.extend(self.awaited.into_iter().map(|member| (member, None)));
+        self.answers.others.extend(self.gather.cancel().into_iter().map(|member| (member, None)));
         let mut reply = self.question.join(&self.answers);
         reply.extend(pushes);
         // The reply shows no keys, so it does not wait for the majority of this node's shard.

@@ -41,14 +41,15 @@ impl<T> Calls<T> {
 
     pub fn send(&mut self, line: &mut Line<'_, '_>, peer: Peer, words: &[Vec<u8>], limit_ms: u64, note: T) {
         let link = line.links.take(line.below, peer);
-        self.send_on(line, (peer, link), words, limit_ms, note);
+        self.send_on(line, peer, link, words, limit_ms, note);
     }
 
     /// Uses a connection that the caller has taken and prepared.
     pub fn send_on(
         &mut self,
         line: &mut Line<'_, '_>,
-        (peer, link): (Peer, LinkId),
+        peer: Peer,
+        link: LinkId,
         words: &[impl AsRef<[u8]>],
         limit_ms: u64,
         note: T,

@@ -33,7 +33,7 @@ enum Kind {
     Replicating(ReplicaWait),
     Shipped(Shipment),
     Finding(Finding),
-    Querying(Query),
+    Querying(Box<Query>),
     Searching(Box<Search>),
     /// A primary sends its libraries.
     Fetching(LinkId),
@@ -64,7 +64,7 @@ impl Errand {
         let kind = if order.kind == OrderKind::Replicas {
             Kind::Replicating(ReplicaWait::begin(node, tools, owner, order))
         } else if order.kind == OrderKind::Query {
-            Kind::Querying(Query::new(node.below().now.monotonic))
+            Kind::Querying(Box::new(Query::new(node.below().base)))
         } else if order.kind == OrderKind::Search {
             Kind::Searching(Box::new(Search::new(&node.below(), owner, order)?))
         } else {
@@ -129,8 +129,9 @@ impl Errand {
                 await_shipment(node, tools, owner, orders, shipment)
             }
             Kind::Querying(query) => {
-                self.wake_at = now.plus_ms(ALIVE_MS);
-                let reply = query.advance(&mut node.below(), &mut tools.links, owner, &orders[0])?;
+                let reply = query.advance(&mut node.below(), &mut tools.links, owner, &orders[0]);
+                self.wake_at = query.retry_at().unwrap_or(now.plus_ms(ALIVE_MS));
+                let reply = reply?;
                 Some(if needs_partners(&reply) {
                     Ending::Ready
                 } else {

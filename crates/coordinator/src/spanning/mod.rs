@@ -30,6 +30,7 @@ mod script;
 pub mod search;
 mod shipment;
 mod slow_log;
+mod sweep;
 mod watches;
 
 pub use query::{FORBIDDEN_SERIES, begin_shard_reply};

@@ -1,25 +1,28 @@
-//! Asks all shards for the series with some labels, and joins their replies. It takes no locks, and a shard computes a long reply
-//! on another thread. So each shard shows its own moment.
+//! Asks all shards for the series with some labels, and joins their replies. The query takes no locks, so each
+//! shard shows its own moment.
 //!
-//! Each primary says which slots its reply covers. Slots can move between two replies. So the query is repeated if a slot is
-//! missing, or moves key by key. A key that one round has missed has arrived before the next one.
+//! A primary replies with all its matching series, its slots and the number of its open slots. Slots that it no
+//! longer has are asked again at their next owner.
+//!
+//! While a slot moves key by key, a series can leave its source before the source replies, and reach its target
+//! after the target has replied. The source does not name the target. So after a reply with open slots, all
+//! primaries are asked for such *arrivals*. The join removes the duplicates.
 
-use super::calls::{Calls, DAY_MS, Line, is_failing};
-use super::carrier::failover_ms;
+use super::calls::{DAY_MS, Line, is_failing, is_passing};
 use super::error_reply;
 use super::links::{Links, Owner};
+use super::sweep::{Assignment, Share, Sweep};
 use crate::forwarding::Order;
 use crate::surroundings::{Base, Below};
+use shoal_cluster::NodeFlags;
 use shoal_protocol::encoded::integer;
 use shoal_protocol::join::series;
 use shoal_protocol::scanner::{bulk, elements};
-use shoal_protocol::{ErrorReply, Reply, SlotRanges};
+use shoal_protocol::{ErrorReply, Reply, SlotRanges, SlotSet};
 use shoal_server_core::Session;
 use shoal_spanning::Peer;
+use shoal_spanning::gather::{Gaps, Gather, GatherError};
 use shoal_state_machine::Monotonic;
-
-/// The pause before a round that follows a failure.
-const RETRY_MS: u64 = 200;
 
 /// The text is that of Redis.
 pub const FORBIDDEN_SERIES: ErrorReply = ErrorReply::new(
@@ -28,32 +31,33 @@ pub const FORBIDDEN_SERIES: ErrorReply = ErrorReply::new(
 const SHARD_MISSING: ErrorReply = ErrorReply::new(
     "CLUSTERDOWN A shard has not answered the query. Its primary has failed, or refuses the login of this node",
 );
+const SHARD_REFUSES: &str = "CLUSTERDOWN A shard refuses the query: {}";
 const STRANGE_REPLY: ErrorReply = ErrorReply::new("ERR A query across shards needs Shoal on all primaries");
 
 pub(super) struct Query {
-    asked: Calls<()>,
-    present: Round,
-    earlier: Option<Round>,
-    failing_since: Option<Monotonic>,
-    next_round_at: Monotonic,
+    sweep: Sweep,
+    /// The series of each shard, in the order of the replies.
+    answers: Vec<Vec<u8>>,
+    /// The next attempt asks for arrivals.
+    wants_arrivals: bool,
 }
 
-#[derive(Default)]
-struct Round {
-    replies: Vec<Vec<u8>>,
-    slots: SlotRanges,
+/// The reply of a primary after `CLIENT CAPA shard`.
+struct ShardReply<'a> {
+    slots: SlotSet,
     has_open_slots: bool,
+    series: &'a [u8],
 }
 
 impl Query {
-    pub fn new(now: Monotonic) -> Self {
-        Self {
-            asked: Calls::new(),
-            present: Round::default(),
-            earlier: None,
-            failing_since: None,
-            next_round_at: now,
-        }
+    pub fn new(base: &dyn Base) -> Self {
+        let sweep = Sweep::new(Gather::new(Gaps::Refused, None), assigned_slots(base));
+        Self { sweep, answers: Vec::new(), wants_arrivals: false }
+    }
+
+    /// The time of the next attempt, unless the query waits for a reply.
+    pub fn retry_at(&self) -> Option<Monotonic> {
+        self.sweep.gather.retry_at()
     }
 
     /// Returns the reply for the client at the end.
@@ -66,98 +70,83 @@ impl Query {
     ) -> Option<Vec<u8>> {
         let database = order.session(below.base).map(|session| session.database);
         let line = &mut Line { below, links, owner, database: database.unwrap_or(0) };
-        let ended =
-            if database.is_some() { self.follow(line, order).unwrap_or_else(Some) } else { Some(Vec::new()) };
-        ended.inspect(|_| self.asked.cancel(line))
+        let reply =
+            if database.is_some() { self.follow(line, order).unwrap_or_else(Some)? } else { Vec::new() };
+        self.sweep.cancel(line);
+        Some(reply)
     }
 
     /// The error is an encoded reply.
     fn follow(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<Option<Vec<u8>>, Vec<u8>> {
-        let now = line.below.now.monotonic;
-        loop {
-            if self.asked.is_empty() {
-                if now < self.next_round_at {
-                    return Ok(None);
-                }
-                self.ask(line, order);
-            }
-            while let Some(((), reply)) = self.asked.next(line) {
-                reply.map(|reply| self.present.add(&reply)).transpose()?;
-            }
-            let below = &*line.below;
-            if !self.asked.is_empty() {
-                return Ok(None);
-            }
-            let (round, earlier) = (std::mem::take(&mut self.present), self.earlier.take());
-            let rounds = match &earlier {
-                _ if !round.has_open_slots && covers_all(below.base, &[&round]) => vec![&round],
-                Some(earlier) if covers_all(below.base, &[&round, earlier]) => vec![&round, earlier],
-                _ => Vec::new(),
-            };
-            if !rounds.is_empty() {
-                return join(below.base, order, &rounds).map(Some).map_err(|error| error_reply(&error));
-            }
-            if now.ms_since(*self.failing_since.get_or_insert(now)) > failover_ms(below) {
-                return Err(error_reply(&SHARD_MISSING));
-            }
-            self.next_round_at = now.plus_ms(if earlier.is_some() { RETRY_MS } else { 0 });
-            self.earlier = Some(round);
+        while let Some((assignment, reply)) = self.sweep.next_reply(line, is_passing) {
+            self.take(line.below.base, assignment.share, &ShardReply::read(&reply)?);
+        }
+        let mut assignments = self.sweep.take_due(line).map_err(failure_reply)?;
+        if !assignments.is_empty() && std::mem::take(&mut self.wants_arrivals) {
+            assignments.extend(primaries_without_slots(line.below.base));
+        }
+        for assignment in assignments {
+            self.ask(line, order, assignment);
+        }
+        if !self.sweep.has_ended(line).map_err(failure_reply)? {
+            return Ok(None);
+        }
+        join(line.below.base, order, &self.answers).map(Some).map_err(|error| error_reply(&error))
+    }
+
+    fn ask(&mut self, line: &mut Line<'_, '_>, order: &Order, assignment: Assignment) {
+        let is_resp3 = order.session(line.below.base).is_some_and(|session| session.is_resp3);
+        let words = series::part_words(&Vec::from_iter(order.requests[0].1.iter()));
+        let link = line.links.take(line.below, assignment.peer);
+        line.links.send_words(line.below, link, None, &["CLIENT", "CAPA", "shard"]);
+        if is_resp3 {
+            line.links.send_words(line.below, link, None, &["HELLO", "3"]);
+        }
+        self.sweep.send(line, link, assignment, &words, DAY_MS);
+        if is_resp3 {
+            line.links.send_words(line.below, link, None, &["HELLO", "2"]);
         }
     }
 
-    /// Begins a round, unless a shard is known to have no working primary.
-    fn ask(&mut self, line: &mut Line<'_, '_>, order: &Order) {
-        let (Some(view), Some(&Session { is_resp3, .. })) =
-            (line.below.view().cloned(), order.session(line.below.base))
-        else {
-            return;
+    fn take(&mut self, base: &dyn Base, share: Share, reply: &ShardReply<'_>) {
+        // A node that has become a replica reports no slots, and can have old data.
+        let is_useful = if share.slots.is_empty() {
+            reply.has_open_slots || !reply.slots.is_empty()
+        } else {
+            !share.slots.is_disjoint(&reply.slots)
         };
-        let owners = view.nodes.iter().filter(|node| !node.slots.is_empty());
-        if owners.clone().any(is_failing) {
-            return;
+        if is_useful {
+            self.answers.push(reply.series.to_vec());
         }
-        let words = series::part_words(&Vec::from_iter(order.requests[0].1.iter()));
-        for node in owners {
-            let peer = Peer(*node.id.as_bytes());
-            let link = line.links.take(line.below, peer);
-            line.links.send_words(line.below, link, None, &["CLIENT", "CAPA", "shard"]);
-            if is_resp3 {
-                line.links.send_words(line.below, link, None, &["HELLO", "3"]);
-            }
-            self.asked.send_on(line, (peer, link), &words, DAY_MS, ());
-            if is_resp3 {
-                line.links.send_words(line.below, link, None, &["HELLO", "2"]);
-            }
+        if is_useful && reply.has_open_slots && !share.is_arriving && !self.wants_arrivals {
+            self.wants_arrivals = true;
+            self.sweep.gather.want(Share { is_arriving: true, ..Share::of(assigned_slots(base)) });
+        }
+        let slots = share.slots.minus(&reply.slots);
+        if !slots.is_empty() {
+            self.sweep.gather.want(Share { slots, ..share });
         }
     }
 }
 
-impl Round {
-    fn add(&mut self, reply: &[u8]) -> Result<(), Vec<u8>> {
+impl<'a> ShardReply<'a> {
+    /// The error is an encoded reply.
+    fn read(reply: &'a [u8]) -> Result<Self, Vec<u8>> {
+        if reply.starts_with(b"-") {
+            return Err(reply.to_vec());
+        }
         let parts = elements(reply).unwrap_or_default();
-        let [slots, open, own] = parts[..] else {
-            return match reply {
-                _ if reply.starts_with(b"-LOADING ") => Ok(()),
-                [b'-', ..] => Err(reply.to_vec()),
-                _ => Err(error_reply(&STRANGE_REPLY)),
-            };
-        };
-        let (Some(slots), Some(open)) = (bulk(slots), integer(open)) else {
-            return Err(error_reply(&STRANGE_REPLY));
-        };
-        if own.starts_with(b"-") {
-            return Err(own.to_vec());
+        let [slots, open, series] = parts[..] else { return Err(error_reply(&STRANGE_REPLY)) };
+        let slots = bulk(slots).ok_or_else(|| error_reply(&STRANGE_REPLY))?;
+        let open = integer(open).ok_or_else(|| error_reply(&STRANGE_REPLY))?;
+        if series.starts_with(b"-") {
+            return Err(series.to_vec());
         }
-        // A node that has become a replica has no slots, and can have old data.
-        if let Some(slots) = SlotRanges::parse(slots)
-            .filter(|slots| !slots.is_empty())
-            .or((open > 0).then(SlotRanges::default))
-        {
-            self.slots.add(&slots);
-            self.has_open_slots |= open > 0;
-            self.replies.push(own.to_vec());
-        }
-        Ok(())
+        Ok(Self {
+            slots: SlotRanges::parse(slots).unwrap_or_default().to_set(),
+            has_open_slots: open > 0,
+            series,
+        })
     }
 }
 
@@ -171,18 +160,34 @@ pub fn begin_shard_reply(base: &dyn Base, reply: &mut Reply<'_>) {
     reply.integer(view.map_or(0, |view| view.migrating.len() + view.importing.len()) as i64);
 }
 
-fn covers_all(base: &dyn Base, rounds: &[&Round]) -> bool {
-    let mut covered = SlotRanges::default();
-    rounds.iter().for_each(|round| covered.add(&round.slots));
-    let has_run = |(first, last, _): (u16, u16, _)| {
-        covered.as_slice().iter().any(|&(from, to)| from <= first && last <= to)
-    };
-    !covered.is_empty() && base.view().is_some_and(|view| view.owners.runs().all(has_run))
+/// The slots that can have series. If no slot has an owner, the query waits for all of them.
+fn assigned_slots(base: &dyn Base) -> SlotSet {
+    let nodes = base.view().into_iter().flat_map(|view| &view.nodes);
+    let slots = nodes.fold(SlotSet::empty(), |slots, node| slots.union(&node.slots));
+    if slots.is_empty() { SlotSet::full() } else { slots }
 }
 
-fn join(base: &dyn Base, order: &Order, rounds: &[&Round]) -> Result<Vec<u8>, ErrorReply> {
+/// A new primary has series before it owns its first slot. Its share is empty, so it is not asked again.
+fn primaries_without_slots(base: &dyn Base) -> Vec<Assignment> {
+    let nodes = base.view().into_iter().flat_map(|view| &view.nodes);
+    let share = Share { is_arriving: true, ..Share::of(SlotSet::empty()) };
+    nodes
+        .filter(|node| node.flags.has(NodeFlags::PRIMARY) && !node.flags.has(NodeFlags::HANDSHAKE))
+        .filter(|node| node.slots.is_empty() && !is_failing(node))
+        .map(|node| Assignment { peer: Peer(*node.id.as_bytes()), share: share.clone() })
+        .collect()
+}
+
+fn failure_reply(error: GatherError) -> Vec<u8> {
+    let GatherError::Refused(refusal) = error else { return error_reply(&SHARD_MISSING) };
+    let text = refusal.strip_prefix(b"-").unwrap_or(&refusal).trim_ascii_end();
+    error_reply(&ErrorReply::with_words(SHARD_REFUSES, &[text]))
+}
+
+fn join(base: &dyn Base, order: &Order, answers: &[Vec<u8>]) -> Result<Vec<u8>, ErrorReply> {
     let session: &Session = order.session(base).ok_or(SHARD_MISSING)?;
-    let replies = Vec::from_iter(rounds.iter().flat_map(|round| &round.replies).map(Vec::as_slice));
+    // The join keeps the first copy of a series, which should be the newest.
+    let replies = Vec::from_iter(answers.iter().rev().map(Vec::as_slice));
     let words = Vec::from_iter(order.requests[0].1.iter());
     if !base.core().is_unrestricted(session) {
         for reply in &replies {

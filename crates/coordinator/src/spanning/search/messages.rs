@@ -6,6 +6,7 @@
 //!  reply: [answered slots, [[target, slots, key …] …], answer]
 //! ```
 
+use crate::spanning::sweep::Share;
 use shoal_formats::catalogue::Record;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::{Arguments, ErrorReply, Reply, SlotRanges, SlotSet, errors};
@@ -20,16 +21,6 @@ pub const PURGED: &[u8] = b"$0\r\n\r\n";
 pub const UNFINISHED: &[u8] = b"+MORE\r\n";
 pub(super) const OTHER_DEFINITION: ErrorReply =
     ErrorReply::new("TRYAGAIN The shards have different definitions of this index");
-
-/// The documents for which a node is asked.
-#[derive(Clone)]
-pub struct Share {
-    pub slots: SlotSet,
-    /// The slots move to the node key by key, so it need not own them.
-    pub is_arriving: bool,
-    /// Their source has answered for these.
-    pub skipped_keys: Vec<Vec<u8>>,
-}
 
 /// The part of a share for which a node has answered.
 pub struct Coverage {
@@ -87,10 +78,7 @@ pub fn read_question(mut rest: Arguments<'_>) -> Result<(Asked<'_>, Arguments<'_
 }
 
 impl Share {
-    pub fn of(slots: SlotSet) -> Self {
-        Self { slots, is_arriving: false, skipped_keys: Vec::new() }
-    }
-
+    /// Reads the last arguments of ASK or PURGE.
     pub fn take(mut arguments: Arguments<'_>) -> Result<Self, ErrorReply> {
         let (slots, is_arriving) =
             (slots_in(arguments.take()?).ok_or(errors::SYNTAX)?, arguments.take_i64()? != 0);

@@ -10,11 +10,12 @@ mod exchange;
 mod messages;
 pub(super) mod nested;
 mod orphans;
-mod sweep;
+mod shard_answers;
 mod touches;
 
+pub use super::sweep::Share;
 pub(super) use comparisons::Comparisons;
-pub use messages::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
+pub use messages::{Coverage, PURGED, UNFINISHED, read_question, take_subject};
 pub use orphans::ENDED_SEARCHERS_MAX;
 pub(super) use orphans::Orphans;
 
@@ -27,28 +28,28 @@ use crate::surroundings::{Base, Below};
 use exchange::{Exchange, primaries, records_in};
 use messages::Ask;
 use orphans::Permit;
+use shard_answers::ShardAnswers;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes};
-use shoal_query::{Answer, Kind, Plan};
+use shoal_query::{Answer, Kind, Plan, TIMEOUT_ERROR};
 use shoal_search::{
     Asker, Catalogue, DatabaseIndexes, OTHER_INDEX, Reach, Role, cursor_prefixes, read_cursor, shard, upkeep,
 };
 use shoal_server_core::Session;
 use shoal_spanning::ALIVE_MS;
+use shoal_spanning::gather::{Gaps, Gather, GatherError, Retries};
 use shoal_spanning::plans::uses_indexes;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::account::Claim;
 use shoal_store::long_read::{Job, Pending};
 use std::sync::Arc;
-use sweep::Sweep;
 
 /// Another thread joins answers of more bytes, or with more work.
 const JOINED_HERE_BYTES: usize = 64 * 1024;
 const JOINED_HERE_NS: usize = 1_000_000;
 /// The time by which an answer may be later than TIMEOUT.
 const TRAVEL_MS: u64 = 1000;
-const PAUSE_MAX_MS: u64 = 200;
 /// A query that ends within this time needs no care for its client or its TEMPORARY index.
 const SHORT_QUERY_MS: u64 = 200;
 
@@ -84,9 +85,9 @@ enum Phase {
     /// An exchange begins after the pause.
     Pausing,
     Exchanging(Exchange),
-    Asking(Sweep, Box<Plan>),
+    Asking(ShardAnswers, Box<Plan>),
     Joining(Pending<Joined>),
-    Purging(Sweep, Exchange),
+    Purging(ShardAnswers, Exchange),
     Changing(Calls<()>, Exchange),
     Spreading(Exchange, Vec<u8>),
     Ended(Vec<u8>),
@@ -101,15 +102,6 @@ enum Failure {
     /// The catalogues must be exchanged first.
     OtherDefinition,
     Reply(Vec<u8>),
-}
-
-/// Allows attempts with growing pauses, for the time of a failover.
-#[derive(Default)]
-struct Retries {
-    next_at: Option<Monotonic>,
-    failing_since: Option<Monotonic>,
-    /// The last error of a shard.
-    refusal: Option<Vec<u8>>,
 }
 
 /// Checks the permissions for a search command.
@@ -176,8 +168,8 @@ impl Search {
 
     pub fn wake_at(&self, now: Monotonic) -> Monotonic {
         let pause_end = match &self.phase {
-            Phase::Pausing => self.retries.next_at,
-            Phase::Asking(sweep, _) | Phase::Purging(sweep, _) if sweep.is_pausing() => sweep.retries.next_at,
+            Phase::Pausing => self.retries.next_at(),
+            Phase::Asking(shards, _) | Phase::Purging(shards, _) => shards.sweep.gather.retry_at(),
             Phase::Joining(_) => Some(now.plus_ms(1)),
             _ => None,
         };
@@ -202,7 +194,7 @@ impl Search {
                 Err(failure) => failure,
             };
             match &mut std::mem::replace(&mut self.phase, Phase::Pausing) {
-                Phase::Asking(sweep, _) | Phase::Purging(sweep, _) => sweep.cancel(line),
+                Phase::Asking(shards, _) | Phase::Purging(shards, _) => shards.sweep.cancel(line),
                 Phase::Exchanging(exchange) => exchange.cancel(line),
                 _ => {}
             }
@@ -231,7 +223,7 @@ impl Search {
     fn has_waited(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<bool, Failure> {
         match &mut self.phase {
             // A change that has begun continues without its client.
-            Phase::Purging(sweep, _) => sweep.advance(line),
+            Phase::Purging(shards, _) => shards.advance(line),
             Phase::Spreading(exchange, _) => Ok(exchange.advance(line)),
             Phase::Changing(calls, _) => match calls.next(line) {
                 Some(((), reply)) => self.spread(line, &reply.ok_or(UNKNOWN)?),
@@ -239,10 +231,10 @@ impl Search {
             },
             _ if order.session(line.below.base).is_none() => Err(Failure::Reply(Vec::new())),
             Phase::New | Phase::Ended(_) => Ok(true),
-            Phase::Pausing => self.retries.is_due(line.below),
+            Phase::Pausing => Ok(self.retries.is_due(line.below.now.monotonic, failover_ms(line.below))?),
             Phase::Exchanging(exchange) => Ok(exchange.advance(line)),
-            Phase::Asking(sweep, _) => sweep.advance(line).inspect(|_| {
-                self.memory.raise_to(sweep.answers.iter().map(|answer| block_bytes(answer.len())).sum());
+            Phase::Asking(shards, _) => shards.advance(line).inspect(|_| {
+                self.memory.raise_to(shards.answers.iter().map(|answer| block_bytes(answer.len())).sum());
             }),
             Phase::Joining(pending) => Ok(pending.is_ready()),
         }
@@ -270,11 +262,11 @@ impl Search {
                     _ => self.read(line.below, order, &exchange.take_catalogue())?,
                 }
             }
-            Phase::Asking(sweep, mut plan) => {
-                if sweep.has_gap {
+            Phase::Asking(shards, mut plan) => {
+                if shards.sweep.gather.has_gap() {
                     plan.warn("A shard has not answered, so the result is partial");
                 }
-                self.join(line.below, plan, Some(sweep.answers))
+                self.join(line.below, plan, Some(shards.answers))
             }
             Phase::Joining(pending) => match pending.take().ok_or(STRANGE_REPLY)? {
                 Joined::Unfinished(plan) => self.ask(line.below, order, plan),
@@ -319,14 +311,13 @@ impl Search {
         };
         // The shards check an alias too, but a cursor stays with its index.
         let name = if matches!(self.role, Role::Cursor) { &plan.subject().name } else { index_of(order) };
-        let (settings, timeout_ms) = (below.options().search, plan.timeout_ms());
-        let mut sweep =
-            Sweep::new(messages::head(name, self.digest, Some(ask)), timeout_ms, settings.allows_partial);
-        // Only the default limit lets a query wait for a failover or a first scan.
-        if plan.has_own_timeout() {
-            sweep.deadline = Some(below.now.monotonic.plus_ms(timeout_ms).plus_ms(TRAVEL_MS));
-        }
-        Phase::Asking(sweep, plan)
+        let head = messages::head(name, self.digest, Some(ask));
+        let timeout_ms = plan.timeout_ms();
+        let gaps = if below.options().search.allows_partial { Gaps::Allowed } else { Gaps::Refused };
+        // Only the default limit lets a query wait for a failover or for the initial indexing.
+        let deadline =
+            plan.has_own_timeout().then(|| below.now.monotonic.plus_ms(timeout_ms).plus_ms(TRAVEL_MS));
+        Phase::Asking(ShardAnswers::new(head, Some(timeout_ms), Gather::new(gaps, deadline)), plan)
     }
 
     fn join(&self, below: &mut Below<'_>, mut plan: Box<Plan>, answers: Option<Vec<Vec<u8>>>) -> Phase {
@@ -377,7 +368,8 @@ impl Search {
             return Ok(ask_leader(line, order, exchange, None));
         }
         self.digest = digest;
-        Ok(Phase::Purging(Sweep::new(messages::head(request.argument(1), digest, None), 0, false), exchange))
+        let head = messages::head(request.argument(1), digest, None);
+        Ok(Phase::Purging(ShardAnswers::new(head, None, Gather::new(Gaps::Refused, None)), exchange))
     }
 
     /// Takes the reply to CHANGE. Returns true if no node needs its records.
@@ -476,22 +468,14 @@ impl From<ErrorReply> for Failure {
     }
 }
 
-impl Retries {
-    /// Returns true if an attempt must begin now.
-    fn is_due(&mut self, below: &Below<'_>) -> Result<bool, Failure> {
-        let now = below.now.monotonic;
-        let failing_ms = match self.next_at {
-            None => 0,
-            Some(at) if now < at => return Ok(false),
-            Some(_) => now.ms_since(*self.failing_since.get_or_insert(now)),
-        };
-        self.next_at = Some(now.plus_ms((failing_ms / 2).clamp(1, PAUSE_MAX_MS)));
-        match &self.refusal {
-            _ if failing_ms <= failover_ms(below) => Ok(true),
-            Some(refusal) => {
-                Err(ErrorReply::with_words(SHARD_REFUSES, &[refusal_of(refusal).as_bytes()]).into())
+impl From<GatherError> for Failure {
+    fn from(error: GatherError) -> Self {
+        match error {
+            GatherError::TimedOut => TIMEOUT_ERROR.into(),
+            GatherError::Unanswered => SHARD_MISSING.into(),
+            GatherError::Refused(refusal) => {
+                ErrorReply::with_words(SHARD_REFUSES, &[refusal_of(&refusal).as_bytes()]).into()
             }
-            None => Err(SHARD_MISSING.into()),
         }
     }
 }

@@ -7,9 +7,10 @@
 //! As with other plans, each call begins again with the replies so far.
 
 use super::exchange::records_in;
-use super::messages::{self, Ask, Share};
+use super::messages::{self, Ask};
 use super::{STRANGE_REPLY, asker, check_reach, written};
 use crate::spanning::program::Client;
+use crate::spanning::sweep::Share;
 use crate::spanning::{error_reply, shard_slots};
 use crate::surroundings::Below;
 use shoal_protocol::command::Flags;

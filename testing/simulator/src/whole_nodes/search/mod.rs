@@ -5,6 +5,8 @@
 //! ```
 
 mod documents;
+#[cfg(test)]
+mod label_tests;
 mod model;
 mod queries;
 mod searchers;
