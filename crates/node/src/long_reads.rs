@@ -160,10 +160,8 @@ impl LongReads {
 
     fn write_slice(&mut self, below: &mut Below<'_>, handle: Handle) {
         let Some(Reader { reads, .. }) = self.readers.get_mut(&handle) else { return };
-        let (Some(running), Some(mut session)) = (reads.front_mut(), below.core_mut().clients.take(handle))
-        else {
-            return;
-        };
+        let Some(running) = reads.front_mut() else { return };
+        let Some(mut session) = below.core_mut().clients.take(handle) else { return };
         // A client that takes its reply, or waits for it, is not idle.
         session.last_input_at = below.now.monotonic;
         let mut slice = OutputBuffer::new();

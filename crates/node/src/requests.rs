@@ -98,12 +98,16 @@ impl Requests {
         name: &[u8],
         folded: Option<u64>,
     ) -> Option<&'static Command> {
-        if let Some(command) = self.recent_other.filter(|_| self.recent_other_name == name) {
+        if let Some(command) = self.recent_other
+            && self.recent_other_name == name
+        {
             return Some(command);
         }
         let command = names.lookup(name).filter(|command| may_use_fast_path(command))?;
         // The folded name is exact only if the name consists of letters.
-        if let Some(folded) = folded.filter(|_| name.iter().all(u8::is_ascii_alphabetic)) {
+        if let Some(folded) = folded
+            && name.iter().all(u8::is_ascii_alphabetic)
+        {
             self.recent = Some((folded, command));
         } else {
             self.recent_other = Some(command);

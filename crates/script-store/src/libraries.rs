@@ -204,7 +204,7 @@ impl Libraries {
                 return Err(ErrorReply::with_words("ERR Library {} already exists", &[&library.name]));
             }
             for function in &library.functions {
-                let old = self.function(&function.name).filter(|_| joining != Joining::Flush);
+                let old = if joining == Joining::Flush { None } else { self.function(&function.name) };
                 let is_taken = old.is_some_and(|old| !is_new(&old.library));
                 if is_taken || !functions.insert(function.name.to_ascii_lowercase()) {
                     return Err(ErrorReply::with_words("ERR Function {} already exists", &[&function.name]));

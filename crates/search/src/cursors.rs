@@ -93,5 +93,6 @@ fn take_name(
     let name = arguments.take()?;
     let id = arguments.take_count(0, ErrorReply::new("Bad cursor ID"))? as u64;
     let index = catalogue.resolve(name).unwrap_or(name);
-    Ok((cursors.index_of(id).filter(|_| index != name).unwrap_or_else(|| index.to_vec()), id))
+    let of_cursor = if index == name { None } else { cursors.index_of(id) };
+    Ok((of_cursor.unwrap_or_else(|| index.to_vec()), id))
 }

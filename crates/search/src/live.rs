@@ -93,7 +93,7 @@ impl LiveIndex {
     pub fn begin_scan(&mut self, age: Age, old_fields: Option<usize>) {
         let has_skipped = self.index.definition().skips_initial_scan;
         let complete_fields =
-            self.scan.map_or(old_fields, |scan| scan.complete_fields).filter(|_| !has_skipped);
+            if has_skipped { None } else { self.scan.map_or(old_fields, |scan| scan.complete_fields) };
         self.scan = Some(Scan { position: Position::default(), complete_fields });
         let first_bytes = self.build.map_or(self.index.size_bytes(), |build| build.first_bytes);
         self.build = Some(Build { age, first_bytes, is_paused: false });
@@ -212,7 +212,10 @@ impl LiveIndex {
         (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
         let share = |scan: Scan| (scan.position.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
         let reads = |first| question.is_none_or(|question| question.reads_fields_from(first));
-        let scanned = self.scan.filter(|_| self.is_incomplete_for(reads)).map(share);
+        let scanned = match self.scan {
+            Some(scan) if self.is_incomplete_for(reads) => Some(share(scan)),
+            _ => None,
+        };
         Condition { scanned, lacks_memory: self.lacks_memory(), uses: self.uses }
     }
 
@@ -227,7 +230,7 @@ impl LiveIndex {
 
     /// The position of a scan that does not pause.
     pub fn scan_position(&self) -> Option<Position> {
-        self.scan.filter(|_| !self.is_paused()).map(|scan| scan.position)
+        if self.is_paused() { None } else { self.scan.map(|scan| scan.position) }
     }
 
     pub fn move_scan(&mut self, next: Option<Position>) {
@@ -259,7 +262,9 @@ impl LiveIndex {
     }
 
     fn end_finished_build(&mut self) {
-        self.build = self.build.filter(|_| self.is_scanning() || self.index.has_work());
+        if self.build.is_some() && !self.is_scanning() && !self.index.has_work() {
+            self.build = None;
+        }
     }
 
     fn next_due_key(&self, now_ms: u64) -> Option<Vec<u8>> {

@@ -116,7 +116,7 @@ pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
 pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let age = arguments.take_choice([("NEW", Age::New), ("OLD", Age::Old)]).ok_or(errors::SYNTAX)?;
     let records = take_records(arguments)?;
-    let indexes = DatabaseIndexes::of(context.database()).filter(|_| !context.access.from_primary);
+    let indexes = if context.access.from_primary { None } else { DatabaseIndexes::of(context.database()) };
     if indexes.is_some_and(|indexes| records.iter().any(|record| indexes.was_just_flushed(record))) {
         return Err(ErrorReply::new("TRYAGAIN A flush has just removed these records"));
     }

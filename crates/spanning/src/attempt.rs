@@ -487,7 +487,10 @@ impl Attempt {
 
     fn finish(&mut self) {
         let may_forget = !self.is_incomplete || !Rule::CommitFirst.applies();
-        if let Some(home) = self.home.filter(|_| may_forget && !self.prepared().is_empty()) {
+        if let Some(home) = self.home
+            && may_forget
+            && !self.prepared().is_empty()
+        {
             self.messages.push((self.branches[home].peer, Message { id: self.id, verb: Verb::Forget }));
         }
         self.phase = Phase::Ended(self.replies.contains(&None).then_some(Failure::RepliesLost));

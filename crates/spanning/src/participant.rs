@@ -395,8 +395,7 @@ impl<W> Participant<W> {
     ///
     /// No node shows the changes of such a branch. So a command without a conflict can come before it.
     pub fn stops(&self, slot: u16, conflicts: impl Fn(&W) -> bool) -> bool {
-        let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
-        let mut ending = prepared.chain(self.held.values().map(|held| &held.slots));
+        let mut ending = self.prepared_locks().chain(self.held.values().map(|held| &held.slots));
         let mut working = self.branches.values().filter(|branch| branch.slots.contains(slot));
         ending.any(|slots| slots.contains(slot))
             || working.any(|branch| branch.work.as_ref().is_none_or(&conflicts))
@@ -470,9 +469,14 @@ impl<W> Participant<W> {
 
     /// The slots of all spans, or only of those that can write.
     fn locks(&self, with_readers: bool) -> impl Iterator<Item = &SlotRanges> {
-        let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
+        let prepared = self.prepared_locks();
         let branches = self.branches.values().filter(move |branch| with_readers || !branch.is_shared);
         branches.map(|branch| &branch.slots).chain(prepared).chain(self.held.values().map(|held| &held.slots))
+    }
+
+    /// The slots of the prepared branches.
+    fn prepared_locks(&self) -> impl Iterator<Item = &SlotRanges> {
+        Rule::KeepLocks.applies().then(|| self.ledger.prepared()).into_iter().flatten()
     }
 
     fn is_reserved(&self, wanted: &SlotRanges) -> bool {

@@ -30,11 +30,13 @@ impl Recovery {
                 messages: vec![(Target::OwnerOf(*home), Verb::Ask(*home))],
             },
             Record::Decided { id, home, others } => {
-                let commits = others.iter().filter(|_| Rule::CommitFirst.applies());
-                let commits = commits.map(|slot| (Target::OwnerOf(slot), Verb::Commit(slot)));
-                let ask = Rule::ConfirmFirst.applies().then_some((Target::OwnerOf(*home), Verb::Ask(*home)));
-                let messages =
-                    [(Target::Myself, Verb::Forget)].into_iter().chain(commits).chain(ask).collect();
+                let mut messages = vec![(Target::Myself, Verb::Forget)];
+                if Rule::CommitFirst.applies() {
+                    messages.extend(others.iter().map(|slot| (Target::OwnerOf(slot), Verb::Commit(slot))));
+                }
+                if Rule::ConfirmFirst.applies() {
+                    messages.push((Target::OwnerOf(*home), Verb::Ask(*home)));
+                }
                 Self { id: *id, slot: None, messages }
             }
             Record::Ended(_) => return None,

@@ -120,8 +120,10 @@ impl Forwarding {
 
     /// Takes the output of a client aside if the next reply must wait for earlier ones.
     pub fn begin_here(&mut self, base: &mut (impl Base + ?Sized), client: Handle) -> Option<OutputBuffer> {
-        let output =
-            base.core_mut().output_mut(client).filter(|_| self.upstream.clients().owes_replies(client))?;
+        if !self.upstream.clients().owes_replies(client) {
+            return None;
+        }
+        let output = base.core_mut().output_mut(client)?;
         Some(std::mem::replace(output, std::mem::take(&mut self.spare_output)))
     }
 
@@ -224,10 +226,8 @@ impl Forwarding {
         let Call { client, route, request, .. } = call;
         let is_for_transaction = self.context(below.core_mut()).is_for_transaction(&call);
         let has_keys = !is_for_transaction && matches!(route, Route::Keys | Route::Split(_));
-        let slot = below
-            .session(client)
-            .filter(|_| has_keys)
-            .and_then(|session| router.slot(below.base, session, command, request));
+        let session = if has_keys { below.session(client) } else { None };
+        let slot = session.and_then(|session| router.slot(below.base, session, command, request));
         let is_own = slot.is_some_and(|slot| below.view().is_some_and(|view| view.owns(slot)));
         if let Some(cause) = self.cause_to_wait(below.base, arrival, &call, is_own) {
             return Place::Elsewhere(self.context(below.core_mut()).pause(client, cause));
@@ -311,8 +311,9 @@ impl Forwarding {
         let is_by_slots = call.route == Route::Scan && !has_older_nodes(base);
         let cursor = is_by_slots.then(|| SlotCursor::parse(call.request.argument(1))).flatten();
         let may_lack_script = self.may_lack_script(base, &call, slot);
-        let only_slot =
-            slot.filter(|_| call.command.is_some_and(|command| has_one_key(command, &call.request)));
+        let has_one_slot =
+            slot.is_some() && call.command.is_some_and(|command| has_one_key(command, &call.request));
+        let only_slot = if has_one_slot { slot } else { None };
         let mut context = self.context(base.core_mut());
         let status = match (only_slot, cursor) {
             (Some(slot), _) => context.run_at(call, slot.into()),
@@ -378,8 +379,10 @@ impl Forwarding {
         let Arrival { client, request, is_holding, .. } = arrival;
         let is_stable =
             below.view().is_some_and(|view| view.owns(slot) && !view.migrating.contains_key(&slot));
-        let session = below.session(client).filter(|_| is_stable && !below.is_loading());
-        let Some(session) = session else { return false };
+        if !is_stable || below.is_loading() {
+            return false;
+        }
+        let Some(session) = below.session(client) else { return false };
         // A reply in the queue would escape the hold if this node lost its lead meanwhile. A script can be suspended.
         let can_be_queued =
             !is_holding && !below.is_durable() && shoal_commands::handler(command.id).is_some();

@@ -280,9 +280,8 @@ impl Forwarding {
         read_keys: &[Vec<u8>],
     ) {
         let (client, now) = (order.client, below.now);
-        let (Some(session), Origin::Client(expected)) = (order.session(below.base), &order.origin) else {
-            return;
-        };
+        let Some(session) = order.session(below.base) else { return };
+        let Origin::Client(expected) = &order.origin else { return };
         let (database, is_resp3) = (session.database, session.is_resp3);
         self.upstream.answer(below.core_mut(), expected, Answer::Reply(reply));
         below.core_mut().record_client_memory(client);
@@ -327,7 +326,9 @@ impl Forwarding {
         if command.has(Properties::SCRIPT) {
             self.claim_watched_script(base, client, command, &request);
         }
-        if let Some(kind) = kind_for_all_shards(base, command).filter(|_| !self.relay.is_collecting(client)) {
+        if let Some(kind) = kind_for_all_shards(base, command)
+            && !self.relay.is_collecting(client)
+        {
             self.order_request(now, base.core_mut(), client, kind, command, &request);
             return Some(RequestStatus::Done);
         }
@@ -339,7 +340,7 @@ impl Forwarding {
         if context.relay.is_collecting(client) || !is_watch && has_one_key(command, &request) {
             return None;
         }
-        let mut slot = context.relay.watched_home(client).filter(|_| is_watch);
+        let mut slot = if is_watch { context.relay.watched_home(client) } else { None };
         let mut is_split = reads_other_keys(command, &request);
         keys::for_each(command, &request, |key| {
             let own = usize::from(key_slot(key));
@@ -390,7 +391,8 @@ impl Forwarding {
             requests.extend(command.map(|command| (command, request.into())));
         }
         let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
-        let watched_slot = self.relay.watched_home(client).filter(|_| is_transaction).map(|home| home as u16);
+        let watched_slot =
+            if is_transaction { self.relay.watched_home(client).map(|home| home as u16) } else { None };
         let order = self.new_order(core, client, kind, expected, requests);
         self.spans.waiting.push(vec![Order { watched_slot, lacks_script, ..order }]);
     }

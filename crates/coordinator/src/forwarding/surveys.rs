@@ -298,14 +298,14 @@ impl Line {
         request: &[u8],
     ) {
         self.late_bytes += request.len() + size_of::<Asked>();
-        match self.link.filter(|_| {
-            asked.publication.is_some() && !self.asked.is_empty() && self.late_bytes < LATE_MAX_BYTES
-        }) {
-            Some(link) => {
+        let may_follow =
+            asked.publication.is_some() && !self.asked.is_empty() && self.late_bytes < LATE_MAX_BYTES;
+        match self.link {
+            Some(link) if may_follow => {
                 upstream.send_aside(below.core_mut(), link, request);
                 self.asked.push_back(asked);
             }
-            None => asked.use_bus(below),
+            _ => asked.use_bus(below),
         }
     }
 
@@ -318,7 +318,9 @@ impl Line {
         member: &ClusterPeer,
     ) -> Option<LinkId> {
         let waited_ms = self.asked.front().map_or(0, |asked| now.ms_since(asked.at));
-        if let Some(link) = self.link.filter(|_| waited_ms >= SILENT_MS) {
+        if let Some(link) = self.link
+            && waited_ms >= SILENT_MS
+        {
             upstream.close_aside(core, link);
         }
         if self.asked.is_empty() {
@@ -346,7 +348,9 @@ impl Survey {
         // The reply shows no keys, so it does not wait for the majority of this node's shard.
         let is_free = core.output_mut(client).is_some_and(|output| output.is_approved());
         upstream.answer(core, &expected, Answer::Reply(&reply));
-        if let Some(output) = core.output_mut(client).filter(|_| is_free) {
+        if let Some(output) = core.output_mut(client)
+            && is_free
+        {
             output.approve_new();
         }
     }

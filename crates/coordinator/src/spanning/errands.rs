@@ -188,7 +188,9 @@ fn watch(
         is_broken |= received.as_ref().is_some_and(|reply| !reply.as_ref().is_ok_and(|reply| reply == OK));
         received.is_none()
     });
-    if let Some(watch) = tools.watches.of(order.client).filter(|_| order.session(below.base).is_some()) {
+    if let Some(watch) = tools.watches.of(order.client)
+        && order.session(below.base).is_some()
+    {
         watch.is_broken |= is_broken || is_late && !open.is_empty();
     }
     (open.is_empty() || is_late).then(|| Ending::Answered(vec![OK.to_vec()]))

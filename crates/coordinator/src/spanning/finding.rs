@@ -62,7 +62,7 @@ impl Finding {
         for Question { link, has_slots, digest, reply } in &self.0 {
             let is_missing =
                 *has_slots && reply.as_ref().is_some_and(|reply| reply.starts_with(b"-NOSCRIPT"));
-            if let Some(text) = below.scripts().text(digest).filter(|_| is_missing).map(<[u8]>::to_vec) {
+            if is_missing && let Some(text) = below.scripts().text(digest).map(<[u8]>::to_vec) {
                 links.send_words(below, *link, None, &[b"SCRIPT".as_slice(), b"LOAD", &text]);
             }
         }

@@ -259,11 +259,14 @@ impl Job {
                 Err(error) => refuse(node, &order, error.as_bytes()),
             }
         }
-        let (Some(order), Some(first)) = (self.orders.first(), programs.first()) else { return State::Ended };
+        let Some(order) = self.orders.first() else { return State::Ended };
+        let Some(first) = programs.first() else { return State::Ended };
         let below = node.below();
         let now = below.now.monotonic;
         slots.extend(order.watched_slot);
-        if let Some(watch) = tools.watches.of(order.client).filter(|_| order.is_transaction()) {
+        if let Some(watch) = tools.watches.of(order.client)
+            && order.is_transaction()
+        {
             slots.add(&watch.slots);
         }
         let Lessons { conflicts, yields, failing_since, .. } = self.lessons;

@@ -54,7 +54,7 @@ impl Inquiry {
             self.look_at = now.plus_ms(LOOK_MS);
         }
         self.open.retain_mut(|(slot, asked)| {
-            let present = owner_of(below.view().map(AsRef::as_ref), *slot).filter(|_| !is_over);
+            let present = if is_over { None } else { owner_of(below.view().map(AsRef::as_ref), *slot) };
             if let Some((peer, link)) = asked.take() {
                 match links.receive(link, owner) {
                     Ok(None) if present == Some(peer) => *asked = Some((peer, link)),
@@ -70,7 +70,10 @@ impl Inquiry {
                     _ => links.close(below, link),
                 }
             }
-            if let Some(peer) = present.filter(|_| is_due && asked.is_none()) {
+            if let Some(peer) = present
+                && is_due
+                && asked.is_none()
+            {
                 let link = links.take(below, peer);
                 links.ask(below, link, owner, &Message { id: attempt.id(), verb: Verb::Commit(*slot) });
                 *asked = Some((peer, link));

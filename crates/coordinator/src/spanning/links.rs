@@ -368,7 +368,7 @@ impl Links {
             _ => link.owners.retain(|other, _| owner.is_none_or(|owner| owner == *other)),
         }
         write(&mut link.unsent);
-        link.expected.push_back(owner.filter(|_| is_wanted));
+        link.expected.push_back(if is_wanted { owner } else { None });
         if let Some(owner) = owner {
             link.owners.entry(owner).or_default();
             self.news.extend(link.is_lost.then_some(owner));

@@ -303,10 +303,16 @@ impl Spanning {
 
     /// Scripts join a job whose first one has declared one of their slots. They would have to wait for that job anyway.
     fn take_orders(&mut self, below: &Below<'_>, orders: Vec<Order>) -> u64 {
-        let slots =
-            orders[0].slots_of_script().filter(|_| finding::missing_scripts(below, &orders).is_empty());
-        let site = slots.as_ref().and_then(|_| shipment::better_site(below, &orders));
-        let slots = slots.filter(|_| site.is_none() && !libraries::are_needed(below, &orders));
+        let mut site = None;
+        let mut slots = None;
+        if let Some(declared) = orders[0].slots_of_script()
+            && finding::missing_scripts(below, &orders).is_empty()
+        {
+            site = shipment::better_site(below, &orders);
+            if site.is_none() && !libraries::are_needed(below, &orders) {
+                slots = Some(declared);
+            }
+        }
         let leader =
             slots.as_ref().and_then(|slots| self.scripts.iter().find(|(_, others)| others.intersects(slots)));
         if let Some((number, job)) =

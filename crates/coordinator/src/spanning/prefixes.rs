@@ -51,7 +51,10 @@ impl CommonPrefix {
 
     /// The prefix ends with a separator, or is a whole key.
     fn text(&self) -> Option<&[u8]> {
-        let common = &self.first.first().filter(|_| self.has_write)?.get(1)[..self.length];
+        if !self.has_write {
+            return None;
+        }
+        let common = &self.first.first()?.get(1)[..self.length];
         let is_key = self.first.iter().any(|words| words.get(1) == common);
         let separator = common.iter().rposition(|byte| b":./-_|".contains(byte));
         let text = if is_key { common } else { &common[..=separator?] };

@@ -133,7 +133,9 @@ impl Program {
                 Item::Script(command, step)
             } else if let Some(plan) = Plan::new(command, step.clone()) {
                 slots.add(&plan.slots());
-                results.keys.extend(plan.keys().filter(|_| order.is_tracking).map(<[u8]>::to_vec));
+                if order.is_tracking {
+                    results.keys.extend(plan.keys().map(<[u8]>::to_vec));
+                }
                 Item::Data(Box::new(plan.after_wait(order.has_waited)))
             } else if matches!(command.id, CommandId::Wait | CommandId::Waitaof) {
                 Item::Done(replica_wait::in_transaction(command, &request))
@@ -249,13 +251,10 @@ impl Program {
         let mut batch = Vec::new();
         while let Some(item) = self.items.get(self.next) {
             if let Item::Script(..) = item {
-                let Some(locked) = locked.filter(|_| batch.is_empty()) else {
-                    return if batch.is_empty() {
-                        Want::Locks
-                    } else {
-                        Want::Calls { calls: batch, is_last: false }
-                    };
-                };
+                if !batch.is_empty() {
+                    return Want::Calls { calls: batch, is_last: false };
+                }
+                let Some(locked) = locked else { return Want::Locks };
                 if let Some(want) = self.run_script(node, interpreters, order, locked) {
                     return want;
                 }

@@ -152,7 +152,7 @@ impl<'a> ShardReply<'a> {
 
 /// Begins the reply of this shard to a node that has sent `CLIENT CAPA shard`. The usual reply must follow.
 pub fn begin_shard_reply(base: &dyn Base, reply: &mut Reply<'_>) {
-    let view = base.view().filter(|_| !base.is_replica());
+    let view = if base.is_replica() { None } else { base.view() };
     let slots: SlotRanges =
         view.and_then(|view| view.my_facts()).iter().flat_map(|own| own.slots.iter()).collect();
     reply.array(3);

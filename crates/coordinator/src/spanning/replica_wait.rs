@@ -106,8 +106,9 @@ impl ReplicaWait {
         let is_met = integer(replicas)
             .zip(parse_i64(words.get(words.count() - 2)))
             .is_some_and(|(has, wanted)| has >= wanted.max(1));
-        if let Some((forwarding, below)) =
-            node.forwarding().filter(|_| !is_gone && (is_met || self.is_in_doubt))
+        if let Some((forwarding, below)) = node.forwarding()
+            && !is_gone
+            && (is_met || self.is_in_doubt)
         {
             forwarding.record_wait(below.base, order.client, self.is_in_doubt && self.has_writes);
         }

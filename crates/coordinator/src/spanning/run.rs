@@ -251,7 +251,9 @@ impl Run {
         let message = Message { id: self.carrier.attempt.id(), verb: Verb::Watched };
         let mut open = Vec::new();
         let mut is_broken = false;
-        if let Some(watch) = tools.watches.of(order.client).filter(|_| order.is_transaction()) {
+        if let Some(watch) = tools.watches.of(order.client)
+            && order.is_transaction()
+        {
             is_broken = watch.is_broken;
             for &link in watch.links.values() {
                 tools.links.ignore_replies(link);
@@ -259,7 +261,9 @@ impl Run {
                 open.push(Some(link));
             }
         }
-        if let Some((forwarding, mut below)) = node.forwarding().filter(|_| order.watched_slot.is_some()) {
+        if let Some((forwarding, mut below)) = node.forwarding()
+            && order.watched_slot.is_some()
+        {
             let mut request = OutputBuffer::new();
             message.encode(&mut request);
             is_broken |=

@@ -372,14 +372,16 @@ impl Serving<'_> {
         let Some(plan) = Plan::new(command, step.clone()) else {
             return Ok(Some(self.node.run_here(self.order, self.client.now, command, &step)));
         };
-        self.results.keys.extend(plan.keys().filter(|_| self.order.is_tracking).map(<[u8]>::to_vec));
+        if self.order.is_tracking {
+            self.results.keys.extend(plan.keys().map(<[u8]>::to_vec));
+        }
         self.state.open = Some(Open::Planned(Box::new(plan), asked.drops_reply.then_some(site)));
         Ok(self.continue_command())
     }
 
     /// Returns the reply with which the script can continue at once.
     fn guess_or_ask(&mut self, site: Site, call: Call, drops_reply: bool) -> Option<Vec<u8>> {
-        let guess = self.habits.probable_reply(site).filter(|_| !drops_reply).map(<[u8]>::to_vec);
+        let guess = if drops_reply { None } else { self.habits.probable_reply(site).map(<[u8]>::to_vec) };
         if (drops_reply || guess.is_some()) && self.client.guesses.may_guess(site) {
             self.client.guesses.put_off(site, call, guess.clone());
             return guess.or_else(|| Some(DROPPED.to_vec()));

@@ -269,7 +269,7 @@ impl Below<'_> {
             aof: is_cause(aof_bytes),
         };
         let price = Price::within(room_bytes / 8 * 5..room_bytes, backlog_bytes, SHORT_WAIT_MAX_US);
-        budget.pace.of_budget = price.filter(|_| budget.is_short);
+        budget.pace.of_budget = if budget.is_short { price } else { None };
     }
 
     /// Keeps the old values for a file small. An operator who has set the budget has allowed them more.

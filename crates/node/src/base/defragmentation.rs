@@ -139,7 +139,7 @@ impl Defragmentation {
         }
         // Only writers pay for an overflow. Without them, the run keeps to the usual limit.
         if let Some(run) = &mut self.run {
-            run.overflow_percent = overflow.filter(|_| self.has_writers).unwrap_or(0);
+            run.overflow_percent = if self.has_writers { overflow.unwrap_or(0) } else { 0 };
         }
         self.budget_us = self.state(now).0 * period_us / 100;
     }
@@ -155,8 +155,12 @@ impl Defragmentation {
         // A move would copy each page that a forked child shares.
         let must_wait =
             below.dataset.keys().frozen_pages || below.dataset.is_loading() || below.is_script_running();
-        let Some(run) = self.run.as_mut().filter(|_| budget_us > 0 && !must_wait) else { return };
-        let (Some(pass), Some(heap)) = (&mut run.pass, below.host.process().heap()) else { return };
+        if budget_us == 0 || must_wait {
+            return;
+        }
+        let Some(run) = &mut self.run else { return };
+        let Some(heap) = below.host.process().heap() else { return };
+        let Some(pass) = &mut run.pass else { return };
         let config = &below.core.config;
         let least_us = if run.overflow_percent > run.percent { OVERFLOW_SLICE_US } else { 0 };
         let (slice_us, blocks_max) =
@@ -205,9 +209,10 @@ fn effort_percent(config: &Config, used_bytes: u64, waste_bytes: u64) -> Option<
 /// The share of the CPU time while writers cause this overflow, or `None` if it is too small.
 fn overflow_percent(config: &Config, used_bytes: u64, active_bytes: u64) -> Option<u64> {
     let (limit_bytes, step) = (config.maxmemory_bytes, overflow_step_bytes(config));
-    let above = active_bytes
-        .checked_sub(limit_bytes.max(used_bytes).saturating_add(step))
-        .filter(|_| limit_bytes > 0)?;
+    if limit_bytes == 0 {
+        return None;
+    }
+    let above = active_bytes.checked_sub(limit_bytes.max(used_bytes).saturating_add(step))?;
     Some(between([config.active_defrag_cycle_max, config.active_defrag_cycle_overflow], above, 2 * step))
 }
 

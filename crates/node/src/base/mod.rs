@@ -219,7 +219,8 @@ impl Base {
     pub fn rank_keys(&mut self, command: &Command, request: &Request<'_>, slot: Option<u16>, cost: Cost) {
         let mut key_count = 0;
         keys::for_each(command, request, |_| key_count += 1);
-        if let Some(hot_keys) = self.hot_keys.as_mut().filter(|_| key_count > 0)
+        if let Some(hot_keys) = self.hot_keys.as_mut()
+            && key_count > 0
             && hot_keys.count(cost, slot, &mut self.rng)
         {
             let hasher = self.dataset.keys().hasher();

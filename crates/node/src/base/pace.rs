@@ -63,7 +63,7 @@ impl Pace {
     /// Records that a command has added this much memory.
     pub fn charge(&self, now: Monotonic, session: &mut Session, bytes: u64) {
         let is_stream = session.kind == ClientKind::Primary;
-        let prices = [self.of_budget, self.of_snapshot.filter(|_| !is_stream)];
+        let prices = [self.of_budget, if is_stream { None } else { self.of_snapshot }];
         let cost_us = prices.into_iter().flatten().map(|price| price.cost_us(bytes)).max().unwrap_or(0);
         let at = &mut session.memory.next_write_at;
         *at = Monotonic(at.0.max(now.0) + cost_us);

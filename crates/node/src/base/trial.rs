@@ -112,8 +112,10 @@ impl Trial {
 impl Old {
     /// `present` is the value of the key, if it is a long string.
     fn prepare(&mut self, present: Option<SharedBytes>, command: &Command, request: &Request<'_>) {
-        let ranges = present.as_ref().and_then(|present| touched_bytes(command, request, present.len()));
-        let (Some(bytes), Some(ranges)) = (&present, ranges) else { return self.take_back(present) };
+        let Some(bytes) = &present else { return self.take_back(None) };
+        let Some(ranges) = touched_bytes(command, request, bytes.len()) else {
+            return self.take_back(present);
+        };
         let own = self.copy.as_mut().and_then(Entry::shared_mut);
         if let Some(own) = own.filter(|own| Arc::ptr_eq(own, bytes)) {
             *own = SharedBytes::default();

@@ -92,21 +92,21 @@ impl Marks {
     pub(super) fn take(&mut self) -> String {
         let time_ms = self.now_us / 1000 / STEP_MS * STEP_MS;
         self.due_us = (time_ms + STEP_MS) * 1000;
-        let slots = self.view.as_deref().filter(|_| std::mem::take(&mut self.has_new_view)).map(slots_of);
+        let slots = match self.view.as_deref() {
+            Some(view) if std::mem::take(&mut self.has_new_view) => Some(slots_of(view)),
+            _ => None,
+        };
         let is_new = slots.is_some() && slots != self.marked_slots;
         if is_new {
             self.marked_slots = slots;
         }
+        let new_slots = if is_new { self.marked_slots.as_ref() } else { None };
         let mark = StreamTimestamp {
             time_ms,
             confirmed: self.confirmed,
             lease_s: self.lease_s,
             is_first: !std::mem::replace(&mut self.is_unbroken, true),
-            slots: self
-                .marked_slots
-                .as_ref()
-                .filter(|_| is_new)
-                .map(|slots| slots.each_ref().map(String::as_str)),
+            slots: new_slots.map(|slots| slots.each_ref().map(String::as_str)),
         };
         mark.to_string()
     }

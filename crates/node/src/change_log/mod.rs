@@ -187,7 +187,8 @@ impl ChangeLog {
         self.is_collecting = false;
         self.recipients = Recipients::ALL;
         let collected = std::mem::take(&mut self.collected);
-        let (Some(first), Some(last)) = (collected.first(), collected.last()) else { return };
+        let Some(first) = collected.first() else { return };
+        let Some(last) = collected.last() else { return };
         let has_several = |gets: fn(&Recipients) -> bool| {
             collected.iter().filter(|effect| gets(&effect.recipients)).count() > 1
         };
@@ -249,7 +250,7 @@ impl ChangeLog {
         if recipients.replicas && self.stream.takes_effects() {
             let own_name = if command.is_none() { request.argument(0) } else { &[] };
             // As in Redis, the first effect of a transaction selects its database after MULTI.
-            let database = Some(database).filter(|_| !matches!(own_name, b"MULTI" | b"EXEC"));
+            let database = if matches!(own_name, b"MULTI" | b"EXEC") { None } else { Some(database) };
             self.stream.append(database, &self.scratch, !matches!(own_name, b"PUBLISH" | b"SPUBLISH"));
         }
         if recipients.aof && self.aof.is_open() {

@@ -116,7 +116,8 @@ impl StreamLog {
         if !self.has_backlog {
             self.begin_history(rng);
         }
-        (self.has_known_offset, self.changed_until) = (true, self.offset());
+        self.changed_until = self.offset();
+        self.has_known_offset = true;
     }
 
     #[inline]
@@ -359,6 +360,7 @@ impl StreamLog {
 
     fn rename(&mut self, id: ReplicationId) {
         self.end_lineage_stream();
-        (self.id, self.second_id) = (id, Some((self.id, self.end())));
+        self.second_id = Some((self.id, self.end()));
+        self.id = id;
     }
 }

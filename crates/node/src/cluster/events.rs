@@ -114,7 +114,7 @@ fn compare_nodes(
     }
     let name_of = |view: &ClusterView, node: &NodeFacts| {
         let primary = node.primary.and_then(|key| view.node(key));
-        primary.filter(|_| node.flags.has(NodeFlags::REPLICA)).map(|primary| primary.id)
+        if node.flags.has(NodeFlags::REPLICA) { primary.map(|primary| primary.id) } else { None }
     };
     let (followed, follows) = (name_of(old, earlier), name_of(new, node));
     let was_replica = earlier.flags.has(NodeFlags::REPLICA);

@@ -317,7 +317,10 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) {
-        let Some(view) = below.view().filter(|_| !replication.is_replica()) else { return };
+        let Some(view) = below.view() else { return };
+        if replication.is_replica() {
+            return;
+        }
         let leading = replication.quorum.leading_mut().filter(|leading| !leading.has_passed_slots());
         if view.role != ViewRole::Primary {
             return leading.into_iter().for_each(|leading| claims::reserve_epoch(view, leading));
@@ -359,7 +362,8 @@ impl ClusterState {
             self.events.record(below.now, &old, &view);
             self.handovers.see_view(below, &self.migrations, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);
-            if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
+            if let Some(stats) = self.slot_stats.as_mut()
+                && !Arc::ptr_eq(&old.owners, &view.owners)
             {
                 stats.reset(|slot| !view.owns(slot));
             }

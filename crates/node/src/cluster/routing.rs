@@ -340,7 +340,7 @@ fn check_route(
     }
     let needs = keys.needs(session, flags);
     check_view(base.config(), view, now, command, needs.writes())?;
-    let target = route.migrating_to.filter(|_| route.is_mine);
+    let target = if route.is_mine { route.migrating_to } else { None };
     let is_importing = target.is_none() && route.importing_from.is_some();
     let is_open = target.is_some() || is_importing;
     // MIGRATE can move keys in both directions while a slot is migrating.

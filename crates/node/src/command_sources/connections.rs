@@ -79,7 +79,9 @@ impl Node {
             _ => self.process_link(now, host, handle, &mut session, request),
         };
         // The entry of a deferred request has the present time of its client.
-        if let Some(earlier_bytes) = grown_bytes.filter(|_| status != RequestStatus::Deferred) {
+        if let Some(earlier_bytes) = grown_bytes
+            && status != RequestStatus::Deferred
+        {
             let bytes = self.base.backlog_growth_bytes().saturating_sub(earlier_bytes);
             self.base.budget().pace.charge(now.monotonic, &mut session, bytes);
         }
@@ -193,7 +195,9 @@ impl Node {
             session.output.truncate(mark);
         }
 
-        if let Some(error) = error.as_ref().filter(|_| is_library) {
+        if let Some(error) = error.as_ref()
+            && is_library
+        {
             host.log(
                 LogLevel::Warning,
                 &format!("A library of slot migration {name} cannot be loaded: {error}"),

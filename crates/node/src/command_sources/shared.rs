@@ -12,9 +12,10 @@ use shoal_state_machine::Now;
 impl Node {
     #[cold]
     pub(super) fn apply_shared_settings(&mut self, now: Now, host: &mut dyn Host) {
-        let Some(shared) = self.cluster.shared.as_mut().filter(|_| !self.base.is_script_running()) else {
+        let Some(shared) = &mut self.cluster.shared else { return };
+        if self.base.is_script_running() {
             return;
-        };
+        }
         // Some directives cannot change during a load.
         let directives = if self.base.is_loading() { Vec::new() } else { shared.take_directives() };
         if !directives.is_empty() {

@@ -41,10 +41,11 @@ impl Node {
         let mut is_served = true;
         while !self.base.observers().remote_waiters.is_reserved(place) {
             let observers = self.base.observers();
-            let remote = observers
-                .remote_waiters
-                .next_to_serve(self.keyspace(), place)
-                .filter(|_| !self.base.is_replica());
+            let remote = if self.base.is_replica() {
+                None
+            } else {
+                observers.remote_waiters.next_to_serve(self.keyspace(), place)
+            };
             let mut places = first..remote.map_or(all.end, |(turn, _)| turn.clamp(first, all.end));
             if let Some(handle) =
                 observers.blocking.next_to_serve(self.keyspace(), now, (place.0, &place.1), &mut places)
@@ -82,11 +83,8 @@ impl Node {
 
     /// Runs the command of a waiting client again. Returns false if a pause forbids it.
     fn retry(&mut self, now: Now, host: &mut dyn Host, handle: Handle) -> bool {
-        let (Some(waiter), Some(session)) =
-            (self.base.observers().blocking.waiter(handle), self.base.session(handle))
-        else {
-            return true;
-        };
+        let Some(waiter) = self.base.observers().blocking.waiter(handle) else { return true };
+        let Some(session) = self.base.session(handle) else { return true };
         let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
         let needs = Needs::new(session, command, request.as_request(), command.flags);
         let is_held = self.base.pauses().kind().is_some_and(|kind| needs.is_paused_by(kind))

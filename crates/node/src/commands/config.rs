@@ -148,8 +148,8 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
     match persistence.config_file.rewrite(below, false).and_then(|()| save_password(context)) {
         Ok(()) => {
             let core = context.node.base.core();
-            if let Some(shared) =
-                context.node.cluster.shared.as_mut().filter(|_| core.config.aclfile.is_empty())
+            if let Some(shared) = context.node.cluster.shared.as_mut()
+                && core.config.aclfile.is_empty()
             {
                 shared.users_saved(core);
             }

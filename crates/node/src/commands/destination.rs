@@ -170,7 +170,10 @@ fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
 }
 
 fn parse(text: &[u8]) -> Result<CopyRecord, ErrorReply> {
-    CopyRecord::parse(text).filter(|_| text.len() <= RECORD_MAX_BYTES).ok_or(INVALID_RECORD)
+    if text.len() > RECORD_MAX_BYTES {
+        return Err(INVALID_RECORD);
+    }
+    CopyRecord::parse(text).ok_or(INVALID_RECORD)
 }
 
 fn store(base: &mut Base, record: CopyRecord) {

@@ -154,7 +154,7 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 /// RESTORE-ASKING, which MIGRATE sends. A key that would evict others stays on its source.
 pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let is_from_client = context.session.kind == ClientKind::Normal && !context.session.is_internal;
-    if let Some(slot) = arguments.peek().filter(|_| is_from_client).map(key_slot) {
+    if is_from_client && let Some(slot) = arguments.peek().map(key_slot) {
         let (fences, session) = (&mut context.node.cluster.fences, &mut *context.session);
         if session.name == LINK_NAME.as_bytes() && fences.shuts_out(slot, session.id) {
             // A source that still waits tries again on a new connection.

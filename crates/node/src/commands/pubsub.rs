@@ -51,7 +51,9 @@ pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8]
     let NodeContext { node, session, handle, host, now, .. } = context;
     let count = node.base.core_mut().deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
     let is_in_order = !is_sharded && session.takes_trials() && all_keep_order(&node.base);
-    if let Some(forwarding) = node.cluster.forwarding.as_mut().filter(|_| is_in_order) {
+    if let Some(forwarding) = node.cluster.forwarding.as_mut()
+        && is_in_order
+    {
         // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their receivers.
         if node.base.changes().is_collecting() || !session.identity.is_forwarding {
             forwarding.publish(

@@ -261,8 +261,8 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
 fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     let is_link = matches!(context.session.kind, ClientKind::Normal | ClientKind::Member)
         && !context.session.is_in_exec;
-    let report =
-        Report::parse(text).filter(|_| is_link).ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
+    let report = if is_link { Report::parse(text) } else { None };
+    let report = report.ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
     (context.session.kind, context.session.no_evict) = (ClientKind::Member, true);
     let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
     if replication.quorum.record_report(below, (context.handle, context.session), report)
@@ -309,7 +309,9 @@ fn parse_filter(value: &[u8]) -> Result<WithoutKeys, ErrorReply> {
 fn acknowledge(context: &mut NodeContext<'_>, offset: &[u8], mut arguments: Arguments<'_>) -> Outcome {
     let parse = |word| parse_i64(word).and_then(|offset| u64::try_from(offset).ok());
     let synced = if arguments.take_keyword("fack") { parse(arguments.take()?) } else { None };
-    if let Some(offset) = parse(offset).filter(|_| context.session.kind == ClientKind::Replica) {
+    if let Some(offset) = parse(offset)
+        && context.session.kind == ClientKind::Replica
+    {
         let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
         replication.primary.acknowledged(below, context.handle, context.session, offset, synced);
         shoal_search::upkeep::see_uses(&mut below.dataset_mut().keys_and_options().0, arguments, context.now);
@@ -329,7 +331,7 @@ fn major_version(text: &[u8]) -> Option<u64> {
     let mut numbers = text.split(|&byte| byte == b'.').map(parse_i64);
     let major = numbers.next()??;
     let is_complete = numbers.next()?.is_some() && numbers.next()?.is_some() && numbers.next().is_none();
-    u64::try_from(major).ok().filter(|_| is_complete)
+    if is_complete { u64::try_from(major).ok() } else { None }
 }
 
 fn announced_address(value: &[u8]) -> Result<Option<String>, ErrorReply> {

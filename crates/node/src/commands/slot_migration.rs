@@ -293,7 +293,9 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
             return Err(errors::SYNTAX);
         }
     }
-    let (Some(name), Some(source), Some(parsed)) = (name, source, slots) else { return Err(errors::SYNTAX) };
+    let name = name.ok_or(errors::SYNTAX)?;
+    let source = source.ok_or(errors::SYNTAX)?;
+    let parsed = slots.ok_or(errors::SYNTAX)?;
     let known = context.node.cluster.migrations.find(context.node.base.keys(), (name, true));
     if known.is_some_and(|facts| facts.ended_ms.is_some()) {
         return Err(error("The target node has given up this migration"));
@@ -348,7 +350,8 @@ fn follow(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
             return Err(errors::SYNTAX);
         }
     }
-    let (Some(name), Some(slots)) = (name, slots) else { return Err(errors::SYNTAX) };
+    let name = name.ok_or(errors::SYNTAX)?;
+    let slots = slots.ok_or(errors::SYNTAX)?;
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.migrations.follow_import(below, name, slots);
     context.reply_ok()
@@ -376,7 +379,8 @@ fn finish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
             return Err(errors::SYNTAX);
         }
     }
-    let (Some(name), Some(is_success)) = (name, is_success) else { return Err(errors::SYNTAX) };
+    let name = name.ok_or(errors::SYNTAX)?;
+    let is_success = is_success.ok_or(errors::SYNTAX)?;
     // The import may be unknown here, if it started before this node followed this primary.
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.migrations.import_finished(below, name, is_success, message);

@@ -80,9 +80,9 @@ pub(super) fn apply(context: &mut NodeContext<'_>, now: Now, changes: &Changes) 
         prefetch(&mut context.node.base, steps);
         for step in steps {
             let is_valid = step.database < context.keys().database_count();
-            match find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid) {
-                Some(command) => run_here(context, now, kind, command, step),
-                None => context.reply().error(&errors::DB_OUT_OF_RANGE),
+            match find_command(context.node.base.core(), &step.words.request()) {
+                Some(command) if is_valid => run_here(context, now, kind, command, step),
+                _ => context.reply().error(&errors::DB_OUT_OF_RANGE),
             }
         }
     }
@@ -254,8 +254,10 @@ fn run_on_scratch(
 ) -> Result<Vec<u8>, ErrorReply> {
     let (base, access) = (&mut context.node.base, private_access(context.session));
     let request = step.words.request();
-    let command =
-        find_command(base.core(), &request).filter(|_| step.database < base.keys().database_count());
+    if step.database >= base.keys().database_count() {
+        return Err(UNSUITABLE);
+    }
+    let command = find_command(base.core(), &request);
     let command =
         command.filter(|command| shoal_commands::handler(command.id).is_some()).ok_or(UNSUITABLE)?;
     let (dataset, rng) = base.dataset_and_rng();

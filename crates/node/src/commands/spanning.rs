@@ -66,7 +66,9 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     }
     let mark = context.session.output.mark();
     answered?.into_iter().for_each(|answer| answer.write(&mut context.reply()));
-    if let Some(forwarding) = context.node.cluster.forwarding.as_mut().filter(|_| is_hold) {
+    if let Some(forwarding) = context.node.cluster.forwarding.as_mut()
+        && is_hold
+    {
         forwarding.withhold_behind_messages(context.now, context.handle, context.session, mark);
     }
     Ok(())
@@ -77,7 +79,9 @@ pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     let text = arguments.take()?;
     let base = &mut context.node.base;
     let is_of_stream = context.session.kind == ClientKind::Primary || context.session.is_internal;
-    if let Some(mark) = StreamTimestamp::parse(text).filter(|_| is_of_stream) {
+    if let Some(mark) = StreamTimestamp::parse(text)
+        && is_of_stream
+    {
         base.stream_mut().marks.follow(context.now.monotonic, &mark);
     }
     if let Some(record) = is_of_stream.then(|| CopyRecord::parse(text)).flatten() {
@@ -182,8 +186,10 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
     }));
     let order = |(place, step): (usize, SlotCommand)| {
         let command = find_command(base.core(), &step.words.request())
-            .filter(|command| command.has(Properties::SCRIPT));
-        let command = command.filter(|_| step.database < base.keys().database_count())?;
+            .filter(|command| command.has(Properties::SCRIPT))?;
+        if step.database >= base.keys().database_count() {
+            return None;
+        }
         let origin = Origin::Node {
             database: step.database,
             is_resp3: step.is_resp3,
@@ -282,7 +288,9 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
         let (mark, is_orphan) =
             (context.session.output.mark(), commit.work.is_none() && commit.changes.is_queued);
         apply(context, commit);
-        if let Some(spanning) = context.node.spanning.as_mut().filter(|_| is_orphan) {
+        if let Some(spanning) = context.node.spanning.as_mut()
+            && is_orphan
+        {
             let reply = context.session.output.split_off(mark);
             context.session.output.extend(&reply);
             spanning.kept_replies().add(context.now.monotonic, id, reply);

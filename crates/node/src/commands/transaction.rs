@@ -119,7 +119,10 @@ fn hand_over(context: &mut NodeContext<'_>, transaction: Transaction, is_plain: 
         give_back(context, CROSS_SHARD);
         return Ok(());
     }
-    let spanning = context.node.spanning.as_mut().filter(|_| is_plain).ok_or(NEEDS_PARTNERS)?;
+    if !is_plain {
+        return Err(NEEDS_PARTNERS);
+    }
+    let spanning = context.node.spanning.as_mut().ok_or(NEEDS_PARTNERS)?;
     let requests = transaction.queue.into_iter().map(|(command, request)| (command, request.into()));
     spanning.order_for(context.handle, context.session, OrderKind::Transaction, requests.collect());
     Ok(())

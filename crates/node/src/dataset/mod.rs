@@ -224,9 +224,11 @@ impl Dataset {
             self.spans.clear();
         }
         let Some(value) = loaded.aux_value(SPANS_AUX) else { return };
-        match Ledger::records_in(value).filter(|_| config.cluster_enabled) {
-            Some(records) => records.into_iter().for_each(|record| self.spans.apply(record)),
-            None => host
+        match Ledger::records_in(value) {
+            Some(records) if config.cluster_enabled => {
+                records.into_iter().for_each(|record| self.spans.apply(record));
+            }
+            _ => host
                 .log(LogLevel::Warning, "Ignored the unfinished transactions across shards of the snapshot"),
         }
     }

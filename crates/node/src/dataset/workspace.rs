@@ -183,7 +183,10 @@ impl Workspace {
         step: &SlotCommand,
         reply: Vec<u8>,
     ) -> Vec<u8> {
-        let Some(copies) = self.copies.as_mut().filter(|_| !reply.starts_with(b"-")) else { return reply };
+        let Some(copies) = &mut self.copies else { return reply };
+        if reply.starts_with(b"-") {
+            return reply;
+        }
         if command.id == CommandId::Clusterscan {
             return copies.correct_page(conditions, step, &reply).unwrap_or(reply);
         }
@@ -373,7 +376,8 @@ pub(crate) fn run_privately(
     let mut output = OutputBuffer::new();
     let mut reply = Reply::new(&mut output, step.is_resp3);
     let request = step.words.request();
-    let handler = shoal_commands::handler(command.id).filter(|_| step.database < keys.database_count());
+    let handler =
+        if step.database < keys.database_count() { shoal_commands::handler(command.id) } else { None };
     let outcome = handler.ok_or(errors::DB_OUT_OF_RANGE).and_then(|handler| {
         let mut context = KeyContext {
             now: conditions.now,

@@ -151,7 +151,8 @@ impl Node {
             self.base.is_cluster().then(|| self.cluster.router.check(&self.base, now, session, keys, flags));
         let misroute = route.and_then(Result::err);
         // ASK and TRYAGAIN show which keys exist.
-        if let Some(gate) = self.base.pauses().gate().filter(|_| !self.base.is_loading())
+        if let Some(gate) = self.base.pauses().gate()
+            && !self.base.is_loading()
             && matches!(
                 misroute,
                 None | Some(

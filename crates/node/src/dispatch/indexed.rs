@@ -45,7 +45,10 @@ pub(super) fn prepare(
     if needs_all_shards(base, keys.command)
         || is_direct && base.is_cluster() && keys.command.id == CommandId::FtCursorRead
     {
-        let spanning = node.spanning.as_mut().filter(|_| is_direct).ok_or(NESTED)?;
+        if !is_direct {
+            return Err(NESTED);
+        }
+        let spanning = node.spanning.as_mut().ok_or(NESTED)?;
         spanning.order_for(
             caller.handle,
             session,

@@ -51,7 +51,10 @@ fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> 
         let has_all =
             view.migrating.is_empty() && view.my_facts().is_some_and(|own| own.slots.len() == SLOT_COUNT);
         if !is_part && !has_all {
-            let spanning = node.spanning.as_mut().filter(|_| is_direct).ok_or(NESTED)?;
+            if !is_direct {
+                return Err(NESTED);
+            }
+            let spanning = node.spanning.as_mut().ok_or(NESTED)?;
             let requests = vec![(keys.command, keys.request.into())];
             spanning.order_for(caller.handle, session, OrderKind::Query, requests);
             return Ok(Scope::AllShards);

@@ -63,7 +63,9 @@ impl Node {
                 false
             }
         };
-        if let Some(changes) = watch_changes.filter(|_| is_good) {
+        if let Some(changes) = watch_changes
+            && is_good
+        {
             Watchers::apply(&mut self.base.observers_with(Some((handle, session))).1, changes);
         }
         let earlier_us =

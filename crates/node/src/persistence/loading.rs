@@ -120,7 +120,7 @@ impl StartupLoad {
                 log_summary(below, loaded);
                 // Replicas still have the expired keys that were not loaded. If the names of these keys are unknown, the replicas
                 // need a full synchronisation.
-                let place = loaded.replication().filter(|_| loaded.has_all_expired_names());
+                let place = if loaded.has_all_expired_names() { loaded.replication() } else { None };
                 if place.is_none()
                     && let Some(ended) = loaded.replication()
                 {

@@ -231,8 +231,10 @@ impl Replication {
 
     /// The error that sends a client to the primary, if this is a replica outside a cluster and the client follows such errors.
     pub fn redirection(&self, base: &Base, session: &Session) -> Option<ErrorReply> {
-        let replica_link =
-            self.followed().filter(|_| session.choices.follows_redirects && !base.is_cluster())?;
+        let replica_link = self.followed()?;
+        if !session.choices.follows_redirects || base.is_cluster() {
+            return None;
+        }
         Some(redirection_to(replica_link.address()))
     }
 
@@ -300,7 +302,9 @@ impl Replication {
 
     /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
     pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
-        if let Some(replica_link) = self.replica_link.as_mut().filter(|_| !below.is_script_running()) {
+        if let Some(replica_link) = self.replica_link.as_mut()
+            && !below.is_script_running()
+        {
             replica_link.load_piece(below, &mut Keeper { persistence, guard: &mut self.guard });
         }
     }
@@ -359,7 +363,9 @@ impl Replication {
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);
         self.guard.expect_node(node);
-        match self.replica_link.as_mut().filter(|_| is_same_node && !self.quorum.is_fetching()) {
+        let keeps_link = is_same_node && !self.quorum.is_fetching();
+        let kept_link = if keeps_link { self.replica_link.as_mut() } else { None };
+        match kept_link {
             None => self.set_primary(below, address, port, Reason::Cluster),
             Some(replica_link) if replica_link.is_at(address, port) => {}
             Some(replica_link) => {
@@ -498,7 +504,8 @@ impl Replication {
     }
 
     fn followed(&self) -> Option<&ReplicaLink> {
-        self.replica_link.as_ref().filter(|_| !self.quorum.is_fetching())
+        let replica_link = self.replica_link.as_ref()?;
+        if self.quorum.is_fetching() { None } else { Some(replica_link) }
     }
 
     fn wiring<'a>(&'a mut self, aof: &'a mut Aof) -> (&'a mut Quorum, Wiring<'a>) {

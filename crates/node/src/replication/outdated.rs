@@ -50,10 +50,13 @@ impl Outdated {
         } else {
             (&self.in_shard, Features::MODULES)
         };
-        match node.as_ref().filter(|_| !base.keys().features().has(present)).zip(needs(command, request)) {
-            Some((node, feature)) => Err(refusal(node, &Family::titles(feature))),
-            None => Ok(()),
+        if let Some(node) = node
+            && !base.keys().features().has(present)
+            && let Some(feature) = needs(command, request)
+        {
+            return Err(refusal(node, &Family::titles(feature)));
         }
+        Ok(())
     }
 
     /// Refuses to make this shard the destination of `shoal copy`. An older node would forget that after a failover.

@@ -89,7 +89,7 @@ impl Waits {
 
     /// The earliest deadline of a waiting client, or an earlier time.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.next_deadline.filter(|_| !self.waits.is_empty())
+        if self.waits.is_empty() { None } else { self.next_deadline }
     }
 
     /// The number of waiting clients, and of those among them with a timeout.

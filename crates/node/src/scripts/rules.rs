@@ -165,7 +165,9 @@ impl Rules {
             let checked = self.check_slot(base, conditions.cluster, now, session, keys);
             let awaited = checked.is_ok().then(|| awaited_slots(base, now, keys)).flatten();
             let checked = if awaited.is_some() { Err(KEY_LOCKED) } else { checked };
-            if let Some(trial) = base.trial_mut().filter(|_| checked.is_err()) {
+            if let Some(trial) = base.trial_mut()
+                && checked.is_err()
+            {
                 trial.verdict = if trial.is_forwarded {
                     Some(Verdict::GivenBack(CROSS_SHARD))
                 } else {

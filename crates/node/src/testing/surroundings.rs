@@ -103,7 +103,8 @@ impl Surroundings<'_> {
             let name = String::from_utf8_lossy(&name);
             assert_eq!(small_digest(node.keyspace()), before.0, "{name} changes data without recording it");
         }
-        if let Some(client_side) = self.clients.get_mut(&client).filter(|_| status == RequestStatus::Deferred)
+        if let Some(client_side) = self.clients.get_mut(&client)
+            && status == RequestStatus::Deferred
         {
             client_side.deferred = Some(request);
         }

@@ -67,7 +67,7 @@ impl Page {
 
     /// `None` for the last page.
     fn end(&self) -> Option<&Place> {
-        self.places.last().filter(|_| self.places.len() >= PAGE_RECORDS)
+        if self.places.len() >= PAGE_RECORDS { self.places.last() } else { None }
     }
 }
 
@@ -104,7 +104,7 @@ impl<N: Ord + Copy> Merger<N> {
             page.places.symmetric_difference(&own.places).for_each(|place| *unseen ^= hash_of(&place.2));
             has_unseen |= *unseen != 0;
         }
-        self.after = end.filter(|_| has_unseen);
+        self.after = if has_unseen { end } else { None };
         let sources = pages.iter().filter(|(node, _)| is_source(node));
         let union = BTreeSet::from_iter(sources.flat_map(|(_, page)| &page.places).cloned());
         self.replace(&own.places, &union);

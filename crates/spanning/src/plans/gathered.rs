@@ -132,7 +132,10 @@ pub(super) fn named_places(plan: &Plan) -> Vec<Place> {
 
 /// The calls that undo SORT with STORE, which may run twice and can overwrite a key that it reads.
 fn snapshot_of_source(plan: &Plan, scratch: &mut dyn Scratch) -> Vec<Call> {
-    let stored = plan.keys().skip(1).filter(|_| plan.command.id == CommandId::Sort);
+    if plan.command.id != CommandId::Sort {
+        return Vec::new();
+    }
+    let stored = plan.keys().skip(1);
     stored.map(|key| copy(plan, &(plan.step.database, key.to_vec()), scratch)).collect()
 }
 

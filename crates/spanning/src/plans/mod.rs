@@ -145,7 +145,8 @@ impl Plan {
     pub fn new(command: &'static Command, step: SlotCommand) -> Option<Self> {
         let mut positions = Vec::new();
         let is_valid = keys::find(command, &step.words.request(), &mut positions);
-        let mut keys: Vec<usize> = positions.iter().filter(|_| is_valid).map(|key| key.index).collect();
+        let mut keys: Vec<usize> =
+            if is_valid { positions.iter().map(|key| key.index).collect() } else { Vec::new() };
         keys.extend((command.id == CommandId::Spublish).then_some(1));
         (!keys.is_empty() || uses_all_keys(command)).then_some(Self {
             command,
@@ -313,7 +314,9 @@ impl<'a> PlanRun<'a, '_> {
         if is_sort && reads_other_keys(plan.command, &plan.step.words.request()) {
             return gathered::run(self);
         }
-        if let Some(slot) = slots.first().filter(|_| slots.len() == 1) {
+        if let Some(slot) = slots.first()
+            && slots.len() == 1
+        {
             let reply = self.parts(|| vec![plan.variant(slot, plan.step.words.clone())])?.concat();
             return if self.follows_links() && needs_partners(&reply) {
                 gathered::relink(self)

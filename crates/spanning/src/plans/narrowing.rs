@@ -30,19 +30,20 @@ pub(super) fn fetch<'a>(
         })
     };
     let mut arrival = None;
-    if let Some((place, _)) = filter.filter(|_| guests.iter().any(|guest| is_narrowed(guest)))
+    if let Some((place, _)) = filter
+        && guests.iter().any(|guest| is_narrowed(guest))
         && let [dump, expiry] = plan_run.ask(|| questions(plan, place).into())?
     {
         check([dump, expiry])?;
         arrival = Some((&place.1, store(plan, place, dump, expiry).step));
     }
-    let calls_of = |guest: &Place| match arrival.as_ref().filter(|_| is_narrowed(guest)) {
-        None => Vec::from(questions(plan, guest)),
-        Some((filter, arrival)) => {
+    let calls_of = |guest: &Place| match &arrival {
+        Some((filter, arrival)) if is_narrowed(guest) => {
             let steps = [arrival.clone()].into_iter().chain(intersection(plan, &guest.1, filter));
             let steps = steps.chain(questions(plan, guest).map(|call| call.step));
             steps.map(|step| on_scratch(key_slot(&guest.1), step)).collect()
         }
+        _ => Vec::from(questions(plan, guest)),
     };
     let mut replies = plan_run.ask(|| guests.iter().flat_map(|guest| calls_of(guest)).collect())?;
     check(replies)?;
@@ -76,7 +77,9 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
         };
         keeps_order |= count == 2 && is_for_source;
         has_limit |= count == 3;
-        words.extend((index..index + count).filter(|_| is_for_source).map(|index| plan.word(index)));
+        if is_for_source {
+            words.extend((index..index + count).map(|index| plan.word(index)));
+        }
         index += count;
     }
     let replaces_source = plan.keys().skip(1).any(|target| target == key);
@@ -87,10 +90,10 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
         return Ok(None);
     };
     // A set has no order, and SORT sorts it before STORE and in a script.
-    let Some(chosen) = elements(chosen).filter(|_| matches!(kind.as_slice(), b"+list\r\n" | b"+zset\r\n"))
-    else {
+    if !matches!(kind.as_slice(), b"+list\r\n" | b"+zset\r\n") {
         return Ok(None);
-    };
+    }
+    let Some(chosen) = elements(chosen) else { return Ok(None) };
     let name: &[u8] = if chosen.is_empty() { b"DEL" } else { b"RPUSH" };
     let filling = [name, key].into_iter().chain(chosen.into_iter().filter_map(bulk));
     let all = plan.step.words.iter().chain([b"LIMIT".as_slice(), b"0", b"-1", b"ASC"]);

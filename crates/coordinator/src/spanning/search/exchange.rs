@@ -82,8 +82,11 @@ impl Exchange {
 
     /// Sends the records of a change to the nodes that have answered. The others get them in a later exchange.
     pub fn spread(&mut self, line: &mut Line<'_, '_>, records: &BTreeSet<Record>) {
+        if records.is_empty() {
+            return;
+        }
         let words = merge_words(records, true);
-        for node in self.nodes.iter().filter(|_| !records.is_empty()) {
+        for node in &self.nodes {
             self.writing.send(line, node.peer, &words, REPLY_MS, *node);
         }
     }
@@ -130,8 +133,10 @@ impl Exchange {
 
     fn record_failure(&mut self, node: Primary, reply: Option<Vec<u8>>) {
         self.lacks_shard |= node.has_slots;
-        let refusals = self.refusal.take().into_iter().chain(reply.filter(|_| node.has_slots));
-        self.refusal = refusals.min_by_key(|reply| is_passing(reply));
+        if node.has_slots {
+            let refusals = self.refusal.take().into_iter().chain(reply);
+            self.refusal = refusals.min_by_key(|reply| is_passing(reply));
+        }
     }
 
     fn is_idle(&self) -> bool {

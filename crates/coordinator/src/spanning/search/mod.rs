@@ -138,7 +138,10 @@ pub fn check_reach(
 
 /// Whether this node cannot run a search command alone.
 pub fn needs_all_shards(base: &dyn Base, command: &Command) -> bool {
-    let Some(view) = base.view().filter(|_| uses_indexes(command)) else { return false };
+    let Some(view) = base.view() else { return false };
+    if !uses_indexes(command) {
+        return false;
+    }
     // New primaries must get a change too.
     matches!(Role::of(command), Some(Role::Change))
         || !view.migrating.is_empty()
@@ -375,11 +378,9 @@ impl Search {
     /// Takes the reply to CHANGE. Returns true if no node needs its records.
     fn spread(&mut self, line: &mut Line<'_, '_>, reply: &[u8]) -> Result<bool, Failure> {
         let phase = std::mem::replace(&mut self.phase, Phase::Pausing);
-        let (Phase::Changing(_, mut exchange), [own, records]) =
-            (phase, &elements(reply).unwrap_or_default()[..])
-        else {
-            return Err(if is_passing(reply) { Failure::OtherDefinition } else { Failure::of_shard(reply) });
-        };
+        let failure = || if is_passing(reply) { Failure::OtherDefinition } else { Failure::of_shard(reply) };
+        let Phase::Changing(_, mut exchange) = phase else { return Err(failure()) };
+        let [own, records] = elements(reply).unwrap_or_default()[..] else { return Err(failure()) };
         exchange.spread(line, &records_in(records).ok_or(STRANGE_REPLY)?);
         let has_ended = exchange.advance(line);
         self.phase = Phase::Spreading(exchange, own.to_vec());

@@ -22,9 +22,10 @@ impl Touches {
         while self.calls.next(line).is_some() {}
         let leader = owner_of(line.below.view().map(AsRef::as_ref), 0)
             .filter(|leader| Some(*leader) != myself(line.below.base));
-        let Some(leader) = leader.filter(|_| self.calls.is_empty()) else {
+        let Some(leader) = leader else { return };
+        if !self.calls.is_empty() {
             return;
-        };
+        }
         let since = std::mem::replace(&mut self.reported_at, line.below.now.monotonic);
         for database in line.below.keys().indexed().to_vec() {
             let indexes = DatabaseIndexes::of(line.below.keys().database(database));

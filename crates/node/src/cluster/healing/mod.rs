@@ -179,8 +179,13 @@ pub(crate) fn heal(
     replication: &mut Replication,
     is_stopping: bool,
 ) {
-    let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
-    if let Some(healing) = cluster.healing.as_mut().filter(|_| view.identity.exclusion.is_some()) {
+    if cluster.healing.is_none() {
+        return;
+    }
+    let Some(view) = below.view().cloned() else { return };
+    if let Some(healing) = cluster.healing.as_mut()
+        && view.identity.exclusion.is_some()
+    {
         let seeds = healing.coordination.addresses(|name| usable_addresses(below, name));
         return below.notify(NodeMessage::Seeds(seeds));
     }

@@ -64,7 +64,9 @@ impl PortProbes {
             self.results.get(&node.id).map(|(failures, at)| at.plus_ms(pause_ms(*failures)))
         };
         let next = members().min_by_key(due_at).filter(|node| due_at(node) <= Some(now));
-        if let Some(member) = next.filter(|_| self.running.is_none()) {
+        if let Some(member) = next
+            && self.running.is_none()
+        {
             let ticket = below.new_ticket();
             self.running = Some((ticket, member.id, now));
             below.ask(Action::ConnectMember { ticket, host: member.host.to_string(), port: member.port });

@@ -42,7 +42,10 @@ fn load_missing<'a>(
 ) -> Vec<(&'a [u8], ErrorReply)> {
     let load = |&(name, code): &(&'a [u8], Option<&[u8]>)| {
         let libraries = &mut below.base.dataset_mut().libraries;
-        let code = code.filter(|_| libraries.code(name).is_none())?;
+        let code = code?;
+        if libraries.code(name).is_some() {
+            return None;
+        }
         let result = libraries.restore(below.host, &[code.to_vec()], Joining::Replace, None);
         if result.is_ok() {
             below.changes_mut().add_own(0, [b"FUNCTION", &b"LOAD"[..], b"REPLACE", code]);

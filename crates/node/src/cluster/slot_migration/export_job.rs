@@ -196,7 +196,9 @@ impl ExportJob {
 
     pub fn receive(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
         self.decoder.feed(bytes);
-        while let Some(next) = self.decoder.next_value().transpose().filter(|_| !self.has_ended) {
+        while let Some(next) = self.decoder.next_value().transpose()
+            && !self.has_ended
+        {
             let Ok(value) = next else {
                 return self.handle.into_iter().for_each(|handle| below.core_mut().close(handle, Close::Now));
             };
@@ -318,7 +320,9 @@ impl ExportJob {
             self.send_change(base, database, &encoded(&["SELECT", &database.to_string()]));
         }
         self.facts.progress.bytes += bytes.len() as u64;
-        if let Some(handle) = self.handle.filter(|_| self.machine.state() != ExportState::Snapshotting) {
+        if let Some(handle) = self.handle
+            && self.machine.state() != ExportState::Snapshotting
+        {
             base.write_to(handle, &mut None, bytes);
             let waiting_bytes = self.waiting_bytes(base).unwrap_or(0);
             base.core_mut().record_output(handle, waiting_bytes);
@@ -448,7 +452,8 @@ impl ExportJob {
     /// Sends the changes that have waited for the end of the snapshot.
     fn send_changes(&mut self, base: &mut Base) {
         if self.machine.state() != ExportState::Snapshotting {
-            let (Some(handle), changes) = (self.handle, std::mem::take(&mut self.changes)) else { return };
+            let changes = std::mem::take(&mut self.changes);
+            let Some(handle) = self.handle else { return };
             self.changes_bytes = 0;
             changes.into_iter().for_each(|block| base.share_with(handle, &Arc::new(block)));
         }

@@ -64,7 +64,7 @@ impl Progress {
     pub fn remaining_ms(self, now: Monotonic) -> Option<u64> {
         let elapsed_ms = now.ms_since(self.began?);
         let left = self.keys_total.saturating_sub(self.keys);
-        left.saturating_mul(elapsed_ms).checked_div(self.keys).filter(|_| self.keys_total > 0)
+        if self.keys_total > 0 { left.saturating_mul(elapsed_ms).checked_div(self.keys) } else { None }
     }
 }
 

@@ -316,8 +316,8 @@ impl ImportJob {
                         "NAME",
                         self.facts.name.as_str(),
                     ];
-                    let reason = ["MESSAGE", &message].into_iter().filter(|_| !message.is_empty());
-                    below.changes_mut().add_own(0, words.into_iter().chain(reason));
+                    let reason: &[&str] = if message.is_empty() { &[] } else { &["MESSAGE", &message] };
+                    below.changes_mut().add_own(0, words.into_iter().chain(reason.iter().copied()));
                     self.facts.record_end(below, outcome, message);
                     self.has_ended = true;
                 }

@@ -176,7 +176,7 @@ impl Imports {
     /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
     /// emptied before their first key arrived. So are those of a successor with `durability`, which can still copy this node's stream.
     pub fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
-        let view = base.view().filter(|_| base.is_durable());
+        let view = if base.is_durable() { base.view() } else { None };
         let shard = view.and_then(|view| Some(view.my_facts()?.shard_id));
         let is_successors = |slot| {
             view.and_then(|view| view.route(slot).owner).is_some_and(|owner| Some(owner.shard_id) == shard)
@@ -229,7 +229,10 @@ impl Imports {
             self.jobs.iter().filter(overlaps).fold(slots.clone(), |all, job| all.union(&job.facts().set));
         let unspared: SlotRanges = self.spared.slots().iter().filter(|slot| slots.contains(*slot)).collect();
         self.spared.remove(&slots);
-        let Some(view) = below.view().cloned().filter(|_| !unspared.is_empty()) else { return };
+        if unspared.is_empty() {
+            return;
+        }
+        let Some(view) = below.view().cloned() else { return };
         self.show_view(below, past, &view);
         self.drop_at_once(below, past, &unspared.iter().filter(|slot| !view.owns(*slot)).collect());
     }
@@ -249,7 +252,10 @@ impl Imports {
 
     fn decide_spared(&mut self, below: &mut Below<'_>, past: &mut Archive) {
         let decided = self.spared.take_decided(below);
-        let Some(view) = below.view().filter(|_| !decided.is_empty()).cloned() else { return };
+        if decided.is_empty() {
+            return;
+        }
+        let Some(view) = below.view().cloned() else { return };
         self.drops.add(&decided.iter().filter(|slot| !view.owns(*slot)).collect());
         self.show_view(below, past, &view);
         self.finish_drops_of_own_slots(below, past, &view);

@@ -34,10 +34,10 @@ impl Spared {
 
     /// Ends the wait of the slots whose owner is certain. Returns them.
     pub fn take_decided(&mut self, below: &mut Below<'_>) -> SlotRanges {
-        let Some(view) = below.view().filter(|_| !self.slots.is_empty() && !below.is_replica()).cloned()
-        else {
+        if self.slots.is_empty() || below.is_replica() {
             return SlotRanges::default();
-        };
+        }
+        let Some(view) = below.view().cloned() else { return SlotRanges::default() };
         if view.rivals().any(|node| node.flags.has(NodeFlags::FAILED) && !node.slots.is_disjoint(&self.slots))
         {
             below.notify(NodeMessage::InheritSlots);

@@ -56,8 +56,9 @@ impl Broadcasts {
                 continue;
             }
             let changed = self.changed.entry(prefix.clone()).or_default();
-            let changed_by =
-                changed_by.filter(|_| changed.get(key).is_none_or(|earlier| *earlier == changed_by));
+            let is_only_writer =
+                changed_by.is_some() && changed.get(key).is_none_or(|earlier| *earlier == changed_by);
+            let changed_by = if is_only_writer { changed_by } else { None };
             self.waiting_count += usize::from(changed.insert(key.to_vec(), changed_by).is_none());
             end = Bound::Excluded(&key[..common]);
         }

@@ -185,7 +185,7 @@ impl Tracking {
     ) {
         let Some(handle) = audience.own.as_ref().map(|(handle, _)| *handle) else { return };
         // A command that only reads changes no keys, but it deletes those that have expired.
-        let changed_by = Some(handle).filter(|_| !command.flags.contains(Flags::READONLY));
+        let changed_by = if command.flags.contains(Flags::READONLY) { None } else { Some(handle) };
         for (_, key) in &effects.changed_keys {
             self.invalidate(audience, key, changed_by);
         }

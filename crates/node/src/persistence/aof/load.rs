@@ -210,7 +210,9 @@ impl AofLoad {
     /// stream.
     pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
         base.dataset_mut().count_saved(u64::MAX);
-        if let Some(block) = self.short_block.filter(|_| base.config().appendonly) {
+        if let Some(block) = self.short_block
+            && base.config().appendonly
+        {
             base.changes_mut().aof.append_again(&block.bytes);
         }
         base.changes_mut().aof.set_old_place(self.reached_offset.is_some());
@@ -236,7 +238,10 @@ impl AofLoad {
 
     /// Records the end of the commands that have run, unless a transaction is open.
     fn record_progress(&mut self, base: &mut Base) {
-        let (Part::Commands(reader), None) = (&self.part, &self.session.transaction) else { return };
+        let Part::Commands(reader) = &self.part else { return };
+        if self.session.transaction.is_some() {
+            return;
+        }
         (self.valid_bytes, self.place) = (reader.offset(), reader.place());
         if let Some(place) = self.place
             && let Some(ended) = self.last_place.replace(place).filter(|last| last.id != place.id)
@@ -341,7 +346,9 @@ impl AofLoad {
         if !is_whole {
             self.cut_torn_file(below, name)?;
         }
-        if let Some(block) = self.short_block.as_mut().filter(|_| below.config().appendonly) {
+        if let Some(block) = self.short_block.as_mut()
+            && below.config().appendonly
+        {
             below.warn(&format!(
                 "The AOF file {name} lacks the end of the write at offset {}.",
                 block.head_offset
@@ -357,9 +364,8 @@ impl AofLoad {
     }
 
     fn check_previous_size(&self) -> Result<(), String> {
-        let (Part::Commands(reader), Some((name, size))) = (&self.part, &self.previous) else {
-            return Ok(());
-        };
+        let Part::Commands(reader) = &self.part else { return Ok(()) };
+        let Some((name, size)) = &self.previous else { return Ok(()) };
         match reader.previous_size().filter(|expected| expected > size) {
             Some(expected) => Err(format!(
                 "The append only file {name} ends at offset {size}, but had {expected} bytes. {UNCHECKED_ADVICE}"
@@ -393,7 +399,9 @@ impl AofLoad {
     fn truncate(&mut self, below: &mut Below<'_>, name: &str, directive: &str) -> Result<(), String> {
         // A member compares its position with the one that it has acknowledged.
         let is_exact = matches!(&self.part, Part::Commands(reader) if reader.is_between_blocks());
-        self.place = self.place.filter(|_| is_exact && below.is_durable());
+        if !is_exact || !below.is_durable() {
+            self.place = None;
+        }
         let offset = self.valid_bytes;
         below.warn(&format!("!!! Truncating the AOF {name} at offset {offset} !!!"));
         below

@@ -572,7 +572,8 @@ impl Aof {
             self.files.put_aside(below)?;
             self.is_damaged = false;
         }
-        let last = self.files.manifest().increments.last().filter(|_| self.state == AofState::On).cloned();
+        let last =
+            if self.state == AofState::On { self.files.manifest().increments.last().cloned() } else { None };
         match self.state {
             AofState::Off => return Ok(()),
             AofState::Starting => {

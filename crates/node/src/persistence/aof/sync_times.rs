@@ -21,7 +21,8 @@ pub(super) struct SyncTimes {
 impl SyncTimes {
     /// The time that each of the recent syncs has needed at least.
     pub fn shortest_ms(&self, now: Monotonic) -> Option<u64> {
-        self.shortest_ms.filter(|_| now.ms_since(self.synced_at) < VALID_MS)
+        let shortest_ms = self.shortest_ms?;
+        (now.ms_since(self.synced_at) < VALID_MS).then_some(shortest_ms)
     }
 
     /// Records a wait for the disk, after which this number of bytes is synced.

@@ -114,12 +114,17 @@ impl Replica {
         }
         if !self.features.is_empty() {
             // A backup keeps the bytes without reading them.
-            let missing = self.missing_modules(base).filter(|_| self.backup_lease_s.is_none())?;
+            if self.backup_lease_s.is_some() {
+                return None;
+            }
+            let missing = self.missing_modules(base)?;
             return Some(format!(
                 "The data have {missing}, which this release of Shoal lacks. Upgrade the replica."
             ));
         }
-        if let Some(missing) = self.missing_modules(base).filter(|_| self.ignores_modules(base)) {
+        if let Some(missing) = self.missing_modules(base)
+            && self.ignores_modules(base)
+        {
             return Some(format!(
                 "The data have {missing}. If the replica has the modules for them, set 'replicas-have-modules yes' on its primary."
             ));

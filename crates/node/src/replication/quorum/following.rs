@@ -80,8 +80,11 @@ impl Following {
         }
         let permit = if is_leaving { Permit::Any } else { self.obey(below, own, replica_link) };
         replica_link.set_permit(below, aof, permit);
-        let heard =
-            self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at))).filter(|_| !is_leaving);
+        let heard = if is_leaving {
+            None
+        } else {
+            self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at)))
+        };
         let followed = heard.filter(|(lead, _)| replica_link.is_up() && below.stream().id() == lead.stream);
         let ack = followed.and_then(|(lead, _)| acknowledge(below, own, lead, facts));
         if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
@@ -100,7 +103,9 @@ impl Following {
                 ..own.voter.report(facts)
             };
             self.link.send_report(below, &report);
-        } else if let Some(offset) = ack.filter(|_| ack != self.ack) {
+        } else if let Some(offset) = ack
+            && ack != self.ack
+        {
             self.link.send_ack(below, offset);
         }
         self.ack = ack;
@@ -117,11 +122,14 @@ impl Following {
         if !base.is_durable() {
             return Some(Safe::All);
         }
-        match self.notice().filter(|_| replica_link.is_up())? {
+        if !replica_link.is_up() {
+            return None;
+        }
+        match self.notice()? {
             Notice::Leading(lead) if base.stream().id() == lead.stream => {
                 let has_acknowledged = self.ack == Some(base.stream().offset());
                 let confirms_itself = has_acknowledged && own.voter.is_majority_with_leader();
-                Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
+                Some(if confirms_itself { Safe::All } else { lead.confirmed.map_or(Safe::All, Safe::Until) })
             }
             Notice::Async | Notice::Replica => Some(Safe::All),
             Notice::Leading(_) | Notice::Candidate(_) | Notice::Twin => None,

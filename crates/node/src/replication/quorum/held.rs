@@ -49,10 +49,12 @@ impl HeldReplies {
 
     /// Holds the new output of all clients. Without a need, output is only held behind earlier output.
     pub fn hold(&mut self, base: &mut Base, need: Option<Need>, held_at: Monotonic) {
-        let need = need.filter(|_| Rule::HoldReplies.applies());
+        let need = if Rule::HoldReplies.applies() { need } else { None };
         base.core_mut().clients.for_each_pending(|handle, session| {
-            let behind = || self.marks.back().filter(|_| session.output.has_held()).map(|mark| mark.need);
-            match need.or_else(behind).filter(|_| session.kind == ClientKind::Normal) {
+            let behind =
+                || if session.output.has_held() { self.marks.back().map(|mark| mark.need) } else { None };
+            let need = if session.kind == ClientKind::Normal { need.or_else(behind) } else { None };
+            match need {
                 Some(need) => {
                     let bytes = session.output.hold_new();
                     self.bytes += bytes;

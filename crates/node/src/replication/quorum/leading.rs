@@ -249,7 +249,8 @@ impl Leading {
     }
 
     fn sort_output(&mut self, below: &mut Below<'_>, now: Monotonic, ran_at: Monotonic) {
-        let (confirmed, lease_until) = (self.confirmed().filter(|_| self.has_slots), self.replies_until);
+        let (confirmed, lease_until) =
+            (if self.has_slots { self.confirmed() } else { None }, self.replies_until);
         let is_met =
             |need: Need| confirmed >= Some(need.offset) && (need.at < lease_until || !Rule::Lease.applies());
         self.held.release(below, is_met);

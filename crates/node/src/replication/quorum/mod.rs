@@ -275,7 +275,9 @@ impl Quorum {
         let facts = facts_of(below, wiring.aof);
         let facts = Facts { synced: facts.synced.and(facts.offset), ..facts };
         let own = self.own.insert(Own::new(below, file, self.process));
-        if let Some(saved) = saved.filter(|_| below.is_durable()) {
+        if let Some(saved) = saved
+            && below.is_durable()
+        {
             own.restore(below, saved, facts)?;
         }
         if !own.file.write(below, own.voter.saved()) {
@@ -367,11 +369,8 @@ impl Quorum {
     /// This is not a primary, or it has no such member.
     pub fn forget(&mut self, base: &mut Base, name: &[u8]) -> Result<(), &'static str> {
         let is_primary = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
-        let own = self
-            .own
-            .as_mut()
-            .filter(|_| is_primary)
-            .ok_or("ERR Only a primary with 'durability' has members")?;
+        let own = if is_primary { self.own.as_mut() } else { None };
+        let own = own.ok_or("ERR Only a primary with 'durability' has members")?;
         let members = own.voter.members().into_iter().flat_map(Members::all);
         let id = members.clone().find(|member| member.name.as_bytes() == name).map(|member| member.id);
         let id = id.ok_or("ERR No member has this name. INFO replication lists them")?;
@@ -387,7 +386,9 @@ impl Quorum {
     /// Records that the process ends. With `is_saved`, its files have all data.
     pub fn stop(&mut self, below: &mut Below<'_>, is_saved: bool) {
         let Some(own) = &mut self.own else { return };
-        if let Some(offset) = below.stream().known_offset().filter(|_| is_saved) {
+        if let Some(offset) = below.stream().known_offset()
+            && is_saved
+        {
             own.with_disk(below, |voter, disk| voter.stop(offset, disk));
         }
         if below.is_durable() {
@@ -475,10 +476,11 @@ impl Quorum {
     /// Records the report of another node. Returns true if that node hands its role over to this replica.
     pub fn record_report(&mut self, base: &mut Base, caller: (Handle, &mut Session), report: Report) -> bool {
         self.own.iter_mut().for_each(|own| own.forgotten.retain(|id| *id != report.id));
-        let voter = self.own.as_ref().map(|own| &own.voter).filter(|_| base.is_durable());
+        let voter = if base.is_durable() { self.own.as_ref().map(|own| &own.voter) } else { None };
         let is_replica = matches!(self.role, Role::Follower(_));
         let takes_over = is_replica && report.hands_over && voter.is_some();
-        self.peers.record(base, caller, report, voter.filter(|_| !is_replica).map(Voter::id));
+        let own_id = if is_replica { None } else { voter.map(Voter::id) };
+        self.peers.record(base, caller, report, own_id);
         takes_over
     }
 
@@ -573,7 +575,8 @@ impl Quorum {
                 wiring.aof.restart(below);
             }
         }
-        let slots = self.members().filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
+        let slots =
+            if below.is_cluster() { self.members().map(|members| members.open_slots.clone()) } else { None };
         let role = leader.map_or(Role::Off, |leader| {
             Role::Leader(Box::new(Leading::new(leader, below.now.monotonic, slots)))
         });
@@ -612,7 +615,10 @@ impl Quorum {
             self.force_at = None;
         }
         let is_due = self.force_at.is_some() && at <= below.now.monotonic && !self.is_fetching();
-        let Some(own) = self.own.as_mut().filter(|_| is_due) else { return };
+        if !is_due {
+            return;
+        }
+        let Some(own) = &mut self.own else { return };
         if own.voter.members().is_some() {
             below.warn(&format!(
                 "Forced promotion: this node continues at offset {} without a majority of the members {}. Confirmed writes \
@@ -660,7 +666,8 @@ impl Quorum {
         below: &mut Below<'_>,
         wiring: &mut Wiring<'_>,
     ) -> Option<(u64, shoal_replication::quorum::Epoch)> {
-        let (Role::Candidate(campaign), Some(own)) = (&mut self.role, &mut self.own) else { return None };
+        let Role::Candidate(campaign) = &mut self.role else { return None };
+        let own = self.own.as_mut()?;
         let wanted = campaign.candidate().wanted();
         let refuses = campaign.patient_until <= below.now.monotonic;
         below.set_gate(Some(Gate { stops: Hold::All, refuses }));

@@ -93,9 +93,12 @@ impl Script {
         let is_write = name != b"MULTI" && name != b"EXEC";
         // A transaction is saved whole. The backlog can begin inside one.
         let fits = self.is_in_transaction || self.bytes.len() < FILE_MAX_BYTES && name != b"EXEC";
-        let Some(number) = database.filter(|_| fits) else {
-            self.skipped += u64::from(is_write);
-            return;
+        let number = match database {
+            Some(number) if fits => number,
+            _ => {
+                self.skipped += u64::from(is_write);
+                return;
+            }
         };
         if self.selected.replace(number) != database {
             self.bytes.extend(encoded(&["SELECT", &number.to_string()]));

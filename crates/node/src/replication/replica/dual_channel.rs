@@ -148,7 +148,7 @@ impl DualChannel {
 
     /// Whether a connection has been silent for too long. `main_io` is `None` while the node does not read the main connection.
     pub fn is_silent(&self, main_io: Option<Monotonic>, now: Monotonic, timeout_ms: u64) -> bool {
-        let main_io = main_io.filter(|_| !matches!(self.stream, MainStream::Parked));
+        let main_io = if matches!(self.stream, MainStream::Parked) { None } else { main_io };
         let channel_io = self.awaits_snapshot().then_some(self.channel_io);
         main_io.into_iter().chain(channel_io).any(|at| now.ms_since(at) > timeout_ms)
     }
@@ -219,7 +219,10 @@ impl DualChannel {
 
     /// Returns the snapshot and the stream, when the snapshot is loaded and the stream has begun.
     pub fn join(&mut self) -> Option<Joined> {
-        let end = self.end.filter(|_| matches!(self.channel, Channel::Done(..)))?;
+        let end = self.end?;
+        if !matches!(self.channel, Channel::Done(..)) {
+            return None;
+        }
         let MainStream::Kept { blocks, .. } = &mut self.stream else { return None };
         let Channel::Done(loaded, kind) = std::mem::replace(&mut self.channel, Channel::Gone) else {
             return None;
