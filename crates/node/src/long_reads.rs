@@ -55,15 +55,19 @@ pub(crate) struct LongReads {
     reviewed_at: Monotonic,
 }
 
+/// A command whose handler has written the first slice of its reply.
+#[derive(Clone, Copy)]
+pub(crate) struct FirstSlice<'a> {
+    pub command: &'static Command,
+    pub request: Request<'a>,
+    pub duration_us: u64,
+    pub reply_bytes: usize,
+}
+
 impl Running {
-    /// `first` has the microseconds and the bytes that the command has used so far.
-    pub fn new(
-        read: LongRead,
-        session: &Session,
-        (command, request): (&'static Command, &Request<'_>),
-        (first_us, reply_bytes): (u64, usize),
-    ) -> Self {
-        let request = OwnedRequest::copy(request);
+    pub fn new(read: LongRead, session: &Session, first: FirstSlice<'_>) -> Self {
+        let FirstSlice { command, request, duration_us: first_us, reply_bytes } = first;
+        let request = OwnedRequest::copy(&request);
         Self { read, command, request, is_resp3: session.is_resp3, first_us, later_us: 0, reply_bytes }
     }
 
@@ -110,7 +114,7 @@ impl Running {
 
 impl LongReads {
     /// Leaves a gap for the rest of a reply.
-    pub fn begin(&mut self, (handle, session): (Handle, &mut Session), running: Running) {
+    pub fn begin(&mut self, handle: Handle, session: &mut Session, running: Running) {
         session.output.leave_gap();
         self.readers.entry(handle).or_default().reads.push_back(running);
     }

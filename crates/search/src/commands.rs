@@ -103,12 +103,11 @@ pub(crate) fn merge(
 ) -> Option<OwnedRequest> {
     records.first()?;
     let now = context.now;
-    let dropped = context.keyspace.with_indexes(
-        context.database_index,
-        |indexes: &mut DatabaseIndexes, indexing, keys| {
-            indexes.merge((indexing, keys), &mut records, age, now)
-        },
-    );
+    let dropped = context
+        .keyspace
+        .with_indexes(context.database_index, |indexes: &mut DatabaseIndexes, indexing, keys| {
+            indexes.merge(indexing, keys, &mut records, age, now)
+        });
     context.discard_removed(Some(dropped));
     records.first()?;
     context.effects.propagate_always();

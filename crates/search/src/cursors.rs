@@ -19,7 +19,8 @@ const NESTED: ErrorReply = ErrorReply::new(
 /// # Errors
 /// The request is invalid, or the cursor does not exist.
 pub fn read_cursor(
-    (cursors, catalogue): (&Cursors, &Catalogue),
+    cursors: &Cursors,
+    catalogue: &Catalogue,
     mut arguments: Arguments<'_>,
     now: Monotonic,
     reply: &mut Reply<'_>,
@@ -51,7 +52,7 @@ pub fn cursor_prefixes(
 
 pub(crate) fn read(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let ((cursors, catalogue), now_ms) = (find(context), context.now.unix_ms());
-    let Some(plan) = read_cursor((&cursors, &catalogue), arguments, context.now.monotonic, context.reply)?
+    let Some(plan) = read_cursor(&cursors, &catalogue, arguments, context.now.monotonic, context.reply)?
     else {
         return Ok(());
     };

@@ -114,7 +114,8 @@ impl DatabaseIndexes {
     /// Applies records, and keeps only those in the list that were news. Returns the memory of dropped indexes.
     pub(crate) fn merge(
         &mut self,
-        (indexing, keys): (&mut Indexing, &Database),
+        indexing: &mut Indexing,
+        keys: &Database,
         records: &mut Vec<Record>,
         age: Age,
         now: Now,

@@ -56,7 +56,8 @@ pub fn answer(
     context: &mut KeyContext<'_, '_>,
     subject: &Subject,
     asked: &Asked<'_>,
-    (slots, skipped_keys): (SlotSet, Vec<Vec<u8>>),
+    slots: SlotSet,
+    skipped_keys: Vec<Vec<u8>>,
 ) -> Outcome {
     let scope = Scope { now_ms: context.now.unix_ms(), slots: Some(Arc::new(slots)), skipped_keys };
     running::begin(context, &subject.name, scope, asked.goal(subject)?)

@@ -102,7 +102,7 @@ impl Tentative<'_> {
                 &mut shared.copy_for(name)
             };
             if !records.is_empty() {
-                indexes.merge((&mut Indexing::default(), ground), &mut records, age, self.now);
+                indexes.merge(&mut Indexing::default(), ground, &mut records, age, self.now);
             }
             let live = indexes.live_mut(name).expect("each definition has an index");
             if completes_scan {

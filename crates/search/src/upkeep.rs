@@ -245,7 +245,7 @@ fn decide(database: &Database, request: &OwnedRequest, now: Now) -> Result<Vec<R
 
 fn add(keys: &mut Keys<'_>, number: usize, mut records: Vec<Record>, now: Now) {
     keys.with_indexes(number, |indexes: &mut DatabaseIndexes, indexing, database| {
-        indexes.merge((indexing, database), &mut records, Age::Old, now)
+        indexes.merge(indexing, database, &mut records, Age::Old, now)
     });
 }
 

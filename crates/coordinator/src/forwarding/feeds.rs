@@ -182,7 +182,8 @@ impl Feed {
     }
 }
 
-fn request((kind, name): &Topic, is_wanted: bool) -> Vec<u8> {
+fn request(topic: &Topic, is_wanted: bool) -> Vec<u8> {
+    let (kind, name) = topic;
     let command = match (kind, is_wanted) {
         (Channel::Pattern, true) => "PSUBSCRIBE",
         (Channel::Pattern, false) => "PUNSUBSCRIBE",

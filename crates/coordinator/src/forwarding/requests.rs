@@ -82,7 +82,8 @@ impl Forwarding {
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         client: Handle,
-        (command, request): (&'static Command, Request<'_>),
+        command: &'static Command,
+        request: Request<'_>,
         slot: u16,
     ) -> Option<RequestStatus> {
         let is_own = below.view().filter(|view| self.peers.has_followed(view))?.owns(slot);
@@ -189,8 +190,7 @@ impl Forwarding {
         if let Some(status) = context.await_confirmation(client) {
             return Place::Elsewhere(status);
         }
-        let (command, route, restriction) = match self.check(below.core_mut(), now, client, (known, &request))
-        {
+        let (command, route, restriction) = match self.check(below.core_mut(), now, client, known, &request) {
             Ok(found) => found,
             Err(error) => return Place::Elsewhere(self.refuse(below, client, &request, &error)),
         };
@@ -347,7 +347,8 @@ impl Forwarding {
         core: &mut ClientCore,
         now: Now,
         client: Handle,
-        (known, request): (Option<&'static Command>, &Request<'_>),
+        known: Option<&'static Command>,
+        request: &Request<'_>,
     ) -> Result<(&'static Command, Route, Vec<u8>), ErrorReply> {
         let command = known.map_or_else(|| core.names.find(request).map_err(|(_, error)| error), Ok)?;
         let Some(mut session) = core.clients.take(client) else {

@@ -99,7 +99,7 @@ impl Surveys {
         }
         let expected = upstream.expect(below.core(), below.now, client, None, Shape::Whole);
         let number = self.new_number();
-        self.ask(below, upstream, (number, question), own, Some(Asker { client, expected, pushes }));
+        self.ask(below, upstream, number, question, own, Some(Asker { client, expected, pushes }));
     }
 
     /// The number for a survey that [`Surveys::publish`] begins.
@@ -116,7 +116,7 @@ impl Surveys {
         number: u64,
         message: Question,
     ) {
-        self.ask(below, upstream, (number, message), b"", None);
+        self.ask(below, upstream, number, message, b"", None);
     }
 
     /// The numbers of the surveys from the first that lacks an answer to the last one.
@@ -128,7 +128,8 @@ impl Surveys {
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         upstream: &mut Upstream,
-        (number, question): (u64, Question),
+        number: u64,
+        question: Question,
         own: &[u8],
         asker: Option<Asker>,
     ) {

@@ -142,15 +142,17 @@ impl Indexer {
         &mut self,
         base: &mut Base,
         now: Now,
-        own: (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         name: &[u8],
     ) -> Result<bool, ErrorReply> {
-        let (id, database) = (own.1.id, own.1.database);
+        let id = session.id;
+        let database = session.database;
         let (_, digest) = DatabaseIndexes::catalogue_of(base.keys().database(database)).subject(name)?;
         if self.purging.remove(&id).is_some_and(|(earlier, _)| earlier != digest) {
             return Err(OTHER_INDEX);
         }
-        let is_complete = base.change(now, Cause::Server, Some(own), |context| {
+        let is_complete = base.change(now, Cause::Server, Some((handle, session)), |context| {
             context.database_index = database;
             delete_slice(context, name, |_| true)
         })?;

@@ -42,7 +42,7 @@ impl Node {
                 Err(returned) => session = returned,
             }
         } else if let Some(command) = key_command
-            && self.run_guarded(now, host, (handle, &mut session), command, request)
+            && self.run_guarded(now, host, handle, &mut session, command, request)
         {
             let is_closing = self.base.core_mut().end_request(now, host, handle, session, false);
             if is_closing || self.base.observers().has_ready() {
@@ -52,7 +52,7 @@ impl Node {
             return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
         }
         if session.identity.is_forwarding {
-            return self.forward(now, host, (handle, session), request, None);
+            return self.forward(now, host, handle, session, request, None);
         }
         self.execute_on_full_path(now, host, handle, session, request)
     }
@@ -72,7 +72,7 @@ impl Node {
             ClientKind::Normal => match self.replication.quorum.holding() {
                 None => self.dispatch(now, host, connection(handle, &mut session), request),
                 Some(abdications) => {
-                    self.process_at_member(now, host, (handle, &mut session), request, abdications)
+                    self.process_at_member(now, host, handle, &mut session, request, abdications)
                 }
             },
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
@@ -98,7 +98,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         request: Request<'_>,
         abdications: u64,
     ) -> RequestStatus {
@@ -206,7 +207,7 @@ impl Node {
             let text = format!("A command of slot migration {name} has failed: {error}");
             host.log(LogLevel::Warning, &text);
             let reason = if error.starts_with("OOM") { OUT_OF_MEMORY } else { FAILED_COMMAND };
-            self.cluster.migrations.abort_import(&mut self.base.below(now, host), (handle, session), reason);
+            self.cluster.migrations.abort_import(&mut self.base.below(now, host), handle, session, reason);
         }
         status
     }

@@ -25,7 +25,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, mut session): (Handle, Box<Session>),
+        handle: Handle,
+        mut session: Box<Session>,
         request: Request<'_>,
         slot: Option<u16>,
     ) -> RequestStatus {
@@ -52,14 +53,15 @@ impl Node {
             && let Some(status) = forwarding.send_plain(
                 &mut self.base.below(now, host).for_forwarding(),
                 handle,
-                (command, request),
+                command,
+                request,
                 slot,
             )
         {
             self.requests.leave_short_paths();
             return status;
         }
-        self.forward_with_checks(now, host, handle, (known, request), has_unconfirmed_write)
+        self.forward_with_checks(now, host, handle, known, request, has_unconfirmed_write)
     }
 
     #[inline(never)]
@@ -68,7 +70,8 @@ impl Node {
         now: Now,
         host: &mut dyn Host,
         handle: Handle,
-        (known, request): (Option<&'static Command>, Request<'_>),
+        known: Option<&'static Command>,
+        request: Request<'_>,
         has_unconfirmed_write: bool,
     ) -> RequestStatus {
         let knowledge = self.cluster.knowledge();
@@ -204,8 +207,7 @@ impl Node {
         let is_fast = self.requests.is_in_batch(handle) && self.path_for(&session) == Path::Fast;
         let command =
             is_fast.then(|| self.requests.fast_path_command(&self.base.core().names, &request)).flatten();
-        let run =
-            |command| self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
+        let run = |command| self.run_on_fast_path::<false>(now, host, handle, &mut session, command, request);
         if !command.is_some_and(run) {
             return self.execute_on_full_path(now, host, handle, session, request);
         }

@@ -66,7 +66,7 @@ impl Node {
         }
         self.with_replica_link(now, host, |link, below, aof| {
             incomplete.into_iter().for_each(|bytes| link.connection.applied(below, handle, bytes));
-            link.return_reader(below, aof, (handle, reader), outcome);
+            link.return_reader(below, aof, handle, reader, outcome);
         });
         self.settle(now, host);
     }

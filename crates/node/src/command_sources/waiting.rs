@@ -48,7 +48,7 @@ impl Node {
             };
             let mut places = first..remote.map_or(all.end, |(turn, _)| turn.clamp(first, all.end));
             if let Some(handle) =
-                observers.blocking.next_to_serve(self.keyspace(), now, (place.0, &place.1), &mut places)
+                observers.blocking.next_to_serve(self.keyspace(), now, place.0, &place.1, &mut places)
             {
                 first = places.start;
                 is_served &= self.retry(now, host, handle);

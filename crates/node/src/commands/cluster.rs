@@ -265,7 +265,10 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
             .change(context.now, Cause::Server, own, |keys| shoal_search::upkeep::forget(keys, database));
     }
     let Parts { below, cluster, .. } = &mut context.parts();
-    cluster.healing.as_mut().and_then(|healing| healing.turn(below, Default::default(), Coordination::reset));
+    cluster
+        .healing
+        .as_mut()
+        .and_then(|healing| healing.turn(below, Default::default(), None, Coordination::reset));
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())
 }

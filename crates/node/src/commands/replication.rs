@@ -265,8 +265,7 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     let report = report.ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
     (context.session.kind, context.session.no_evict) = (ClientKind::Member, true);
     let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
-    if replication.quorum.record_report(below, (context.handle, context.session), report)
-        && !below.is_cluster()
+    if replication.quorum.record_report(below, context.handle, context.session, report) && !below.is_cluster()
     {
         below.notice("MASTER MODE enabled (failover request from the primary)");
         replication.unset_primary(below, Reason::User);
@@ -425,7 +424,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
         None => None,
     };
     let Parts { below, persistence, replication, .. } = &mut context.node.parts(context.now, context.host);
-    replication.primary.synchronise(below, persistence, (context.handle, context.session), asked);
+    replication.primary.synchronise(below, persistence, context.handle, context.session, asked);
     replication.review_releases(below);
     Ok(())
 }

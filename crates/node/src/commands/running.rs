@@ -135,7 +135,7 @@ fn begin_script(
         Conditions { persistence, replication, cluster },
         RequestKeys::new(context.command, arguments.request()),
     );
-    let mut rules = Rules::new(&base.below(now, context.host), conditions, scripts, (session, &keys), flags)?;
+    let mut rules = Rules::new(&base.below(now, context.host), conditions, scripts, session, &keys, flags)?;
     rules.allow_fast_path(requests.path(context.handle) == Path::Fast);
     let words = arguments.rest();
     let invocation = Invocation {

@@ -46,7 +46,7 @@ pub(super) fn ask(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -
     let (subject, share) = (subject_of(context, &mut arguments)?, Share::take(rest)?);
     let coverage = cover(context, &subject, &share, Hold::All)?;
     with_keys(context, coverage, |keys, slots| {
-        shard::answer(keys, &subject, &asked, (slots, share.skipped_keys))
+        shard::answer(keys, &subject, &asked, slots, share.skipped_keys)
     })
 }
 

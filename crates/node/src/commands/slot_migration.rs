@@ -95,7 +95,7 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 /// A target asks for an export, or for the result of the export that it has asked for.
 fn export(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = take_name(&mut arguments)?;
-    match context.node.cluster.migrations.find(context.node.base.keys(), (name, false)) {
+    match context.node.cluster.migrations.find(context.node.base.keys(), name, false) {
         None => return begin_exports(context, arguments, Some(name)),
         Some(facts) if facts.state == JobOutcome::Failed.word() => return Err(error(&facts.message)),
         Some(facts) if facts.state == JobOutcome::Cancelled.word() => return Err(error(CANCELLED)),
@@ -257,10 +257,9 @@ pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     };
     let (epoch_max, above) = (epoch_after("EPOCH")?, epoch_after("ABOVE")?.unwrap_or(0));
     let bounds = epoch_max.map(|epoch_max| EpochBounds { epoch_max, above });
-    let own = (context.handle, &mut *context.session);
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
 
-    if !cluster.migrations.import_message(below, own, word, bounds) {
+    if !cluster.migrations.import_message(below, context.handle, context.session, word, bounds) {
         let word = String::from_utf8_lossy(word).to_uppercase();
         let text = format!("CLUSTER SYNCSLOTS {word} should only be used by slot migration clients");
         return Err(error(&text));
@@ -296,7 +295,7 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     let name = name.ok_or(errors::SYNTAX)?;
     let source = source.ok_or(errors::SYNTAX)?;
     let parsed = slots.ok_or(errors::SYNTAX)?;
-    let known = context.node.cluster.migrations.find(context.node.base.keys(), (name, true));
+    let known = context.node.cluster.migrations.find(context.node.base.keys(), name, true);
     if known.is_some_and(|facts| facts.ended_ms.is_some()) {
         return Err(error("The target node has given up this migration"));
     }
@@ -324,7 +323,6 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         return Err(error("The target node has older keys in these slots, and cannot set them aside"));
     }
     context.reply().ok();
-    let own = (context.handle, &mut *context.session);
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
     if cluster.healing.is_some() && view.shard_slots().is_empty() {
         drop_old_libraries(below);
@@ -332,7 +330,7 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if view.shard_slots().is_empty() && below.dataset().imports().is_empty() {
         forget_record(below);
     }
-    cluster.migrations.begin_import(below, own, (name, source.id), parsed.slots);
+    cluster.migrations.begin_import(below, context.handle, context.session, name, source.id, parsed.slots);
     Ok(())
 }
 

@@ -28,7 +28,7 @@ impl Node {
     ) -> Result<Admission, Refusal> {
         let (command, session) = (keys.command, &mut *caller.session);
         match &mut caller.source {
-            Source::Connection => return self.admit_connection(now, host, (caller.handle, session), keys),
+            Source::Connection => return self.admit_connection(now, host, caller.handle, session, keys),
             Source::File => return Ok(run_or_queue(session, command, command.flags)),
             Source::Unblocked(..) => {
                 let needs = keys.needs(session, command.flags);
@@ -53,7 +53,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         keys: &RequestKeys<'_>,
     ) -> Result<Admission, Refusal> {
         let (command, base) = (keys.command, &mut self.base);
@@ -62,7 +63,7 @@ impl Node {
         if session.is_stopped && uses_keys_now(session, needs) {
             return Err(Refusal::Stopped);
         }
-        if !limit_clients(base, now, host, (handle, session), true) {
+        if !limit_clients(base, now, host, handle, session, true) {
             return Ok(Admission::Closed);
         }
         // A load has its own error.
@@ -320,7 +321,8 @@ pub(super) fn limit_clients(
     base: &mut Base,
     now: Now,
     host: &mut dyn Host,
-    (handle, session): (Handle, &mut Session),
+    handle: Handle,
+    session: &mut Session,
     is_measured: bool,
 ) -> bool {
     if !base.core().client_memory_is_limited() {

@@ -13,11 +13,12 @@
 
 use super::Refusal;
 use super::checks::{limit_clients, prepare_tracking};
-use super::run::Handled;
+use super::run::{DataCommand, Handled};
 use crate::base::Pressure;
 use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
+use crate::long_reads::FirstSlice;
 use crate::node::Node;
 use crate::replication::LoadKind;
 use crate::requests::Path;
@@ -91,7 +92,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
@@ -101,7 +103,7 @@ impl Node {
         }
         let base = &mut self.base;
         // The first command of a batch measures the new input of its client.
-        if !limit_clients(base, now, host, (handle, session), self.requests.ended_us().is_none()) {
+        if !limit_clients(base, now, host, handle, session, self.requests.ended_us().is_none()) {
             return false;
         }
         if self.eviction.is_due(base, host)
@@ -117,7 +119,7 @@ impl Node {
                 && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
             || may_write(command, command.flags) && self.replication.check_write(base, session).is_err()
             || self.replication.outdated.check(base, command, &request).is_err();
-        !is_refused && self.run_on_fast_path::<true>(now, host, (handle, session), command, request)
+        !is_refused && self.run_on_fast_path::<true>(now, host, handle, session, command, request)
     }
 
     /// Runs a command on the fast path, and puts the session back. Returns the session if the command must take
@@ -145,14 +147,14 @@ impl Node {
         if let Some(Err(misroute)) = self.base.is_cluster().then(check) {
             if session.identity.is_forwarding {
                 let slot = if let Misroute::Elsewhere { slot, .. } = misroute { Some(slot) } else { None };
-                return Ok(self.forward(now, host, (handle, session), request, slot));
+                return Ok(self.forward(now, host, handle, session, request, slot));
             }
             self.refuse(
                 Caller { handle, session: &mut session, source: Source::Connection },
                 Some(command),
                 Refusal::Route(misroute),
             );
-        } else if !self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request) {
+        } else if !self.run_on_fast_path::<false>(now, host, handle, &mut session, command, request) {
             return Err(session);
         }
         if self.base.core_mut().end_request(now, host, handle, session, false) {
@@ -168,7 +170,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
@@ -184,7 +187,8 @@ impl Node {
         let is_usual = respects_no_touch && !session.is_script;
         let access = if is_usual { self.requests.access() } else { base.access(session, respects_no_touch) };
         let waiting_bytes = session.output.len();
-        if self.run_on_keys(now, host, session, (command, request), handler, access) == Handled::NeedsSpan {
+        let data_command = DataCommand { command, request, handler };
+        if self.run_on_keys(now, host, session, data_command, access) == Handled::NeedsSpan {
             self.record_expiries(handle, session, command, &request);
             return false;
         }
@@ -192,13 +196,8 @@ impl Node {
         self.base.core_mut().account(command, duration_us);
         let reply_bytes = session.output.len().wrapping_sub(waiting_bytes);
         if self.base.effects().long_read.is_some() {
-            self.begin_long_read(
-                now,
-                host,
-                (handle, session),
-                (command, &request),
-                (duration_us, reply_bytes),
-            );
+            let first = FirstSlice { command, request, duration_us, reply_bytes };
+            self.begin_long_read(now, host, handle, session, first);
         } else if self.requests.is_remarkable(duration_us, request.received_bytes().wrapping_add(reply_bytes))
         {
             self.base.core_mut().record_duration(now, session, command, &request, duration_us);

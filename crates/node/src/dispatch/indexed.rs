@@ -93,7 +93,7 @@ fn work_for(
         let catalogue = DatabaseIndexes::catalogue_of(base.keys().database(session.database));
         return Ok(catalogue.purges(command.id, Arguments::of(command, request))
             && check_reach(base, session, &catalogue, command, request).is_ok()
-            && indexer.purge(base, now, (handle, session), request.argument(1))?);
+            && indexer.purge(base, now, handle, session, request.argument(1))?);
     }
     let settings = base.dataset().options().search;
     let commands = needs.commands_now(session);

@@ -121,7 +121,8 @@ impl Node {
                     self.run_on_fast_path::<false>(
                         now,
                         host,
-                        (caller.handle, caller.session),
+                        caller.handle,
+                        caller.session,
                         keys.command,
                         keys.request,
                     );

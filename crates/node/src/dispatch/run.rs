@@ -9,8 +9,8 @@ use crate::commands;
 use crate::context::{Caller, NodeContext, Source};
 use crate::host::Host;
 use crate::hot_keys::Cost;
-use crate::key_observers::{Watchers, databases_to_be_emptied};
-use crate::long_reads::Running;
+use crate::key_observers::{BlockedCommand, Watchers, databases_to_be_emptied};
+use crate::long_reads::{FirstSlice, Running};
 use crate::node::{Node, Parts};
 use shoal_config::LogLevel;
 use shoal_protocol::command::{Flags, Properties};
@@ -29,6 +29,14 @@ pub(super) enum Handled {
     NeedsSpan,
 }
 
+/// A request for a data command, with the handler of that command.
+#[derive(Clone, Copy)]
+pub(super) struct DataCommand<'a> {
+    pub command: &'static Command,
+    pub request: Request<'a>,
+    pub handler: Handler,
+}
+
 impl Node {
     pub(super) fn run(
         &mut self,
@@ -39,7 +47,8 @@ impl Node {
     ) {
         let (command, request) = (keys.command, keys.request);
         let scope = labelled::scope(self, caller, keys);
-        let (handle, session): (Handle, &mut Session) = (caller.handle, caller.session);
+        let handle = caller.handle;
+        let session = &mut *caller.session;
         let began_us = self.requests.begin_command(host);
         let (is_outermost, before) = (!self.base.changes().is_collecting(), self.base.changes().positions());
         self.base.set_time(now);
@@ -56,7 +65,7 @@ impl Node {
         let (slot, waiting_bytes) =
             (is_counted.then(|| keys.slot(&self.base, session)).flatten(), session.output.len());
         let is_good = match scope {
-            Ok(Scope::Here) => self.run_handler(now, host, (handle, session), command, request),
+            Ok(Scope::Here) => self.run_handler(now, host, handle, session, command, request),
             Ok(Scope::AllShards) => true,
             Err(error) => {
                 self.record_failure(host, session, command, &request, Err(error));
@@ -82,15 +91,10 @@ impl Node {
             }
             rank_keys(&mut self.base, session, keys, duration_us, reply_bytes);
         }
-        self.account_or_wait(now, (handle, session), keys, duration_us, earlier_us.is_some());
+        self.account_or_wait(now, handle, session, keys, duration_us, earlier_us.is_some());
         if !is_complete {
-            self.begin_long_read(
-                now,
-                host,
-                (handle, session),
-                (command, &request),
-                (duration_us, reply_bytes),
-            );
+            let first = FirstSlice { command, request, duration_us, reply_bytes };
+            self.begin_long_read(now, host, handle, session, first);
         }
         if is_outermost && command.id != CommandId::Asking && !session.is_blocked {
             end_asking(session);
@@ -114,15 +118,16 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
         let Some(handler) = shoal_commands::handler(command.id) else {
-            return self.run_on_node(now, host, (handle, session), command, request);
+            return self.run_on_node(now, host, handle, session, command, request);
         };
         let access = access_of(&self.base, session, command, &request);
-        let handled = self.run_on_keys(now, host, session, (command, request), handler, access);
+        let handled = self.run_on_keys(now, host, session, DataCommand { command, request, handler }, access);
         if handled == Handled::NeedsSpan {
             partners::order(self, handle, session, command, request);
         }
@@ -136,10 +141,10 @@ impl Node {
         now: Now,
         host: &mut dyn Host,
         session: &mut Session,
-        (command, request): (&'static Command, Request<'_>),
-        handler: Handler,
+        data_command: DataCommand<'_>,
         access: Access,
     ) -> Handled {
+        let DataCommand { command, request, handler } = data_command;
         let (database, mut reply) = (session.database, session.reply());
         let outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
             handler(context, Arguments::of(command, request))
@@ -156,23 +161,23 @@ impl Node {
         Handled::Failed
     }
 
-    /// Takes the rest of a reply from the effects. It reaches the logs at its end. `first` has its microseconds and bytes so far.
+    /// Takes the rest of a reply from the effects. It reaches the logs at its end.
     #[cold]
     pub(super) fn begin_long_read(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
-        call: (&'static Command, &Request<'_>),
-        first: (u64, usize),
+        handle: Handle,
+        session: &mut Session,
+        first: FirstSlice<'_>,
     ) {
         let Some(read) = self.base.effects_mut().long_read.take() else { return };
-        let running = Running::new(*read, session, call, first);
+        let running = Running::new(*read, session, first);
         // A reply behind forwarded requests waits in their queue, which has no gaps.
         if self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.owes_replies(handle)) {
             running.finish_at_once(&mut self.base.below(now, host), session);
         } else {
-            self.long_reads.begin((handle, session), running);
+            self.long_reads.begin(handle, session, running);
         }
     }
 
@@ -202,7 +207,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
@@ -248,7 +254,8 @@ impl Node {
     fn account_or_wait(
         &mut self,
         now: Now,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         keys: &RequestKeys<'_>,
         duration_us: u64,
         has_waited: bool,
@@ -260,14 +267,8 @@ impl Node {
         }
         match base.effects_mut().block.take() {
             Some(block) => {
-                base.observers_mut().blocking.begin(
-                    now,
-                    (handle, session),
-                    command,
-                    request,
-                    block,
-                    duration_us,
-                );
+                let blocked = BlockedCommand { command, request, block, spent_us: duration_us };
+                base.observers_mut().blocking.begin(now, handle, session, blocked);
             }
             None => base.core_mut().account(command, duration_us),
         }

@@ -44,6 +44,15 @@ pub(crate) struct Waiter {
     pub spent_us: u64,
 }
 
+/// A command that has found nothing, and must wait.
+pub(crate) struct BlockedCommand<'a> {
+    pub command: &'static Command,
+    pub request: &'a Request<'a>,
+    pub block: Block,
+    /// The time that the command has run so far.
+    pub spent_us: u64,
+}
+
 /// The clients at one key.
 #[derive(Debug, Default)]
 struct Queue {
@@ -165,15 +174,8 @@ impl Blocking {
     }
 
     /// Blocks a client whose command has found nothing.
-    pub fn begin(
-        &mut self,
-        now: Now,
-        (handle, session): (Handle, &mut Session),
-        command: &'static Command,
-        request: &Request<'_>,
-        block: Block,
-        spent_us: u64,
-    ) {
+    pub fn begin(&mut self, now: Now, handle: Handle, session: &mut Session, blocked: BlockedCommand<'_>) {
+        let BlockedCommand { command, request, block, spent_us } = blocked;
         let retry_at = block.retry_after_ms.map(|after_ms| now.monotonic.plus_ms(after_ms));
         if let Some(before) = self.waiters.get(&handle).and_then(|waiter| waiter.retry_at) {
             self.retries.remove(&(before, handle));
@@ -251,7 +253,8 @@ impl Blocking {
         &self,
         keys: &Keyspace,
         now: Now,
-        (database, key): (usize, &[u8]),
+        database: usize,
+        key: &[u8],
         places: &mut Range<u64>,
     ) -> Option<Handle> {
         let queue = self.queues.get(&database)?.get(key)?;

@@ -7,7 +7,7 @@ mod remote_waiters;
 mod tracking;
 mod watch;
 
-pub(crate) use blocking::{Blocking, Waiter};
+pub(crate) use blocking::{BlockedCommand, Blocking, Waiter};
 pub(crate) use keyspace_events::publish_events;
 pub(crate) use remote_waiters::RemoteWaiters;
 pub(crate) use tracking::{Redirect, Tracking, TrackingOptions};

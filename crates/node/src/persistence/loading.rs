@@ -114,7 +114,7 @@ impl StartupLoad {
             Source::Snapshot(loader) if !loader.is_done() => return Err(loader.offset()),
             Source::Snapshot(loader) => {
                 let loaded = loader.loaded();
-                saves.record_loaded((loaded.keys, loaded.expired));
+                saves.record_loaded(loaded.keys, loaded.expired);
                 below.keep_beside_keys(loaded, false);
                 below.stream_mut().take_lineage(loaded);
                 log_summary(below, loaded);

@@ -67,7 +67,7 @@ impl Saves {
         std::mem::take(&mut self.is_scheduled)
     }
 
-    pub(super) fn record_loaded(&mut self, (keys, expired_keys): (u64, u64)) {
+    pub(super) fn record_loaded(&mut self, keys: u64, expired_keys: u64) {
         (self.loaded_keys, self.loaded_expired_keys) = (keys, expired_keys);
     }
 

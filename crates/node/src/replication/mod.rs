@@ -235,7 +235,8 @@ impl Replication {
         if !session.choices.follows_redirects || base.is_cluster() {
             return None;
         }
-        Some(redirection_to(replica_link.address()))
+        let (host, port) = replica_link.address();
+        Some(redirection_to(host, port))
     }
 
     /// The facts by which a replica recognises this server.
@@ -532,7 +533,7 @@ impl Replication {
         for handle in blocked {
             let follows = below.session(handle).is_some_and(|session| session.choices.follows_redirects);
             if follows && !below.is_cluster() {
-                end_blocking(below, handle, Some(redirection_to((address, port))));
+                end_blocking(below, handle, Some(redirection_to(address, port)));
             } else {
                 end_blocking(below, handle, Some(ROLE_CHANGED));
                 below.core_mut().close(handle, Close::AfterReply);
@@ -573,6 +574,6 @@ fn wants_good_replicas(config: &Config) -> bool {
     config.min_replicas_to_write > 0 && config.min_replicas_max_lag_seconds > 0
 }
 
-fn redirection_to((host, port): (&str, u16)) -> ErrorReply {
+fn redirection_to(host: &str, port: u16) -> ErrorReply {
     format!("REDIRECT {host}:{port}").into()
 }

@@ -58,7 +58,8 @@ impl Rules {
         below: &Below<'_>,
         conditions: Conditions<'_>,
         scripts: &Scripts,
-        (session, keys): (&Session, &RequestKeys<'_>),
+        session: &Session,
+        keys: &RequestKeys<'_>,
         flags: ScriptFlags,
     ) -> Result<Self, ErrorReply> {
         let (config, is_read_only) = (below.config(), keys.command.flags.contains(Flags::READONLY));

@@ -140,7 +140,8 @@ fn snapshot_of_source(plan: &Plan, scratch: &mut dyn Scratch) -> Vec<Call> {
 }
 
 /// The calls that read the value and the expiry of a key.
-pub(super) fn questions(plan: &Plan, (database, key): &Place) -> [Call; 2] {
+pub(super) fn questions(plan: &Plan, database_key: &Place) -> [Call; 2] {
+    let (database, key) = database_key;
     [b"DUMP".as_slice(), b"PEXPIRETIME"]
         .map(|name| Call { step: SlotCommand::new(*database, [name, key]), ..plan.read(&[name, key]) })
 }
@@ -152,7 +153,8 @@ fn copy(plan: &Plan, place: &Place, scratch: &mut dyn Scratch) -> Call {
 }
 
 /// The call that stores the replies to [`questions`].
-pub(super) fn store(plan: &Plan, (database, key): &Place, dump: &[u8], expiry: &[u8]) -> Call {
+pub(super) fn store(plan: &Plan, database_key: &Place, dump: &[u8], expiry: &[u8]) -> Call {
+    let (database, key) = database_key;
     let expiry_ms = integer(expiry).max(0).to_string();
     let mut call = match bulk(dump) {
         Some(payload) => plan.write(&[b"RESTORE", key, expiry_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"]),
@@ -163,7 +165,8 @@ pub(super) fn store(plan: &Plan, (database, key): &Place, dump: &[u8], expiry: &
 }
 
 /// The call that tells the memory of a key.
-pub(super) fn measure(plan: &Plan, (database, key): &Place) -> Call {
+pub(super) fn measure(plan: &Plan, database_key: &Place) -> Call {
+    let (database, key) = database_key;
     Call {
         step: SlotCommand::new(*database, [b"MEMORY".as_slice(), b"USAGE", key]),
         ..plan.read(&[b"", key])

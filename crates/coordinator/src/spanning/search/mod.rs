@@ -294,7 +294,7 @@ impl Search {
             plan = match self.role {
                 Role::Query(kind) => Some(asker.plan(catalogue, kind, arguments)?),
                 Role::Cursor => {
-                    read_cursor((&asker.cursors, catalogue), arguments, asker.now.monotonic, reply)?
+                    read_cursor(&asker.cursors, catalogue, arguments, asker.now.monotonic, reply)?
                 }
                 _ => return catalogue.list(command.id, index_of(order), reply),
             };

@@ -70,7 +70,8 @@ impl Healing {
     pub fn turn<R>(
         &mut self,
         below: &mut Below<'_>,
-        (work, checkup): (Work, Option<Checkup>),
+        work: Work,
+        checkup: Option<Checkup>,
         input: impl FnOnce(&mut Coordination, &mut Turn<'_>) -> R,
     ) -> Option<(R, Vec<Output>)> {
         let view = below.view()?.clone();
@@ -98,7 +99,7 @@ impl Healing {
     /// Changes the goal, and sends it to the other nodes.
     pub fn change(&mut self, below: &mut Below<'_>, change: Change) -> Result<(), ErrorReply> {
         let turn =
-            self.turn(below, Default::default(), |coordination, turn| coordination.change(turn, change));
+            self.turn(below, Work::default(), None, |coordination, turn| coordination.change(turn, change));
         let (result, outputs) = turn.ok_or(errors::CLUSTER_DOWN)?;
         for output in outputs {
             if let Output::Send { to, text } = output {
@@ -200,7 +201,7 @@ pub(crate) fn heal(
     let Some(healing) = &mut cluster.healing else { return };
     healing.report_membership(below, replication.quorum.is_member());
     healing.review_empty_shard(below, replication, &view);
-    let export = healing.export.and_then(|name| cluster.migrations.find(below.keys(), (name, false)));
+    let export = healing.export.and_then(|name| cluster.migrations.find(below.keys(), name, false));
     if let Some(facts) = export.filter(|facts| facts.state == Outcome::Failed.word()) {
         healing.coordination.record_trouble(&facts.message);
         healing.export = None;
@@ -210,7 +211,7 @@ pub(crate) fn heal(
     // A member that confirms nothing only makes the majority larger.
     let is_replaced = !checkup.condition.has_disk
         && replication.quorum.fellow_count() > usize::from(healing.size(below.config()).replicas);
-    let outputs = healing.turn(below, (work, Some(checkup)), Coordination::tick).map(|((), outputs)| outputs);
+    let outputs = healing.turn(below, work, Some(checkup), Coordination::tick).map(|((), outputs)| outputs);
     let departure = healing.review_departure(below.now.monotonic, replication, &view);
     replication.quorum.set_resigning(is_replaced || healing.departure.is_some() || departure.is_some());
     carry_out(

@@ -88,7 +88,7 @@ impl Migrations {
     }
 
     /// The newest migration with this name and direction.
-    pub fn find(&mut self, keys: &Keyspace, (name, is_import): JobKey) -> Option<&JobFacts> {
+    pub fn find(&mut self, keys: &Keyspace, name: JobName, is_import: bool) -> Option<&JobFacts> {
         self.facts(keys).find(|facts| facts.name == name && facts.is_import == is_import)
     }
 
@@ -227,8 +227,10 @@ impl Migrations {
     pub fn begin_import(
         &mut self,
         below: &mut Below<'_>,
-        (handle, session): (Handle, &mut Session),
-        (name, source): (JobName, NodeId),
+        handle: Handle,
+        session: &mut Session,
+        name: JobName,
+        source: NodeId,
         slots: SlotRanges,
     ) {
         // Existing keys in these slots are left over from earlier.
@@ -275,7 +277,8 @@ impl Migrations {
     pub fn import_message(
         &mut self,
         below: &mut Below<'_>,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         word: &[u8],
         bounds: Option<EpochBounds>,
     ) -> bool {
@@ -292,7 +295,8 @@ impl Migrations {
     pub fn abort_import(
         &mut self,
         below: &mut Below<'_>,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         reason: &str,
     ) {
         let (own, input) = (&mut Some((handle, session)), ImportInput::Abort(reason.to_owned()));
@@ -322,10 +326,11 @@ impl Migrations {
     pub(super) fn command_ended(
         &mut self,
         below: &mut Below<'_>,
-        (name, is_import): JobKey,
+        job: JobKey,
         result: CommandResult,
         safe: &SafeSlots,
     ) {
+        let (name, is_import) = job;
         let Self { exports, imports, past, .. } = self;
         if is_import {
             let is_meant = |job: &ImportJob| job.facts().name == name;

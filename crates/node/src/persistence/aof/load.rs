@@ -227,7 +227,9 @@ impl AofLoad {
             stream.adopt(stream.id(), offset, 0);
             stream.leave_history();
         }
-        self.base_keys.into_iter().for_each(|counts| saves.record_loaded(counts));
+        if let Some((keys, expired_keys)) = self.base_keys {
+            saves.record_loaded(keys, expired_keys);
+        }
         (aof.current_size, aof.base_size) = (self.total_bytes, self.base_bytes);
         self.place
     }

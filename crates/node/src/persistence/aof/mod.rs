@@ -242,7 +242,8 @@ impl Aof {
             if health.error.is_none() || health.synced_bytes != self.synced_bytes {
                 below.raise(Event::Synced);
             }
-            self.record_synced(health.synced_bytes, below.changes().positions());
+            let (offset, position) = below.changes().positions();
+            self.record_synced(health.synced_bytes, offset, position);
         }
         if let Some(reason) = health.sync_error {
             self.record_lost_sync(below, &reason);
@@ -426,8 +427,8 @@ impl Aof {
         (self.state, self.synced_offset, self.mark) = (state, None, None);
     }
 
-    /// Records that `synced_bytes` have reached the disk. The pair holds the current ends of the stream and of the file.
-    fn record_synced(&mut self, synced_bytes: u64, (offset, position): (u64, u64)) {
+    /// Records that `synced_bytes` have reached the disk. `offset` and `position` are the current ends of the stream and of the file.
+    fn record_synced(&mut self, synced_bytes: u64, offset: u64, position: u64) {
         self.synced_bytes = synced_bytes;
         if let Some((bytes, marked)) = self.mark
             && synced_bytes >= bytes
@@ -556,8 +557,8 @@ impl Aof {
     fn begin_rewrite(&mut self, below: &mut Below<'_>) -> Result<(), String> {
         self.rewrites.schedule(false);
         let begun = self.open_next_file(below).and_then(|()| {
-            let context = self.base_context(below);
-            self.rewrites.begin(below, context)
+            let (context, form) = self.base_context(below);
+            self.rewrites.begin(below, context, form)
         });
         begun.inspect_err(|reason| {
             below.warn(&format!("Can't rewrite append only file in background: {reason}"));

@@ -59,7 +59,8 @@ impl Rewrites {
     pub fn begin(
         &mut self,
         below: &mut Below<'_>,
-        (context, form): (SnapshotContext, BaseForm),
+        context: SnapshotContext,
+        form: BaseForm,
     ) -> Result<(), String> {
         self.count += 1;
         let start = below.begin_snapshot(SnapshotTarget::AofBase, &context)?;

@@ -149,17 +149,17 @@ impl Primary {
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
-        own: (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         asked: Option<(&[u8], i64)>,
     ) {
-        let (handle, session) = own;
         if self.replicas.get(handle).is_some_and(|replica| replica.without_keys.is_some()) {
-            return self.send_without_keys(below, &persistence.aof, (handle, session), asked.is_some());
+            return self.send_without_keys(below, &persistence.aof, handle, session, asked.is_some());
         }
         let name = self.name_of_own(handle, session);
         below.notice(&format!("Replica {name} asks for synchronization"));
         if let Some((id, offset)) = asked {
-            if self.synchronise_partially(below, (handle, session), &name, id, offset) {
+            if self.synchronise_partially(below, handle, session, &name, id, offset) {
                 return;
             }
             if id.first() != Some(&b'?') {
@@ -201,7 +201,8 @@ impl Primary {
         &mut self,
         below: &mut Below<'_>,
         aof: &Aof,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         is_psync: bool,
     ) {
         let replica = self.replicas.entry(handle);
@@ -422,7 +423,8 @@ impl Primary {
     fn synchronise_partially(
         &mut self,
         below: &mut Below<'_>,
-        own: (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         name: &str,
         id: &[u8],
         offset: i64,
@@ -435,7 +437,6 @@ impl Primary {
                 return false;
             }
         };
-        let (handle, session) = own;
         let replica = self.replicas.entry(handle);
         if start < self.modules_until && (replica.ignores_modules(below) || replica.is_outdated()) {
             below.notice(&format!(

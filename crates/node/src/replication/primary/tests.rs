@@ -11,7 +11,7 @@ fn a_replica_continues_in_the_backlog_and_gets_new_changes() {
         (Primary::new(below.now.monotonic), Persistence::new(below, below.now));
     ensure_backlog(below);
     let (id, mut session) = (below.stream().id().to_bytes(), Session::new(1, Default::default(), below.now));
-    primary.synchronise(below, &mut persistence, (handle, &mut session), Some((&id, 1)));
+    primary.synchronise(below, &mut persistence, handle, &mut session, Some((&id, 1)));
     session.output.clear();
     assert_eq!(below.core_mut().clients.insert(session), handle);
     below.changes_mut().add_own(0, ["DEL", "k"]);

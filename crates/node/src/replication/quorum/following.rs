@@ -70,7 +70,8 @@ impl Following {
         aof: &Aof,
         hands_over: bool,
     ) {
-        self.link.keep_open(below, replica_link.address());
+        let (host, port) = replica_link.address();
+        self.link.keep_open(below, host, port);
         let facts = facts_of(below, aof);
         let is_leaving = !below.is_durable();
         if facts.offset.is_none() && replica_link.is_synchronising()

@@ -474,13 +474,19 @@ impl Quorum {
     }
 
     /// Records the report of another node. Returns true if that node hands its role over to this replica.
-    pub fn record_report(&mut self, base: &mut Base, caller: (Handle, &mut Session), report: Report) -> bool {
+    pub fn record_report(
+        &mut self,
+        base: &mut Base,
+        handle: Handle,
+        session: &mut Session,
+        report: Report,
+    ) -> bool {
         self.own.iter_mut().for_each(|own| own.forgotten.retain(|id| *id != report.id));
         let voter = if base.is_durable() { self.own.as_ref().map(|own| &own.voter) } else { None };
         let is_replica = matches!(self.role, Role::Follower(_));
         let takes_over = is_replica && report.hands_over && voter.is_some();
         let own_id = if is_replica { None } else { voter.map(Voter::id) };
-        self.peers.record(base, caller, report, own_id);
+        self.peers.record(base, handle, session, report, own_id);
         takes_over
     }
 

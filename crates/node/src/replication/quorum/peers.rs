@@ -65,7 +65,8 @@ impl Peers {
     pub fn record(
         &mut self,
         base: &mut Base,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         mut report: Report,
         own_id: Option<MemberId>,
     ) {

@@ -61,7 +61,7 @@ impl Uplink {
     }
 
     /// Opens a connection if there is none, or if the server is silent.
-    pub fn keep_open(&mut self, below: &mut Below<'_>, (host, port): (&str, u16)) {
+    pub fn keep_open(&mut self, below: &mut Below<'_>, host: &str, port: u16) {
         if self.due_at().is_some_and(|at| at <= below.now.monotonic) {
             self.close(below);
             if host.is_empty() {

@@ -196,7 +196,8 @@ impl ReplicaLink {
         &mut self,
         below: &mut Below<'_>,
         aof: &Aof,
-        (handle, reader): (Handle, RequestReader),
+        handle: Handle,
+        reader: RequestReader,
         outcome: Result<bool, Stop>,
     ) {
         let text = match outcome {
