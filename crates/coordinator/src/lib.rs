@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  forwarding port ─▶ Forwarding ─┬─▶ the primary of the request's slot
-//!                                 └─▶ Order ─▶ Spanning ─▶ several shards
-//!  ordinary port ───────────────────▶ Order ───┘
+//!                                 └─▶ CrossShardOrder ─▶ Spanning ─▶ several shards
+//!  ordinary port ───────────────────▶ CrossShardOrder ───┘
 //! ```
 //!
 //! The crate does not know `shoal-node`. It sees its node through the traits [`Base`], [`Host`], [`Router`]
@@ -15,8 +15,8 @@ mod spanning;
 mod surroundings;
 
 pub use forwarding::{
-    Arrival, Forwarding, Majority, Order, OrderKind, Origin, Place, Question, SCRIPTS_MAX, ShippedResults,
-    all_keep_order, endpoint,
+    Arrival, CrossShardOrder, Forwarding, Majority, OrderKind, Origin, Placement, Question, SCRIPTS_MAX,
+    ShippedResults, all_keep_order, endpoint,
 };
 pub use requests::{database_named, has_one_key, login, selected_by};
 pub use spanning::{

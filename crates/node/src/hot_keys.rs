@@ -27,7 +27,7 @@ impl std::ops::AddAssign for Cost {
 
 /// The options of HOTKEYS START.
 #[derive(Debug, Default)]
-pub(crate) struct Order {
+pub(crate) struct HotKeysOptions {
     pub by_cpu: Option<Ranking>,
     pub by_network: Option<Ranking>,
     /// The number of keys to show.
@@ -49,7 +49,7 @@ pub(crate) struct Reading {
 /// A running or finished measurement.
 #[derive(Debug)]
 pub(crate) struct HotKeys {
-    pub order: Order,
+    pub order: HotKeysOptions,
     pub start: Reading,
     pub end: Option<Reading>,
     /// The cost of all commands with keys, of those in the chosen slots, and of the ranked ones among these.
@@ -59,7 +59,7 @@ pub(crate) struct HotKeys {
 }
 
 impl HotKeys {
-    pub fn new(order: Order, start: Reading) -> Self {
+    pub fn new(order: HotKeysOptions, start: Reading) -> Self {
         let (all, chosen, sampled) = Default::default();
         Self { order, start, end: None, all, chosen, sampled }
     }
@@ -91,7 +91,7 @@ impl HotKeys {
     /// Gives a key its part of the cost of a command with this number of keys.
     pub fn rank(&mut self, hasher: Hasher, key: &[u8], cost: Cost, key_count: u64) {
         let hash = hasher.hash(key);
-        let Order { by_cpu, by_network, .. } = &mut self.order;
+        let HotKeysOptions { by_cpu, by_network, .. } = &mut self.order;
         by_cpu.iter_mut().for_each(|ranking| ranking.add(hash, key, cost.cpu_us / key_count));
         by_network.iter_mut().for_each(|ranking| ranking.add(hash, key, cost.network_bytes / key_count));
     }

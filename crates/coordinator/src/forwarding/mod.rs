@@ -26,9 +26,9 @@ pub(crate) use peers::address_of;
 pub use peers::endpoint;
 pub(crate) use pipelines::Pipeline;
 pub use questions::Question;
-pub use requests::{Arrival, Place};
+pub use requests::{Arrival, Placement};
 pub(crate) use spans::SpanInput;
-pub use spans::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, all_keep_order};
+pub use spans::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, all_keep_order};
 
 use crate::surroundings::{Action, Base, Below};
 use confirmations::Confirmations;

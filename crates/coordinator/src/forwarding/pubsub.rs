@@ -1,7 +1,7 @@
 //! Channels and patterns are served by the client's own node. Shard channels stay with their slots.
 
 use super::confirmations::Waiter;
-use super::{Forwarding, Majority, Place, Question, SpanInput};
+use super::{Forwarding, Majority, Placement, Question, SpanInput};
 use crate::surroundings::{Base, Below};
 use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, CommandId};
@@ -115,7 +115,7 @@ impl Forwarding {
         below: &mut Below<'_, impl Base + ?Sized>,
         command: &'static Command,
         call: Call<'_>,
-    ) -> Place {
+    ) -> Placement {
         let Call { now, client, request, .. } = call;
         // A message must not overtake the client's writes. It need not wait for the counts of earlier ones.
         let must_wait = match command.id {
@@ -123,23 +123,23 @@ impl Forwarding {
             _ => self.upstream.clients().owes_replies(client),
         };
         if must_wait {
-            return Place::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies));
+            return Placement::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies));
         }
         let kind = match command.id {
             CommandId::Subscribe => Channel::Plain,
             CommandId::Psubscribe => Channel::Pattern,
-            _ => return Place::Here(command),
+            _ => return Placement::Here(command),
         };
         let mut is_provided = true;
         for name in request.iter().skip(1).filter(|name| has_key_events(kind, name)) {
             is_provided &= self.feeds.provide(below, &mut self.upstream, (kind, name.to_vec()));
         }
         if is_provided {
-            return Place::Here(command);
+            return Placement::Here(command);
         }
         // The confirmation promises the events of all later writes, so the request waits for the feeds.
         let expected = self.upstream.expect(below.core(), now, client, None, Shape::Whole);
         self.feeds.wait(now.monotonic, expected);
-        Place::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies))
+        Placement::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies))
     }
 }

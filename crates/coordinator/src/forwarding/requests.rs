@@ -16,7 +16,7 @@ use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
 
 /// The place where a request runs.
-pub enum Place {
+pub enum Placement {
     /// The caller runs it between [`Forwarding::begin_here`] and [`Forwarding::end_here`].
     Here(&'static Command),
     /// It was sent, answered or deferred.
@@ -65,14 +65,18 @@ impl Forwarding {
         below: &mut Below<'_, B>,
         router: &impl Router<B>,
         arrival: Arrival<'_>,
-    ) -> Place {
+    ) -> Placement {
         let client = arrival.client;
         self.has_new_output = true;
         self.is_holding = arrival.is_holding;
         let place = self.choose_place(below, router, arrival);
         self.end_watch(client);
         self.settle(below);
-        if self.limit_transaction(below, client) { place } else { Place::Elsewhere(RequestStatus::Blocked) }
+        if self.limit_transaction(below, client) {
+            place
+        } else {
+            Placement::Elsewhere(RequestStatus::Blocked)
+        }
     }
 
     /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in `slot`.
@@ -179,23 +183,23 @@ impl Forwarding {
         below: &mut Below<'_, B>,
         router: &impl Router<B>,
         arrival: Arrival<'_>,
-    ) -> Place {
+    ) -> Placement {
         let Arrival { client, known, request, .. } = arrival;
         let now = below.now;
         let mut context = self.context(below.core_mut());
         context.admit_client(client);
         if context.upstream.clients().has_enough(client, 1) {
-            return Place::Elsewhere(context.pause(client, PauseCause::Client));
+            return Placement::Elsewhere(context.pause(client, PauseCause::Client));
         }
         if let Some(status) = context.await_confirmation(client) {
-            return Place::Elsewhere(status);
+            return Placement::Elsewhere(status);
         }
         let (command, route, restriction) = match self.check(below.core_mut(), now, client, known, &request) {
             Ok(found) => found,
-            Err(error) => return Place::Elsewhere(self.refuse(below, client, &request, &error)),
+            Err(error) => return Placement::Elsewhere(self.refuse(below, client, &request, &error)),
         };
         if matches!(command.id, CommandId::Wait | CommandId::Waitaof) && !all_keep_order(below.base) {
-            return Place::Elsewhere(self.refuse(below, client, &request, &unavailable(command)));
+            return Placement::Elsewhere(self.refuse(below, client, &request, &unavailable(command)));
         }
         // After a redirection, the upstream can have two nodes of one shard.
         self.follow_view(below, matches!(route, Route::All(_) | Route::Scan));
@@ -205,11 +209,11 @@ impl Forwarding {
         if self.joins_scripts(below.core(), &call, command) {
             self.add_to_scripts(below.core(), &call, command);
             below.stats_mut().forwarded_requests += 1;
-            return Place::Elsewhere(RequestStatus::Done);
+            return Placement::Elsewhere(RequestStatus::Done);
         }
         if let Some(status) = self.context(below.core_mut()).check_order(call) {
             self.looks.allow(now.monotonic, &mut self.upstream, client);
-            return Place::Elsewhere(status);
+            return Placement::Elsewhere(status);
         }
         self.place_in_order(below, router, arrival, command, call)
     }
@@ -222,7 +226,7 @@ impl Forwarding {
         arrival: Arrival<'_>,
         command: &'static Command,
         call: Call<'_>,
-    ) -> Place {
+    ) -> Placement {
         let Call { client, route, request, .. } = call;
         let is_for_transaction = self.context(below.core_mut()).is_for_transaction(&call);
         let has_keys = !is_for_transaction && matches!(route, Route::Keys | Route::Split(_));
@@ -230,7 +234,7 @@ impl Forwarding {
         let slot = session.and_then(|session| router.slot(below.base, session, command, request));
         let is_own = slot.is_some_and(|slot| below.view().is_some_and(|view| view.owns(slot)));
         if let Some(cause) = self.cause_to_wait(below.base, arrival, &call, is_own) {
-            return Place::Elsewhere(self.context(below.core_mut()).pause(client, cause));
+            return Placement::Elsewhere(self.context(below.core_mut()).pause(client, cause));
         }
         let ordered = self.order(below.base, &call, command);
         let mut context = self.context(below.core_mut());
@@ -241,7 +245,7 @@ impl Forwarding {
             if context.relay.queued_bytes(client) as u64 > context.core.config.client_query_buffer_limit_bytes
             {
                 context.upstream.expel(context.core, client, "has a transaction that is too large");
-                return Place::Elsewhere(RequestStatus::Blocked);
+                return Placement::Elsewhere(RequestStatus::Blocked);
             }
             status
         } else if is_pubsub(command, route) {
@@ -249,17 +253,17 @@ impl Forwarding {
         } else if matches!(route, Route::Here | Route::Any) {
             // Such a command can wait, close the connection or change it.
             if context.upstream.clients().owes_replies(client) {
-                return Place::Elsewhere(context.pause(client, PauseCause::Replies));
+                return Placement::Elsewhere(context.pause(client, PauseCause::Replies));
             }
             if command.id == CommandId::Reset {
                 context.forget(client);
             }
-            return Place::Here(command);
+            return Placement::Here(command);
         } else {
             match self.keep_order(below, &call, slot, is_own) {
                 Some(status) => status,
                 None if slot.is_some_and(|slot| self.is_local(below, router, arrival, command, slot)) => {
-                    return Place::Here(command);
+                    return Placement::Here(command);
                 }
                 None => self.send(below.base, call, slot),
             }
@@ -271,7 +275,7 @@ impl Forwarding {
         if !is_for_transaction && status != RequestStatus::Deferred {
             self.follow_script_command(below, command, &request);
         }
-        Place::Elsewhere(status)
+        Placement::Elsewhere(status)
     }
 
     /// The relay sends SCRIPT LOAD and SCRIPT FLUSH only to the owners of slots. But other nodes keep the scripts that they have

@@ -30,7 +30,7 @@ use std::rc::Rc;
 /// The maximum number of scripts that run together.
 pub const SCRIPTS_MAX: usize = 64;
 
-/// The kind of work that an [`Order`] needs.
+/// The kind of work that an [`CrossShardOrder`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrderKind {
     Command,
@@ -66,7 +66,7 @@ pub struct ShippedResults {
 
 /// The requests of one client that need several shards, and get one reply.
 #[derive(Debug)]
-pub struct Order {
+pub struct CrossShardOrder {
     pub client: Handle,
     pub client_id: u64,
     pub kind: OrderKind,
@@ -82,7 +82,7 @@ pub struct Order {
     pub origin: Origin,
 }
 
-impl Order {
+impl CrossShardOrder {
     /// An order whose client neither watches nor caches keys.
     pub fn new(
         client: Handle,
@@ -129,7 +129,7 @@ impl Order {
 #[derive(Debug)]
 pub(crate) enum SpanInput {
     /// One order, or scripts that a client has sent one after another.
-    Orders(Vec<Order>),
+    Orders(Vec<CrossShardOrder>),
     /// The watches of a client have ended.
     Unwatch(Handle),
     /// The reply to `Forwarding::check_watch`.
@@ -146,7 +146,7 @@ pub(crate) enum SpanInput {
 #[derive(Debug, Default)]
 pub(super) struct Spans {
     /// The orders that wait for earlier replies.
-    waiting: Vec<Vec<Order>>,
+    waiting: Vec<Vec<CrossShardOrder>>,
     inputs: Vec<SpanInput>,
     /// The clients for which the coordinator watches keys.
     watchers: BTreeSet<Handle>,
@@ -205,7 +205,7 @@ impl Forwarding {
     pub(crate) fn record_writes(
         &mut self,
         below: &Below<'_, impl Base + ?Sized>,
-        order: &Order,
+        order: &CrossShardOrder,
         slots: Option<&[u16]>,
     ) {
         if matches!(order.origin, Origin::Client(_)) && order.session(below.base).is_some() {
@@ -246,7 +246,11 @@ impl Forwarding {
     }
 
     /// Records that an order has found no data, or too few replicas.
-    pub(crate) fn record_blocked(&mut self, below: &mut Below<'_, impl Base + ?Sized>, order: &Order) {
+    pub(crate) fn record_blocked(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        order: &CrossShardOrder,
+    ) {
         if order.session(below.base).is_some() {
             looks::end(below, &mut self.upstream, order.client, Look::Running);
         }
@@ -260,7 +264,7 @@ impl Forwarding {
         self.upstream.record_wait(client, is_in_doubt);
     }
 
-    /// Asks the node of [`Order::watched_slot`] whether the keys are unchanged.
+    /// Asks the node of [`CrossShardOrder::watched_slot`] whether the keys are unchanged.
     pub(crate) fn check_watch(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -275,7 +279,7 @@ impl Forwarding {
     pub(crate) fn end_order(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
-        order: &Order,
+        order: &CrossShardOrder,
         reply: &[u8],
         read_keys: &[Vec<u8>],
     ) {
@@ -394,7 +398,7 @@ impl Forwarding {
         let watched_slot =
             if is_transaction { self.relay.watched_home(client).map(|home| home as u16) } else { None };
         let order = self.new_order(core, client, kind, expected, requests);
-        self.spans.waiting.push(vec![Order { watched_slot, lacks_script, ..order }]);
+        self.spans.waiting.push(vec![CrossShardOrder { watched_slot, lacks_script, ..order }]);
     }
 
     /// Tells the coordinator if the transaction of a client has ended.
@@ -454,11 +458,11 @@ impl Forwarding {
         kind: OrderKind,
         expected: Expected,
         requests: Vec<(&'static Command, Words)>,
-    ) -> Order {
+    ) -> CrossShardOrder {
         let is_tracking = self.upstream.clients().is_tracking(client);
-        Order {
+        CrossShardOrder {
             is_tracking,
-            ..Order::new(client, client_id(core, client), kind, requests, Origin::Client(expected))
+            ..CrossShardOrder::new(client, client_id(core, client), kind, requests, Origin::Client(expected))
         }
     }
 }

@@ -41,14 +41,14 @@ const RETRY_MS: u64 = 250;
 #[derive(Default)]
 pub(super) struct Surveys {
     members: ClusterPeers,
-    lines: Vec<Line>,
+    connections: Vec<PeerConnection>,
     /// By their numbers, which have the order of their deadlines. The limits of clients bound the list.
     open: BTreeMap<u64, Survey>,
     last_number: u64,
 }
 
 /// The connection to another node.
-struct Line {
+struct PeerConnection {
     address: Address,
     link: Option<LinkId>,
     /// The questions without an answer. After [`WAIT_MS`], only messages are added.
@@ -137,17 +137,17 @@ impl Surveys {
         let now = below.now.monotonic;
         let mut answers = Answers::new(own, below.is_replica());
         let mut gather = Gather::new(Gaps::Allowed, Some(now.plus_ms(WAIT_MS)));
-        for (member, line) in
-            self.members.iter().zip(&mut self.lines).filter(|(member, _)| question.concerns(member))
+        for (member, connection) in
+            self.members.iter().zip(&mut self.connections).filter(|(member, _)| question.concerns(member))
         {
             let publication = question.publication.clone().map(|publication| (publication, member.key));
             let asked = Asked { survey: number, ticket: None, at: now, publication };
-            if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
+            if let Some(link) = connection.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, question.request());
                 let ticket = gather.record_request(member.clone());
-                line.asked.push_back(Asked { ticket: Some(ticket), ..asked });
+                connection.asked.push_back(Asked { ticket: Some(ticket), ..asked });
             } else {
-                line.send_late(below, upstream, asked, question.request());
+                connection.send_late(below, upstream, asked, question.request());
                 answers.others.push((member.clone(), None));
             }
         }
@@ -170,15 +170,15 @@ impl Surveys {
         self.follow_view(below, upstream);
         self.last_number += 1;
         let now = below.now.monotonic;
-        for (member, line) in self
+        for (member, connection) in self
             .members
             .iter()
-            .zip(&mut self.lines)
+            .zip(&mut self.connections)
             .filter(|(member, _)| member.has_slots == has_slots && !member.is_myself)
         {
-            if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
+            if let Some(link) = connection.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, request);
-                line.asked.push_back(Asked {
+                connection.asked.push_back(Asked {
                     survey: self.last_number,
                     ticket: None,
                     at: now,
@@ -191,9 +191,13 @@ impl Surveys {
 
     /// Whether a primary that has not failed owes an answer up to this number.
     pub fn awaits_primary(&self, number: u64) -> bool {
-        let mut lines =
-            self.members.iter().zip(&self.lines).filter(|(member, _)| member.has_slots && !member.is_failing);
-        lines.any(|(_, line)| line.asked.front().is_some_and(|asked| asked.survey <= number))
+        let mut connections = self
+            .members
+            .iter()
+            .zip(&self.connections)
+            .filter(|(member, _)| member.has_slots && !member.is_failing);
+        connections
+            .any(|(_, connection)| connection.asked.front().is_some_and(|asked| asked.survey <= number))
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {
@@ -217,8 +221,11 @@ impl Surveys {
         link: LinkId,
         frame: &[u8],
     ) {
-        let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
-        if let Some(asked) = line.asked.pop_front() {
+        let Some(connection) = self.connections.iter_mut().find(|connection| connection.link == Some(link))
+        else {
+            return;
+        };
+        if let Some(asked) = connection.asked.pop_front() {
             self.record(below.core_mut(), upstream, &asked, Some(frame.to_vec()));
             if frame.starts_with(b"-") {
                 asked.use_bus(below);
@@ -234,12 +241,15 @@ impl Surveys {
         link: LinkId,
         was_ready: bool,
     ) {
-        let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
-        line.link = None;
-        if !line.asked.is_empty() {
-            line.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
+        let Some(connection) = self.connections.iter_mut().find(|connection| connection.link == Some(link))
+        else {
+            return;
+        };
+        connection.link = None;
+        if !connection.asked.is_empty() {
+            connection.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
         }
-        for asked in std::mem::take(&mut line.asked) {
+        for asked in std::mem::take(&mut connection.asked) {
             self.record(below.core_mut(), upstream, &asked, None);
             if may_send_again(Delivery::on_lost_connection(was_ready), Effect::Possible) {
                 asked.use_bus(below);
@@ -265,31 +275,33 @@ impl Surveys {
         }
     }
 
-    /// Gives each member a line at the same index.
+    /// Gives each member a connection at the same index.
     fn follow_view(&mut self, below: &mut Below<'_, impl Base + ?Sized>, upstream: &mut Upstream) {
         if !self.members.follow(below.base) {
             return;
         }
-        let mut former = std::mem::take(&mut self.lines);
+        let mut former = std::mem::take(&mut self.connections);
         for ClusterPeer { address, .. } in self.members.iter() {
-            self.lines.push(match former.iter().position(|line| line.address == *address) {
-                Some(place) => former.swap_remove(place),
-                None => Line {
-                    address: address.clone(),
-                    link: None,
-                    asked: VecDeque::new(),
-                    late_bytes: 0,
-                    retry_at: Monotonic(0),
+            self.connections.push(
+                match former.iter().position(|connection| connection.address == *address) {
+                    Some(place) => former.swap_remove(place),
+                    None => PeerConnection {
+                        address: address.clone(),
+                        link: None,
+                        asked: VecDeque::new(),
+                        late_bytes: 0,
+                        retry_at: Monotonic(0),
+                    },
                 },
-            });
+            );
         }
-        for link in former.into_iter().filter_map(|line| line.link) {
+        for link in former.into_iter().filter_map(|connection| connection.link) {
             upstream.close_aside(below.core_mut(), link);
         }
     }
 }
 
-impl Line {
+impl PeerConnection {
     /// A message for a late node follows the earlier ones on their connection. On the bus, it could overtake them.
     fn send_late(
         &mut self,

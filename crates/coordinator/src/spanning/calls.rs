@@ -11,7 +11,7 @@ use shoal_state_machine::Monotonic;
 pub(super) const DAY_MS: u64 = 86_400_000;
 
 /// The means to reach other nodes for one database.
-pub(super) struct Line<'a, 'b> {
+pub(super) struct CallContext<'a, 'b> {
     pub below: &'a mut Below<'b>,
     pub links: &'a mut Links,
     pub owner: Owner,
@@ -39,42 +39,49 @@ impl<T> Calls<T> {
         self.0.is_empty()
     }
 
-    pub fn send(&mut self, line: &mut Line<'_, '_>, peer: Peer, words: &[Vec<u8>], limit_ms: u64, note: T) {
-        let link = line.links.take(line.below, peer);
-        self.send_on(line, peer, link, words, limit_ms, note);
+    pub fn send(
+        &mut self,
+        context: &mut CallContext<'_, '_>,
+        peer: Peer,
+        words: &[Vec<u8>],
+        limit_ms: u64,
+        note: T,
+    ) {
+        let link = context.links.take(context.below, peer);
+        self.send_on(context, peer, link, words, limit_ms, note);
     }
 
     /// Uses a connection that the caller has taken and prepared.
     pub fn send_on(
         &mut self,
-        line: &mut Line<'_, '_>,
+        context: &mut CallContext<'_, '_>,
         peer: Peer,
         link: LinkId,
         words: &[impl AsRef<[u8]>],
         limit_ms: u64,
         note: T,
     ) {
-        let owner = Some(line.owner);
-        line.links.send_words(line.below, link, owner, &["SELECT", &line.database.to_string()]);
-        line.links.send_words(line.below, link, owner, words);
-        let deadline = line.below.now.monotonic.plus_ms(limit_ms);
+        let owner = Some(context.owner);
+        context.links.send_words(context.below, link, owner, &["SELECT", &context.database.to_string()]);
+        context.links.send_words(context.below, link, owner, words);
+        let deadline = context.below.now.monotonic.plus_ms(limit_ms);
         self.0.push(Call { note, peer, link, has_selected: false, deadline });
     }
 
     /// The next request that has ended. It lacks a reply if its node has failed, or is late.
-    pub fn next(&mut self, line: &mut Line<'_, '_>) -> Option<(T, Option<Vec<u8>>)> {
-        let (now, mut index) = (line.below.now.monotonic, 0);
+    pub fn next(&mut self, context: &mut CallContext<'_, '_>) -> Option<(T, Option<Vec<u8>>)> {
+        let (now, mut index) = (context.below.now.monotonic, 0);
         while let Some(call) = self.0.get_mut(index) {
-            let node = line.below.view().and_then(|view| view.node_by_name(&call.peer.0));
-            match line.links.receive(call.link, line.owner) {
+            let node = context.below.view().and_then(|view| view.node_by_name(&call.peer.0));
+            match context.links.receive(call.link, context.owner) {
                 Ok(None) if now < call.deadline && node.is_some_and(|node| !is_failing(node)) => index += 1,
                 Ok(Some(reply)) if !call.has_selected && !reply.starts_with(b"-") => call.has_selected = true,
                 Ok(Some(reply)) => {
-                    line.links.release(now, call.link);
+                    context.links.release(now, call.link);
                     return Some((self.0.swap_remove(index).note, Some(reply)));
                 }
                 _ => {
-                    line.links.close(line.below, call.link);
+                    context.links.close(context.below, call.link);
                     return Some((self.0.swap_remove(index).note, None));
                 }
             }
@@ -83,8 +90,8 @@ impl<T> Calls<T> {
     }
 
     /// The nodes then stop their work.
-    pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
-        self.0.drain(..).for_each(|call| line.links.close(line.below, call.link));
+    pub fn cancel(&mut self, context: &mut CallContext<'_, '_>) {
+        self.0.drain(..).for_each(|call| context.links.close(context.below, call.link));
     }
 }
 

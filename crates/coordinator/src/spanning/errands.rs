@@ -8,7 +8,7 @@ use super::replica_wait::ReplicaWait;
 use super::search::Search;
 use super::shipment::{Arrived, Shipment};
 use super::{Surroundings, Tools, UNKNOWN, error_reply, record_blocked};
-use crate::forwarding::{Order, OrderKind};
+use crate::forwarding::{CrossShardOrder, OrderKind};
 use crate::surroundings::Below;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::partners::needs_partners;
@@ -57,7 +57,7 @@ impl Errand {
         node: &mut dyn Surroundings,
         tools: &mut Tools,
         owner: Owner,
-        orders: &[Order],
+        orders: &[CrossShardOrder],
         site: Option<Peer>,
     ) -> Option<Self> {
         let order = orders.first().filter(|order| order.session(node.below().base).is_some())?;
@@ -111,7 +111,7 @@ impl Errand {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[Order],
+        orders: &[CrossShardOrder],
     ) -> Option<Ending> {
         let (owner, now) = (self.owner, node.below().now.monotonic);
         let is_late = self.wake_at <= now;
@@ -162,7 +162,7 @@ impl Errand {
         }
     }
 
-    fn end_query(&self, node: &mut dyn Surroundings, order: &Order, reply: Vec<u8>) -> Ending {
+    fn end_query(&self, node: &mut dyn Surroundings, order: &CrossShardOrder, reply: Vec<u8>) -> Ending {
         super::slow_log::record_query(&mut node.below(), order, self.began_at, &reply);
         Ending::Answered(vec![reply])
     }
@@ -177,7 +177,7 @@ fn watch(
     below: &Below<'_>,
     tools: &mut Tools,
     owner: Owner,
-    order: &Order,
+    order: &CrossShardOrder,
     open: &mut Vec<LinkId>,
     is_late: bool,
 ) -> Option<Ending> {
@@ -200,7 +200,7 @@ fn await_shipment(
     node: &mut dyn Surroundings,
     tools: &mut Tools,
     owner: Owner,
-    orders: &[Order],
+    orders: &[CrossShardOrder],
     shipment: &Shipment,
 ) -> Option<Ending> {
     let below = &mut node.below();

@@ -1,7 +1,7 @@
 //! Asks all nodes for the scripts of EVALSHA. A client can use a script if one node has it.
 
 use super::links::{LinkId, Links, Owner};
-use crate::forwarding::Order;
+use crate::forwarding::CrossShardOrder;
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::CommandId;
@@ -21,7 +21,7 @@ struct Question {
 }
 
 /// The scripts of orders that this node or the node of their keys lacks.
-pub(super) fn missing_scripts(below: &Below<'_>, orders: &[Order]) -> BTreeSet<Digest> {
+pub(super) fn missing_scripts(below: &Below<'_>, orders: &[CrossShardOrder]) -> BTreeSet<Digest> {
     let requests = orders.iter().flat_map(|order| &order.requests);
     let calls =
         requests.filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));

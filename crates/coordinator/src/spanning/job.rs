@@ -20,7 +20,7 @@ use super::run::{Run, SLOW_SCRIPT, WATCH_BROKEN};
 use super::{
     REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
 };
-use crate::forwarding::{Order, Origin, SCRIPTS_MAX, all_keep_order};
+use crate::forwarding::{CrossShardOrder, Origin, SCRIPTS_MAX, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::partners::NEEDS_PARTNERS;
@@ -78,9 +78,9 @@ struct Lessons {
 
 pub(super) struct Job {
     number: u64,
-    orders: Vec<Order>,
+    orders: Vec<CrossShardOrder>,
     /// The scripts that run after the present ones. Each client has at most [`SCRIPTS_MAX`].
-    followers: VecDeque<Order>,
+    followers: VecDeque<CrossShardOrder>,
     state: State,
     wake_at: Monotonic,
     began_at: Monotonic,
@@ -92,7 +92,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    pub fn new(now: Monotonic, number: u64, orders: Vec<Order>, site: Option<Peer>) -> Self {
+    pub fn new(now: Monotonic, number: u64, orders: Vec<CrossShardOrder>, site: Option<Peer>) -> Self {
         Self {
             number,
             orders,
@@ -112,7 +112,7 @@ impl Job {
     }
 
     /// Lets a script run after the present ones, or with them if they have not begun.
-    pub fn add_follower(&mut self, order: Order) {
+    pub fn add_follower(&mut self, order: CrossShardOrder) {
         if matches!(self.state, State::New(_)) && self.orders.len() < SCRIPTS_MAX {
             self.orders.push(order);
         } else {
@@ -294,7 +294,7 @@ impl Job {
     }
 
     /// Returns `None` if the client has disconnected.
-    fn client_of(&self, below: &Below<'_>, order: &Order, is_follower: bool) -> Option<Client> {
+    fn client_of(&self, below: &Below<'_>, order: &CrossShardOrder, is_follower: bool) -> Option<Client> {
         let own = order.session(below.base)?;
         let mut session = Box::new(Session::new(own.id, own.identity.clone(), below.now));
         session.user = own.user;
@@ -380,7 +380,7 @@ impl Job {
             return State::Awaiting;
         }
         let has_messages = run.has_messages();
-        let finish = |(program, order): (&mut Program, &Order)| {
+        let finish = |(program, order): (&mut Program, &CrossShardOrder)| {
             program.finish(node, order).unwrap_or_else(|| error_reply(&REPLIES_LOST))
         };
         let replies: Vec<Vec<u8>> = run.programs.iter_mut().zip(&self.orders).map(finish).collect();
@@ -539,7 +539,7 @@ fn needs_own_commit(refusal: &[u8]) -> bool {
 }
 
 /// Answers an order of which nothing was applied.
-fn refuse(node: &mut dyn Surroundings, order: &Order, text: &[u8]) {
+fn refuse(node: &mut dyn Surroundings, order: &CrossShardOrder, text: &[u8]) {
     let is_discarded = order.is_transaction() && (text.starts_with(b"NOPERM") || text.starts_with(b"OOM"));
     let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
     node.below().stats_mut().forwarding_errors += 1;

@@ -1,7 +1,7 @@
 //! Fetches the libraries of a primary for FCALL. Those of a node without slots can be older.
 
 use super::links::{LinkId, Links, Owner};
-use crate::forwarding::Order;
+use crate::forwarding::CrossShardOrder;
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::CommandId;
@@ -13,7 +13,7 @@ use std::rc::Rc;
 pub(super) type Codes = Rc<Vec<Vec<u8>>>;
 
 /// Whether this node needs the libraries of another one for these orders.
-pub(super) fn are_needed(below: &Below<'_>, orders: &[Order]) -> bool {
+pub(super) fn are_needed(below: &Below<'_>, orders: &[CrossShardOrder]) -> bool {
     let mut requests = orders.iter().flat_map(|order| &order.requests);
     requests.any(|(command, _)| matches!(command.id, CommandId::Fcall | CommandId::FcallRo))
         && below.view().and_then(|view| view.my_facts()).is_some_and(|myself| myself.slots.is_empty())

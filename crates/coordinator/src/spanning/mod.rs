@@ -1,9 +1,9 @@
 //! The coordinator of transactions across shards. `docs/development/spanning.md` has the protocol.
 //!
 //! ```text
-//!  forwarding port ─┬▶ Order ─▶ Job: attempts, waits ─▶ Run: Programs, Scripts ─┬▶ Carrier: Attempt ─▶ Links ─▶ SPAN
-//!                   └▶ Pipeline ─▶ Batches ─────────────────────────────────────┘                        ▲
-//!  records without a coordinator ─▶ Recovery ────────────────────────────────────────────────────────────┘
+//!  CrossShardOrder ─▶ Job: attempts, waits ─▶ Run: Programs, Scripts ─┬▶ Carrier: Attempt ─▶ Links ─▶ SPAN
+//!  Pipeline ─▶ Batches ───────────────────────────────────────────────┘                        ▲
+//!  records without a coordinator ─▶ Recovery ──────────────────────────────────────────────────┘
 //! ```
 //!
 //! Each node of a cluster has this part, because a participant needs the links for its recoveries.
@@ -35,7 +35,7 @@ mod watches;
 
 pub use query::{FORBIDDEN_SERIES, begin_shard_reply};
 
-use crate::forwarding::{Forwarding, Order, OrderKind, Origin, ShippedResults, SpanInput};
+use crate::forwarding::{CrossShardOrder, Forwarding, OrderKind, Origin, ShippedResults, SpanInput};
 use crate::surroundings::{Action, Base, Below};
 use batches::Batches;
 use job::Job;
@@ -74,8 +74,13 @@ pub trait Surroundings {
     /// `None` if the node does not forward.
     fn forwarding(&mut self) -> Option<(&mut Forwarding, Below<'_>)>;
     /// Runs a command without keys for the client of an order. Returns its reply.
-    fn run_here(&mut self, order: &Order, now: Now, command: &'static Command, step: &SlotCommand)
-    -> Vec<u8>;
+    fn run_here(
+        &mut self,
+        order: &CrossShardOrder,
+        now: Now,
+        command: &'static Command,
+        step: &SlotCommand,
+    ) -> Vec<u8>;
 }
 
 /// The parts that all jobs use.
@@ -96,7 +101,7 @@ pub struct Spanning {
     /// The jobs that run scripts, each with the slots that its first one has declared.
     scripts: BTreeMap<u64, SlotRanges>,
     /// The orders of other nodes, and the jobs that must stop waiting.
-    orders: Vec<Vec<Order>>,
+    orders: Vec<Vec<CrossShardOrder>>,
     prompted: BTreeSet<u64>,
     batches: Batches,
     recoveries: Recoveries,
@@ -176,16 +181,16 @@ impl Spanning {
         requests: Vec<(&'static Command, Words)>,
     ) {
         let is_tracking = session.is_resp3 && session.tracking != TrackingSummary::OFF;
-        self.add_orders(vec![Order {
+        self.add_orders(vec![CrossShardOrder {
             is_tracking,
-            ..Order::new(handle, session.id, kind, requests, Origin::Blocked)
+            ..CrossShardOrder::new(handle, session.id, kind, requests, Origin::Blocked)
         }]);
         session.is_blocked = true;
         session.is_asking = false;
     }
 
     /// Takes the scripts of another node.
-    pub fn add_orders(&mut self, orders: Vec<Order>) {
+    pub fn add_orders(&mut self, orders: Vec<CrossShardOrder>) {
         self.orders.push(orders);
     }
 
@@ -302,7 +307,7 @@ impl Spanning {
     }
 
     /// Scripts join a job whose first one has declared one of their slots. They would have to wait for that job anyway.
-    fn take_orders(&mut self, below: &Below<'_>, orders: Vec<Order>) -> u64 {
+    fn take_orders(&mut self, below: &Below<'_>, orders: Vec<CrossShardOrder>) -> u64 {
         let mut site = None;
         let mut slots = None;
         if let Some(declared) = orders[0].slots_of_script()
@@ -398,14 +403,14 @@ fn shard_slots(view: Option<&ClusterView>) -> Vec<u16> {
 }
 
 /// Records that an order has found no data, or too few replicas.
-fn record_blocked(node: &mut dyn Surroundings, order: &Order) {
+fn record_blocked(node: &mut dyn Surroundings, order: &CrossShardOrder) {
     if let Some((forwarding, mut below)) = node.forwarding() {
         forwarding.record_blocked(&mut below, order);
     }
 }
 
 /// Gives an order its reply. `read_keys` are those that a client with a cache has read.
-fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
+fn answer(node: &mut dyn Surroundings, order: &CrossShardOrder, reply: &[u8], read_keys: &[Vec<u8>]) {
     let output = match &order.origin {
         Origin::Client(_) => {
             return node.forwarding().into_iter().for_each(|(forwarding, mut below)| {

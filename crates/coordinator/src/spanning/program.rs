@@ -7,7 +7,7 @@ use super::guesses::{Guesses, Site};
 use super::libraries::Codes;
 use super::script::{Interpreters, Script, Turned};
 use super::{Surroundings, error_reply, find_command, owner_of, replica_wait, shard_slots};
-use crate::forwarding::{Order, OrderKind, all_keep_order};
+use crate::forwarding::{CrossShardOrder, OrderKind, all_keep_order};
 use crate::requests::selected_by;
 use crate::surroundings::{Base, Below};
 use shoal_cluster::ClusterView;
@@ -106,7 +106,7 @@ impl Program {
     /// The client may not use one of the commands any more.
     pub fn new(
         below: &mut Below<'_>,
-        order: &Order,
+        order: &CrossShardOrder,
         mut client: Client,
     ) -> Result<(Self, SlotRanges), ErrorReply> {
         let session = &mut client.session;
@@ -242,7 +242,7 @@ impl Program {
         &mut self,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
-        order: &Order,
+        order: &CrossShardOrder,
         locked: Option<&SlotRanges>,
     ) -> Want {
         if self.is_misled {
@@ -278,7 +278,7 @@ impl Program {
     }
 
     /// Runs the commands without keys, after the commit. Returns the reply for the client, unless a part of it was lost.
-    pub fn finish(&mut self, node: &mut dyn Surroundings, order: &Order) -> Option<Vec<u8>> {
+    pub fn finish(&mut self, node: &mut dyn Surroundings, order: &CrossShardOrder) -> Option<Vec<u8>> {
         let mut messages = std::mem::take(&mut self.results.messages).into_iter().peekable();
         let mut replies = Vec::new();
         for (index, item) in std::mem::take(&mut self.items).into_iter().enumerate() {
@@ -325,7 +325,7 @@ impl Program {
         &mut self,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
-        order: &Order,
+        order: &CrossShardOrder,
         locked: &SlotRanges,
     ) -> Option<Want> {
         let Item::Script(command, step) = &self.items[self.next] else { return None };

@@ -8,11 +8,11 @@
 //! after the target has replied. The source does not name the target. So after a reply with open slots, all
 //! primaries are asked for such *arrivals*. The join removes the duplicates.
 
-use super::calls::{DAY_MS, Line, is_failing, is_passing};
+use super::calls::{CallContext, DAY_MS, is_failing, is_passing};
 use super::error_reply;
 use super::links::{Links, Owner};
 use super::sweep::{Assignment, Share, Sweep};
-use crate::forwarding::Order;
+use crate::forwarding::CrossShardOrder;
 use crate::surroundings::{Base, Below};
 use shoal_cluster::NodeFlags;
 use shoal_protocol::encoded::integer;
@@ -66,45 +66,49 @@ impl Query {
         below: &mut Below<'_>,
         links: &mut Links,
         owner: Owner,
-        order: &Order,
+        order: &CrossShardOrder,
     ) -> Option<Vec<u8>> {
         let database = order.session(below.base).map(|session| session.database);
-        let line = &mut Line { below, links, owner, database: database.unwrap_or(0) };
+        let context = &mut CallContext { below, links, owner, database: database.unwrap_or(0) };
         let reply =
-            if database.is_some() { self.follow(line, order).unwrap_or_else(Some)? } else { Vec::new() };
-        self.sweep.cancel(line);
+            if database.is_some() { self.follow(context, order).unwrap_or_else(Some)? } else { Vec::new() };
+        self.sweep.cancel(context);
         Some(reply)
     }
 
     /// The error is an encoded reply.
-    fn follow(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<Option<Vec<u8>>, Vec<u8>> {
-        while let Some((assignment, reply)) = self.sweep.next_reply(line, is_passing) {
-            self.take(line.below.base, assignment.share, &ShardReply::read(&reply)?);
+    fn follow(
+        &mut self,
+        context: &mut CallContext<'_, '_>,
+        order: &CrossShardOrder,
+    ) -> Result<Option<Vec<u8>>, Vec<u8>> {
+        while let Some((assignment, reply)) = self.sweep.next_reply(context, is_passing) {
+            self.take(context.below.base, assignment.share, &ShardReply::read(&reply)?);
         }
-        let mut assignments = self.sweep.take_due(line).map_err(failure_reply)?;
+        let mut assignments = self.sweep.take_due(context).map_err(failure_reply)?;
         if !assignments.is_empty() && std::mem::take(&mut self.wants_arrivals) {
-            assignments.extend(primaries_without_slots(line.below.base));
+            assignments.extend(primaries_without_slots(context.below.base));
         }
         for assignment in assignments {
-            self.ask(line, order, assignment);
+            self.ask(context, order, assignment);
         }
-        if !self.sweep.has_ended(line).map_err(failure_reply)? {
+        if !self.sweep.has_ended(context).map_err(failure_reply)? {
             return Ok(None);
         }
-        join(line.below.base, order, &self.answers).map(Some).map_err(|error| error_reply(&error))
+        join(context.below.base, order, &self.answers).map(Some).map_err(|error| error_reply(&error))
     }
 
-    fn ask(&mut self, line: &mut Line<'_, '_>, order: &Order, assignment: Assignment) {
-        let is_resp3 = order.session(line.below.base).is_some_and(|session| session.is_resp3);
+    fn ask(&mut self, context: &mut CallContext<'_, '_>, order: &CrossShardOrder, assignment: Assignment) {
+        let is_resp3 = order.session(context.below.base).is_some_and(|session| session.is_resp3);
         let words = series::part_words(&Vec::from_iter(order.requests[0].1.iter()));
-        let link = line.links.take(line.below, assignment.peer);
-        line.links.send_words(line.below, link, None, &["CLIENT", "CAPA", "shard"]);
+        let link = context.links.take(context.below, assignment.peer);
+        context.links.send_words(context.below, link, None, &["CLIENT", "CAPA", "shard"]);
         if is_resp3 {
-            line.links.send_words(line.below, link, None, &["HELLO", "3"]);
+            context.links.send_words(context.below, link, None, &["HELLO", "3"]);
         }
-        self.sweep.send(line, link, assignment, &words, DAY_MS);
+        self.sweep.send(context, link, assignment, &words, DAY_MS);
         if is_resp3 {
-            line.links.send_words(line.below, link, None, &["HELLO", "2"]);
+            context.links.send_words(context.below, link, None, &["HELLO", "2"]);
         }
     }
 
@@ -184,7 +188,7 @@ fn failure_reply(error: GatherError) -> Vec<u8> {
     error_reply(&ErrorReply::with_words(SHARD_REFUSES, &[text]))
 }
 
-fn join(base: &dyn Base, order: &Order, answers: &[Vec<u8>]) -> Result<Vec<u8>, ErrorReply> {
+fn join(base: &dyn Base, order: &CrossShardOrder, answers: &[Vec<u8>]) -> Result<Vec<u8>, ErrorReply> {
     let session: &Session = order.session(base).ok_or(SHARD_MISSING)?;
     // The join keeps the first copy of a series, which should be the newest.
     let replies = Vec::from_iter(answers.iter().rev().map(Vec::as_slice));

@@ -3,7 +3,7 @@
 
 use super::links::{LinkId, Links, Owner};
 use super::{Surroundings, Tools, error_reply, owner_of};
-use crate::forwarding::Order;
+use crate::forwarding::CrossShardOrder;
 use crate::surroundings::Below;
 use shoal_protocol::encoded::{array_reply, integer, integer_reply};
 use shoal_protocol::join::{Join, JoinKind, PartErrors};
@@ -32,7 +32,12 @@ struct Shard {
 }
 
 impl ReplicaWait {
-    pub fn begin(node: &mut dyn Surroundings, tools: &mut Tools, owner: Owner, order: &Order) -> Self {
+    pub fn begin(
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        owner: Owner,
+        order: &CrossShardOrder,
+    ) -> Self {
         let unconfirmed = node
             .forwarding()
             .and_then(|(forwarding, mut below)| forwarding.unconfirmed(&mut below, order.client));
@@ -69,7 +74,7 @@ impl ReplicaWait {
         node: &mut dyn Surroundings,
         links: &mut Links,
         owner: Owner,
-        order: &Order,
+        order: &CrossShardOrder,
     ) -> Option<Vec<u8>> {
         let below = &mut node.below();
         self.shards.iter_mut().for_each(|shard| self.is_in_doubt |= !shard.receive(below, links, owner));

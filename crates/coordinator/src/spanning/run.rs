@@ -5,7 +5,7 @@ use super::links::{LinkId, Links, Owner};
 use super::prefixes::CommonPrefix;
 use super::program::{Program, Want};
 use super::{Surroundings, Tools};
-use crate::forwarding::{Order, all_keep_order};
+use crate::forwarding::{CrossShardOrder, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::slot::key_slot;
@@ -89,7 +89,13 @@ impl Run {
     }
 
     /// With `waits`, the first locks wait until their slots are free.
-    pub fn begin(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, orders: &[Order], waits: bool) {
+    pub fn begin(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        orders: &[CrossShardOrder],
+        waits: bool,
+    ) {
         let has_watches = orders
             .iter()
             .any(|order| order.watched_slot.is_some() || tools.watches.of(order.client).is_some());
@@ -115,7 +121,7 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[Order],
+        orders: &[CrossShardOrder],
     ) -> Option<Result<(), Failure>> {
         self.receive(&mut node.below(), tools);
         loop {
@@ -173,7 +179,7 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[Order],
+        orders: &[CrossShardOrder],
         is_locked: bool,
     ) {
         self.set_time(&mut node.below());
@@ -194,7 +200,7 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[Order],
+        orders: &[CrossShardOrder],
         is_locked: bool,
     ) {
         loop {
@@ -244,7 +250,7 @@ impl Run {
 
     /// Asks for the watches of a transaction. Its locks keep their keys from changing afterwards. A span with messages also
     /// keeps its locks until the other nodes have these.
-    fn check_watches(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, order: &Order) {
+    fn check_watches(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, order: &CrossShardOrder) {
         if self.has_messages() && all_keep_order(node.below().base) {
             self.carrier.attempt.hold();
         }
@@ -277,7 +283,7 @@ impl Run {
     }
 
     /// Lets the command wait at the participants, if it blocks and may have found nothing.
-    fn observe(&mut self, below: &mut Below<'_>, links: &mut Links, order: &Order) {
+    fn observe(&mut self, below: &mut Below<'_>, links: &mut Links, order: &CrossShardOrder) {
         let Some(wait) = &self.wait else { return };
         let is_for_streams = matches!(wait.wanted, Wanted::Change | Wanted::Group(_));
         if !self.programs[0].only_reply().map_or(is_for_streams, is_null) {

@@ -4,7 +4,7 @@ use super::guesses::{Habits, Site};
 use super::libraries::Codes;
 use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply, owner_of};
-use crate::forwarding::Order;
+use crate::forwarding::CrossShardOrder;
 use crate::requests::{has_one_key, selected_by};
 use crate::surroundings::Below;
 use shoal_protocol::command::{Flags, Properties};
@@ -153,7 +153,7 @@ impl Script {
         mut self: Box<Self>,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
-        order: &Order,
+        order: &CrossShardOrder,
         client: &mut Client,
         locked: &SlotRanges,
         results: &mut Results,
@@ -301,7 +301,7 @@ fn memory_of(flags: ScriptFlags) -> Option<Memory> {
 /// Serves a running script.
 struct Serving<'a> {
     node: &'a mut dyn Surroundings,
-    order: &'a Order,
+    order: &'a CrossShardOrder,
     client: &'a mut Client,
     locked: &'a SlotRanges,
     results: &'a mut Results,

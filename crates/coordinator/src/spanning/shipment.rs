@@ -5,7 +5,7 @@ use super::carrier::failover_ms;
 use super::links::{LinkId, Links, Owner};
 use super::run::SCRIPT_MAX_MS;
 use super::{Tools, myself, owner_of};
-use crate::forwarding::{Order, Origin, all_keep_order};
+use crate::forwarding::{CrossShardOrder, Origin, all_keep_order};
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::keys;
@@ -30,7 +30,7 @@ pub(super) enum Arrived {
 }
 
 /// The node that should coordinate the scripts of one client, unless it is this one.
-pub(super) fn better_site(below: &Below<'_>, orders: &[Order]) -> Option<Peer> {
+pub(super) fn better_site(below: &Below<'_>, orders: &[CrossShardOrder]) -> Option<Peer> {
     let order = orders.first()?;
     let [(command, words)] = order.requests.as_slice() else { return None };
     let mut counts: BTreeMap<Peer, usize> = BTreeMap::new();
@@ -65,7 +65,7 @@ impl Shipment {
         below: &mut Below<'_>,
         tools: &mut Tools,
         owner: Owner,
-        orders: &[Order],
+        orders: &[CrossShardOrder],
         site: Peer,
     ) -> Option<Self> {
         let session = orders.first()?.session(below.base)?;

@@ -1,6 +1,6 @@
 //! The entry of a span in the slow log. It has the keys and the number of shards.
 
-use crate::forwarding::{Order, Origin};
+use crate::forwarding::{CrossShardOrder, Origin};
 use crate::surroundings::Below;
 use shoal_protocol::{CommandId, ErrorReply, OwnedRequest, keys};
 use shoal_state_machine::Monotonic;
@@ -9,7 +9,7 @@ use shoal_state_machine::Monotonic;
 const LOGGED_KEYS_MAX: usize = 16;
 
 /// Records the duration and the error of a query for all shards. A forwarding port has its own statistics.
-pub(super) fn record_query(below: &mut Below<'_>, order: &Order, since: Monotonic, reply: &[u8]) {
+pub(super) fn record_query(below: &mut Below<'_>, order: &CrossShardOrder, since: Monotonic, reply: &[u8]) {
     let shards =
         below.view().map_or(0, |view| view.nodes.iter().filter(|node| !node.slots.is_empty()).count());
     record_if_slow(below, order, since, shards);
@@ -23,7 +23,12 @@ pub(super) fn record_query(below: &mut Below<'_>, order: &Order, since: Monotoni
     }
 }
 
-pub(super) fn record_if_slow(below: &mut Below<'_>, order: &Order, since: Monotonic, shards: usize) {
+pub(super) fn record_if_slow(
+    below: &mut Below<'_>,
+    order: &CrossShardOrder,
+    since: Monotonic,
+    shards: usize,
+) {
     let duration_us = below.now.monotonic.0.saturating_sub(since.0);
     let is_slow =
         u64::try_from(below.config().slowlog_log_slower_than_us).is_ok_and(|limit| duration_us >= limit);

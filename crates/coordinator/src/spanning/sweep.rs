@@ -3,7 +3,7 @@
 //! A [`Gather`] decides when to ask again and when to give up. This module divides the slots among their owners
 //! in the newest view, and reads the connections. The caller words the requests, and interprets the replies.
 
-use super::calls::{Calls, Line, is_failing};
+use super::calls::{CallContext, Calls, is_failing};
 use super::carrier::failover_ms;
 use super::links::LinkId;
 use shoal_cluster::ClusterView;
@@ -50,10 +50,10 @@ impl Sweep {
     ///
     /// # Errors
     /// A share has lacked its answer for longer than a failover takes.
-    pub fn take_due(&mut self, line: &Line<'_, '_>) -> Result<Vec<Assignment>, GatherError> {
+    pub fn take_due(&mut self, context: &CallContext<'_, '_>) -> Result<Vec<Assignment>, GatherError> {
         let mut assignments = Vec::new();
-        for share in self.gather.take_due(line.below.now.monotonic, failover_ms(line.below))? {
-            self.divide(line.below.view().map(|view| &**view), share, &mut assignments);
+        for share in self.gather.take_due(context.below.now.monotonic, failover_ms(context.below))? {
+            self.divide(context.below.view().map(|view| &**view), share, &mut assignments);
         }
         Ok(assignments)
     }
@@ -61,7 +61,7 @@ impl Sweep {
     /// Sends a request on a connection that the caller has taken. The reply may need `limit_ms`.
     pub fn send(
         &mut self,
-        line: &mut Line<'_, '_>,
+        context: &mut CallContext<'_, '_>,
         link: LinkId,
         assignment: Assignment,
         words: &[Vec<u8>],
@@ -69,16 +69,16 @@ impl Sweep {
     ) {
         let Assignment { peer, share } = assignment;
         let ticket = self.gather.record_request(share);
-        self.calls.send_on(line, peer, link, words, limit_ms, (peer, ticket));
+        self.calls.send_on(context, peer, link, words, limit_ms, (peer, ticket));
     }
 
     /// Returns the next reply. A request with a temporary error, or without a reply, loses its share instead.
     pub fn next_reply(
         &mut self,
-        line: &mut Line<'_, '_>,
+        context: &mut CallContext<'_, '_>,
         is_temporary: fn(&[u8]) -> bool,
     ) -> Option<(Assignment, Vec<u8>)> {
-        while let Some(((peer, ticket), reply)) = self.calls.next(line) {
+        while let Some(((peer, ticket), reply)) = self.calls.next(context) {
             let Some(share) = self.gather.end_request(ticket) else { continue };
             match reply {
                 Some(reply) if !is_temporary(&reply) => return Some((Assignment { peer, share }, reply)),
@@ -92,18 +92,18 @@ impl Sweep {
     ///
     /// # Errors
     /// The deadline has passed, and gaps are refused.
-    pub fn has_ended(&mut self, line: &mut Line<'_, '_>) -> Result<bool, GatherError> {
-        let outcome = self.gather.has_ended(line.below.now.monotonic);
+    pub fn has_ended(&mut self, context: &mut CallContext<'_, '_>) -> Result<bool, GatherError> {
+        let outcome = self.gather.has_ended(context.below.now.monotonic);
         if outcome != Ok(false) {
-            self.cancel(line);
+            self.cancel(context);
         }
         outcome
     }
 
     /// Closes the connections with open requests, so that their nodes stop the work.
-    pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
+    pub fn cancel(&mut self, context: &mut CallContext<'_, '_>) {
         self.gather.cancel();
-        self.calls.cancel(line);
+        self.calls.cancel(context);
     }
 
     fn divide(&mut self, view: Option<&ClusterView>, share: Share, assignments: &mut Vec<Assignment>) {

@@ -6,7 +6,7 @@ use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
-use shoal_coordinator::{Arrival, Majority, Place, Question, has_one_key};
+use shoal_coordinator::{Arrival, Majority, Placement, Question, has_one_key};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, Request};
 use shoal_server_core::{Handle, RequestStatus, Session};
@@ -101,8 +101,8 @@ impl Node {
         let router = &self.cluster.router;
         let arrival = Arrival { client: handle, request, known, is_holding, has_unconfirmed_write };
         let command = match forwarding.take_request(&mut below.for_forwarding(), router, arrival) {
-            Place::Here(command) => command,
-            Place::Elsewhere(status) => {
+            Placement::Here(command) => command,
+            Placement::Elsewhere(status) => {
                 if self.is_forwarded(handle) {
                     self.requests.leave_short_paths();
                 }

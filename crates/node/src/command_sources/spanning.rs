@@ -4,7 +4,7 @@ use crate::clients::NOBODY;
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use shoal_coordinator::{Below, Forwarding, Order, Surroundings};
+use shoal_coordinator::{Below, CrossShardOrder, Forwarding, Surroundings};
 use shoal_protocol::Command;
 use shoal_protocol::request::Limits;
 use shoal_server_core::{ClientService, Close, Identity, RequestStatus, Session};
@@ -95,7 +95,7 @@ impl Surroundings for Coordinating<'_> {
 
     fn run_here(
         &mut self,
-        order: &Order,
+        order: &CrossShardOrder,
         now: Now,
         command: &'static Command,
         step: &SlotCommand,

@@ -1,7 +1,7 @@
 //! HOTKEYS. Source of the replies: Redis 8.8.
 
 use crate::context::NodeContext;
-use crate::hot_keys::{Cost, HotKeys, Order, Ranking, Reading};
+use crate::hot_keys::{Cost, HotKeys, HotKeysOptions, Ranking, Reading};
 use shoal_cluster::SlotSet;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
@@ -39,13 +39,13 @@ pub(super) fn start(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     context.reply_ok()
 }
 
-fn take_metrics(arguments: &mut Arguments<'_>) -> Result<Order, ErrorReply> {
+fn take_metrics(arguments: &mut Arguments<'_>) -> Result<HotKeysOptions, ErrorReply> {
     if !arguments.take_option("METRICS") {
         return Err(ErrorReply::new("ERR METRICS parameter is required"));
     }
     let count = take_positive(arguments, 2, "ERR METRICS count must be > 0 and <= 2")? as usize;
     let too_few = ErrorReply::new("ERR METRICS count does not match number of metric types provided");
-    let mut order = Order { count: COUNT_DEFAULT, sample_ratio: 1, ..Order::default() };
+    let mut order = HotKeysOptions { count: COUNT_DEFAULT, sample_ratio: 1, ..HotKeysOptions::default() };
     for word in arguments.take_many(count).map_err(|_| too_few)? {
         let (name, ranking) = match word.to_ascii_uppercase().as_slice() {
             b"CPU" => ("CPU", &mut order.by_cpu),

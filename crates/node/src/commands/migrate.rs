@@ -40,7 +40,7 @@ const NOT_READ: ErrorReply = ErrorReply::new("IOERR error or timeout reading to 
 
 /// MIGRATE's arguments.
 #[derive(Default)]
-struct Order<'a> {
+struct MigrateArguments<'a> {
     host: String,
     port: &'a [u8],
     database: i64,
@@ -52,7 +52,7 @@ struct Order<'a> {
     keys: Vec<&'a [u8]>,
 }
 
-impl<'a> Order<'a> {
+impl<'a> MigrateArguments<'a> {
     fn parse(mut arguments: Arguments<'a>) -> Result<Self, ErrorReply> {
         let host = String::from_utf8_lossy(arguments.take()?).into_owned();
         let (port, key) = (arguments.take()?, arguments.take()?);
@@ -116,13 +116,13 @@ struct Batch {
 
 /// Whether MIGRATE must be deferred until the address of its target is known. In a transaction, it is queued afterwards.
 pub(crate) fn waits_for_name(host: &mut dyn Host, session: &Session, request: Request<'_>) -> bool {
-    let Ok(order) = Order::parse(Arguments::new(request, 1)) else { return false };
+    let Ok(order) = MigrateArguments::parse(Arguments::new(request, 1)) else { return false };
     let Some(port) = order.port_number() else { return false };
     session.kind == ClientKind::Normal && host.remote().is_looking_up(&order.host, port, order.timeout_ms)
 }
 
 pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    let order = Order::parse(arguments)?;
+    let order = MigrateArguments::parse(arguments)?;
     check_database(context, &order)?;
     let wanted = order.keys.clone();
     let mut keys: Vec<&[u8]> = context
@@ -174,7 +174,7 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
 }
 
 /// The further keys that must move to another node of the cluster. A compaction rule needs its two series on one node.
-fn linked_keys(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> BTreeSet<Vec<u8>> {
+fn linked_keys(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> BTreeSet<Vec<u8>> {
     let database = context.keys().database(context.session.database);
     let mut linked: BTreeSet<_> = keys.iter().flat_map(|key| database.linked_keys(key)).collect();
     keys.iter().for_each(|key| _ = linked.remove(*key));
@@ -182,7 +182,7 @@ fn linked_keys(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> 
 }
 
 /// A link with `cluster-secret` has all rights on the target. So this node applies the user's rule `db=`.
-fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
+fn check_database(context: &NodeContext<'_>, order: &MigrateArguments<'_>) -> Outcome {
     let core = context.node.base.core();
     if core.config.link_secrets().is_empty() || !order.is_for_node(context) {
         return Ok(());
@@ -197,7 +197,7 @@ fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
 }
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
-fn versions_to_try(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> Vec<u16> {
+fn versions_to_try(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> Vec<u16> {
     let usual = context.node.base.dataset().options().rdb_version;
     if usual < VERSION {
         return vec![usual];
@@ -232,7 +232,7 @@ struct Failed {
 /// Makes an attempt. The target may have closed a reused connection. In this case a second attempt uses a new connection.
 fn attempt_twice(
     context: &mut NodeContext<'_>,
-    order: &Order<'_>,
+    order: &MigrateArguments<'_>,
     keys: &[&[u8]],
     rdb_version: u16,
 ) -> Result<(), Failed> {
@@ -244,7 +244,7 @@ fn attempt_twice(
 
 fn attempt(
     context: &mut NodeContext<'_>,
-    order: &Order<'_>,
+    order: &MigrateArguments<'_>,
     keys: &[&[u8]],
     rdb_version: u16,
 ) -> Result<(), Failed> {
@@ -307,7 +307,12 @@ fn attempt(
     Ok(())
 }
 
-fn send(context: &mut NodeContext<'_>, order: &Order<'_>, port: u16, batch: &Batch) -> RemoteReplies {
+fn send(
+    context: &mut NodeContext<'_>,
+    order: &MigrateArguments<'_>,
+    port: u16,
+    batch: &Batch,
+) -> RemoteReplies {
     let mut result = context.host.remote().exchange(RemoteRequest {
         host: &order.host,
         port,
@@ -369,7 +374,7 @@ impl Results {
 /// Encodes the requests for all keys that have not expired in the meantime.
 fn put_together(
     context: &mut NodeContext<'_>,
-    order: &Order<'_>,
+    order: &MigrateArguments<'_>,
     keys: &[&[u8]],
     selects: bool,
     rdb_version: u16,

@@ -7,7 +7,7 @@ use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
 use shoal_cluster::view::ViewRole;
-use shoal_coordinator::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, find_command};
+use shoal_coordinator::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, find_command};
 use shoal_formats::destination::CopyRecord;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Properties;
@@ -196,7 +196,7 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
             place,
             results: results.clone(),
         };
-        Some(Order::new(
+        Some(CrossShardOrder::new(
             context.handle,
             context.session.id,
             OrderKind::Command,
@@ -204,7 +204,7 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
             origin,
         ))
     };
-    let orders: Option<Vec<Order>> = steps.into_iter().enumerate().map(order).collect();
+    let orders: Option<Vec<CrossShardOrder>> = steps.into_iter().enumerate().map(order).collect();
     let orders = orders.filter(|orders| (1..=SCRIPTS_MAX).contains(&orders.len())).ok_or(errors::SYNTAX)?;
     context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_orders(orders);
     context.session.choices.takes_trials = true;

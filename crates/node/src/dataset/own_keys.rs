@@ -9,13 +9,13 @@ const OWN_KEYS_MAX: usize = 1_000_000;
 const OWN_KEYS_PER_STEP: usize = 256;
 
 /// A database and a key.
-type Place = (usize, Vec<u8>);
+type DatabaseKey = (usize, Vec<u8>);
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnKeys {
-    keys: BTreeSet<Place>,
+    keys: BTreeSet<DatabaseKey>,
     /// The position at which the next step continues.
-    next: Place,
+    next: DatabaseKey,
 }
 
 impl OwnKeys {
@@ -23,13 +23,13 @@ impl OwnKeys {
         self.keys.len()
     }
 
-    pub fn add(&mut self, place: &Place) {
+    pub fn add(&mut self, place: &DatabaseKey) {
         if self.keys.len() < OWN_KEYS_MAX {
             self.keys.insert(place.clone());
         }
     }
 
-    pub fn remove(&mut self, place: &Place) {
+    pub fn remove(&mut self, place: &DatabaseKey) {
         self.keys.remove(place);
     }
 
@@ -38,7 +38,7 @@ impl OwnKeys {
     }
 
     /// The keys that the next step of expiry checks.
-    pub fn next_step(&mut self) -> Vec<Place> {
+    pub fn next_step(&mut self) -> Vec<DatabaseKey> {
         let mut keys = self.keys.range(std::mem::take(&mut self.next)..).cloned();
         let step = keys.by_ref().take(OWN_KEYS_PER_STEP).collect();
         self.next = keys.next().unwrap_or_default();

@@ -14,20 +14,20 @@ use shoal_store::{Keyspace, Type, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A database and a key.
-type Place = (usize, Vec<u8>);
+type DatabaseKey = (usize, Vec<u8>);
 
 #[derive(Debug)]
 struct RemoteWaiter {
     /// Its place in the order of all waiting clients, also of those of this node.
     turn: u64,
-    places: Vec<Place>,
+    places: Vec<DatabaseKey>,
     wanted: Wanted,
     /// The number of changes at its last look.
     looked_at: u64,
     /// The connection has asked for the change, and waits for its reply.
     is_awaited: bool,
     is_woken: bool,
-    reserved: Option<Place>,
+    reserved: Option<DatabaseKey>,
 }
 
 #[derive(Debug, Default)]
@@ -42,9 +42,9 @@ struct Queue {
 #[derive(Debug, Default)]
 pub(crate) struct RemoteWaiters {
     by_connection: BTreeMap<Handle, RemoteWaiter>,
-    by_key: BTreeMap<Place, Queue>,
+    by_key: BTreeMap<DatabaseKey, Queue>,
     /// The keys whose next waiting client may be served.
-    ready: BTreeSet<Place>,
+    ready: BTreeSet<DatabaseKey>,
     changes: u64,
 }
 
@@ -63,16 +63,16 @@ impl RemoteWaiters {
         self.by_connection.contains_key(&connection)
     }
 
-    pub fn waits_for(&self, place: &Place) -> bool {
+    pub fn waits_for(&self, place: &DatabaseKey) -> bool {
         self.by_key.contains_key(place)
     }
 
-    pub fn is_reserved(&self, place: &Place) -> bool {
+    pub fn is_reserved(&self, place: &DatabaseKey) -> bool {
         self.by_key.get(place).is_some_and(|queue| queue.is_reserved)
     }
 
     /// The connection has found nothing in these keys. If it has waited before, it keeps its turn.
-    pub fn add(&mut self, connection: Handle, places: Vec<Place>, wanted: Wanted, turn: u64) {
+    pub fn add(&mut self, connection: Handle, places: Vec<DatabaseKey>, wanted: Wanted, turn: u64) {
         let turn = self.by_connection.get(&connection).map_or(turn, |earlier| earlier.turn);
         self.remove(connection);
         for place in &places {
@@ -122,7 +122,7 @@ impl RemoteWaiters {
     }
 
     /// Reports the change of a key.
-    pub fn touch(&mut self, audience: &mut Audience<'_>, place: &Place) {
+    pub fn touch(&mut self, audience: &mut Audience<'_>, place: &DatabaseKey) {
         let Some(queue) = self.by_key.get_mut(place) else { return };
         self.changes += 1;
         queue.changed_at = self.changes;
@@ -139,19 +139,19 @@ impl RemoteWaiters {
         Vec::from_iter(self.by_key.keys().cloned()).iter().for_each(|place| self.touch(audience, place));
     }
 
-    pub fn take_ready(&mut self) -> Option<Place> {
+    pub fn take_ready(&mut self) -> Option<DatabaseKey> {
         self.ready.pop_first()
     }
 
     /// Lets [`RemoteWaiters::take_ready`] name a key again, if a connection waits for it.
-    pub fn put_off(&mut self, place: &Place) {
+    pub fn put_off(&mut self, place: &DatabaseKey) {
         if self.waits_for(place) {
             self.ready.insert(place.clone());
         }
     }
 
     /// The first connection that could take something from a key, with its turn.
-    pub fn next_to_serve(&self, keys: &Keyspace, place: &Place) -> Option<(u64, Handle)> {
+    pub fn next_to_serve(&self, keys: &Keyspace, place: &DatabaseKey) -> Option<(u64, Handle)> {
         let queue = self.by_key.get(place)?;
         let database = keys.database(place.0);
         let entry = database.find(&place.1).map(|found| database.entry(found));
@@ -174,7 +174,7 @@ impl RemoteWaiters {
     }
 
     /// Wakes a connection. The others wait until it has looked at the key.
-    pub fn reserve(&mut self, audience: &mut Audience<'_>, connection: Handle, place: &Place) {
+    pub fn reserve(&mut self, audience: &mut Audience<'_>, connection: Handle, place: &DatabaseKey) {
         if let Some((waiter, queue)) = self.by_connection.get_mut(&connection).zip(self.by_key.get_mut(place))
         {
             waiter.reserved = Some(place.clone());

@@ -111,12 +111,13 @@ impl Watchers {
         for &(database, replacement) in emptied {
             for ((_, key), clients) in self.keys.range((database, Vec::new())..(database + 1, Vec::new())) {
                 let replacement = replacement.map(|other| audience.dataset.keys().database(other));
-                let place = Place::of(now, audience.dataset.keys().database(database), replacement, key);
+                let presence =
+                    KeyPresence::of(now, audience.dataset.keys().database(database), replacement, key);
                 for &client in clients {
                     let had_expired =
                         audience.session(client).is_some_and(|watcher| watcher.watches.expired.contains(key));
                     let change = |consequence| WatchChange { client, key: key.clone(), consequence };
-                    changes.extend(place.consequence(had_expired).map(change));
+                    changes.extend(presence.consequence(had_expired).map(change));
                 }
             }
         }
@@ -161,13 +162,13 @@ pub(crate) fn databases_to_be_emptied(
 }
 
 /// The state of a watched key before and after the command.
-struct Place {
+struct KeyPresence {
     is_here: bool,
     follows: bool,
     follows_expired: bool,
 }
 
-impl Place {
+impl KeyPresence {
     fn of(now: Now, database: &Database, replacement: Option<&Database>, key: &[u8]) -> Self {
         let next = replacement.and_then(|database| Some((database, database.find(key)?)));
         let expiry_ms = next.and_then(|(database, found)| database.entry(found).expiry_ms());

@@ -9,7 +9,7 @@ pub use changes::Decision;
 pub use pages::{Merger, Page};
 pub use roles::{Reach, Role};
 
-use pages::Place;
+use pages::OrderedRecord;
 use rpds::RedBlackTreeSetSync as SharedSet;
 use shoal_formats::catalogue::{Kind, Name, Record};
 use shoal_index::{Definition, Synonyms};
@@ -27,7 +27,7 @@ const RECORDS_MAX: usize = 1 << 19;
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue {
     records: SharedSet<Arc<Record>>,
-    places: SharedSet<Place>,
+    places: SharedSet<OrderedRecord>,
     /// The records without words, the oldest first.
     deletions: SharedSet<(u64, Arc<Record>)>,
     digest: u64,
@@ -150,7 +150,7 @@ impl Catalogue {
     fn count(&mut self, record: &Arc<Record>, is_added: bool) {
         let (Name { kind, owner, part }, hash) = (&record.name, hash_of(record));
         toggle(&mut self.records, record.clone(), is_added);
-        toggle(&mut self.places, Place::of(record.clone()), is_added);
+        toggle(&mut self.places, OrderedRecord::of(record.clone()), is_added);
         self.digest ^= hash;
         match (&record.words, kind) {
             (None, _) => toggle(&mut self.deletions, (record.version, record.clone()), is_added),

@@ -16,13 +16,13 @@ const PAGE_RECORDS: usize = 256;
 
 /// A record, in the order of the pages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(Kind, Reverse<u64>, Arc<Record>);
+pub(super) struct OrderedRecord(Kind, Reverse<u64>, Arc<Record>);
 
 #[derive(Clone, Debug)]
 pub struct Page {
     /// The digest of the whole catalogue.
     digest: u64,
-    places: BTreeSet<Place>,
+    places: BTreeSet<OrderedRecord>,
 }
 
 /// Turns a catalogue into the union of those of some nodes, the *sources*. `N` names a node.
@@ -30,14 +30,14 @@ pub struct Page {
 pub struct Merger<N> {
     pub common: Catalogue,
     /// The end of the pages so far.
-    after: Option<Place>,
+    after: Option<OrderedRecord>,
     /// For each node, the digest of the differences that no page has shown yet.
     unseen: BTreeMap<N, u64>,
     /// The first catalogue had a record that no source has.
     pub has_dropped: bool,
 }
 
-impl Place {
+impl OrderedRecord {
     pub fn of(record: Arc<Record>) -> Self {
         Self(record.name.kind, Reverse(record.version), record)
     }
@@ -45,8 +45,8 @@ impl Place {
 
 impl Page {
     pub(crate) fn of(catalogue: &Catalogue, after: Option<&Record>) -> Self {
-        let start =
-            after.map_or(Bound::Unbounded, |record| Bound::Excluded(Place::of(record.clone().into())));
+        let start = after
+            .map_or(Bound::Unbounded, |record| Bound::Excluded(OrderedRecord::of(record.clone().into())));
         let places = catalogue.places.range((start, Bound::Unbounded)).take(PAGE_RECORDS).cloned().collect();
         Self { digest: catalogue.digest, places }
     }
@@ -60,13 +60,13 @@ impl Page {
     /// Reads the reply to `FT._SHARD PAGE`.
     pub fn read(reply: &[u8]) -> Option<Self> {
         let [digest, records] = elements(reply)?[..] else { return None };
-        let place = |record| Some(Place::of(Record::decode(bulk(record)?)?.into()));
+        let place = |record| Some(OrderedRecord::of(Record::decode(bulk(record)?)?.into()));
         let places = elements(records)?.into_iter().map(place).collect::<Option<_>>()?;
         Some(Self { digest: integer(digest)?.cast_unsigned(), places })
     }
 
     /// `None` for the last page.
-    fn end(&self) -> Option<&Place> {
+    fn end(&self) -> Option<&OrderedRecord> {
         if self.places.len() >= PAGE_RECORDS { self.places.last() } else { None }
     }
 }
@@ -119,7 +119,7 @@ impl<N: Ord + Copy> Merger<N> {
             .collect()
     }
 
-    fn replace(&mut self, old: &BTreeSet<Place>, new: &BTreeSet<Place>) {
+    fn replace(&mut self, old: &BTreeSet<OrderedRecord>, new: &BTreeSet<OrderedRecord>) {
         old.difference(new).for_each(|place| self.common.count(&place.2, false));
         new.difference(old).for_each(|place| _ = self.common.merge(&place.2));
         let is_superseded = |record: &Arc<Record>| self.common.find(record.name.clone()) > Some(record);

@@ -4,7 +4,7 @@
 //!  sizes ─▶ DUMP at the other nodes ─▶ RESTORE, the command, DUMP of its results ─▶ RESTORE at their nodes
 //! ```
 
-use super::gathered::{self, Place, measure, named_places, questions, store};
+use super::gathered::{self, DatabaseKey, measure, named_places, questions, store};
 use super::{Plan, PlanRun, Planned, Stop, check, integer, narrowing};
 use crate::attempt::{Call, Peer};
 use shoal_protocol::command::{Flags, KeyFlags};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
     let owners = plan_run.surroundings.owners;
-    let owner = |place: &Place| owners(key_slot(&place.1));
+    let owner = |place: &DatabaseKey| owners(key_slot(&place.1));
     let Some(large_bytes) = plan_run.surroundings.large_bytes else { return gathered::run(plan_run) };
     let named = BTreeSet::from_iter(named_places(plan));
     let sizes = plan_run.ask(|| named.iter().map(|place| measure(plan, place)).collect())?;
@@ -56,7 +56,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
 }
 
 /// The keys that the command names with such flags.
-fn places_with(plan: &Plan, is_meant: impl Fn(KeyFlags) -> bool) -> BTreeSet<Place> {
+fn places_with(plan: &Plan, is_meant: impl Fn(KeyFlags) -> bool) -> BTreeSet<DatabaseKey> {
     let mut positions = Vec::new();
     keys::find(plan.command, &plan.step.words.request(), &mut positions);
     let meant = positions.into_iter().filter(|position| is_meant(position.flags));

@@ -10,7 +10,7 @@ use shoal_protocol::{CommandId, keys};
 use std::collections::BTreeSet;
 
 /// A database and a key.
-pub(super) type Place = (usize, Vec<u8>);
+pub(super) type DatabaseKey = (usize, Vec<u8>);
 
 pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
@@ -36,7 +36,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         wanted = result.missed.into_iter().map(|key| (plan.step.database, key)).collect();
         wanted.retain(|place| !known.contains(place));
         if wanted.is_empty() {
-            let changed: BTreeSet<Place> = result.changed.into_iter().collect();
+            let changed: BTreeSet<DatabaseKey> = result.changed.into_iter().collect();
             let calls: Vec<Call> = changed.iter().map(|place| copy(plan, place, scratch)).collect();
             return if calls.is_empty() { Ok(result.reply) } else { Err(Stop::Write(calls, result.reply)) };
         }
@@ -66,7 +66,7 @@ pub(super) fn relink(plan_run: &mut PlanRun<'_, '_>) -> Planned {
 }
 
 /// Like [`fetch_values`], but first gives the nodes the time that the values need.
-fn fetch_large_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) -> Result<(), Stop> {
+fn fetch_large_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
     let plan = plan_run.plan;
     if !places.is_empty() {
         let sizes = plan_run.ask(|| places.iter().map(|place| measure(plan, place)).collect())?;
@@ -76,7 +76,7 @@ fn fetch_large_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) 
 }
 
 /// Copies whole keys to the scratch.
-fn fetch_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) -> Result<(), Stop> {
+fn fetch_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
     if places.is_empty() {
         return Ok(());
     }
@@ -90,7 +90,7 @@ fn fetch_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) -> Res
 }
 
 /// Copies only what a pattern of SORT can read: a string, or the named fields of a hash.
-fn fetch_for_patterns(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) -> Result<(), Stop> {
+fn fetch_for_patterns(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
     if places.is_empty() {
         return Ok(());
     }
@@ -123,7 +123,7 @@ fn field_of_pattern(pattern: &[u8]) -> Option<&[u8]> {
 }
 
 /// The keys that the command names, in their order.
-pub(super) fn named_places(plan: &Plan) -> Vec<Place> {
+pub(super) fn named_places(plan: &Plan) -> Vec<DatabaseKey> {
     let target = keys::target_databases(plan.command, &plan.step.words.request()).last();
     let target = target.and_then(|index| parse(plan.word(index))).unwrap_or(plan.step.database);
     let databases = [plan.step.database].into_iter().chain(std::iter::repeat(target));
@@ -140,20 +140,20 @@ fn snapshot_of_source(plan: &Plan, scratch: &mut dyn Scratch) -> Vec<Call> {
 }
 
 /// The calls that read the value and the expiry of a key.
-pub(super) fn questions(plan: &Plan, database_key: &Place) -> [Call; 2] {
+pub(super) fn questions(plan: &Plan, database_key: &DatabaseKey) -> [Call; 2] {
     let (database, key) = database_key;
     [b"DUMP".as_slice(), b"PEXPIRETIME"]
         .map(|name| Call { step: SlotCommand::new(*database, [name, key]), ..plan.read(&[name, key]) })
 }
 
 /// The call that gives a key the value that it has on the scratch.
-fn copy(plan: &Plan, place: &Place, scratch: &mut dyn Scratch) -> Call {
+fn copy(plan: &Plan, place: &DatabaseKey, scratch: &mut dyn Scratch) -> Call {
     let [dump, expiry] = questions(plan, place).map(|call| scratch.run(&call.step).reply);
     store(plan, place, &dump, &expiry)
 }
 
 /// The call that stores the replies to [`questions`].
-pub(super) fn store(plan: &Plan, database_key: &Place, dump: &[u8], expiry: &[u8]) -> Call {
+pub(super) fn store(plan: &Plan, database_key: &DatabaseKey, dump: &[u8], expiry: &[u8]) -> Call {
     let (database, key) = database_key;
     let expiry_ms = integer(expiry).max(0).to_string();
     let mut call = match bulk(dump) {
@@ -165,7 +165,7 @@ pub(super) fn store(plan: &Plan, database_key: &Place, dump: &[u8], expiry: &[u8
 }
 
 /// The call that tells the memory of a key.
-pub(super) fn measure(plan: &Plan, database_key: &Place) -> Call {
+pub(super) fn measure(plan: &Plan, database_key: &DatabaseKey) -> Call {
     let (database, key) = database_key;
     Call {
         step: SlotCommand::new(*database, [b"MEMORY".as_slice(), b"USAGE", key]),

@@ -1,6 +1,6 @@
 //! Lets the node of a large operand send only the part that the command needs.
 
-use super::gathered::{Place, questions, store};
+use super::gathered::{DatabaseKey, questions, store};
 use super::{Plan, PlanRun, Stop, check};
 use crate::attempt::Call;
 use crate::message::{SlotCommand, StepKind};
@@ -16,15 +16,16 @@ const GAIN_MIN: u64 = 4;
 /// the members that a small one has too. `operands` has the sizes of all.
 pub(super) fn fetch<'a>(
     plan_run: &mut PlanRun<'a, '_>,
-    guests: &[&Place],
-    operands: &[(&Place, u64)],
+    guests: &[&DatabaseKey],
+    operands: &[(&DatabaseKey, u64)],
 ) -> Result<Vec<[&'a [u8]; 2]>, Stop> {
     let plan = plan_run.plan;
-    let size_of =
-        |place: &Place| operands.iter().find(|(other, _)| *other == place).map_or(0, |(_, bytes)| *bytes);
+    let size_of = |place: &DatabaseKey| {
+        operands.iter().find(|(other, _)| *other == place).map_or(0, |(_, bytes)| *bytes)
+    };
     let large_bytes = plan_run.surroundings.large_bytes.unwrap_or(u64::MAX);
     let filter = filter_of(plan, operands);
-    let is_narrowed = |guest: &Place| {
+    let is_narrowed = |guest: &DatabaseKey| {
         filter.is_some_and(|(other, bytes)| {
             other != guest && size_of(guest) >= large_bytes.max(bytes.saturating_mul(GAIN_MIN))
         })
@@ -37,7 +38,7 @@ pub(super) fn fetch<'a>(
         check([dump, expiry])?;
         arrival = Some((&place.1, store(plan, place, dump, expiry).step));
     }
-    let calls_of = |guest: &Place| match &arrival {
+    let calls_of = |guest: &DatabaseKey| match &arrival {
         Some((filter, arrival)) if is_narrowed(guest) => {
             let steps = [arrival.clone()].into_iter().chain(intersection(plan, &guest.1, filter));
             let steps = steps.chain(questions(plan, guest).map(|call| call.step));
@@ -47,7 +48,7 @@ pub(super) fn fetch<'a>(
     };
     let mut replies = plan_run.ask(|| guests.iter().flat_map(|guest| calls_of(guest)).collect())?;
     check(replies)?;
-    let value_of = |guest: &&Place| {
+    let value_of = |guest: &&DatabaseKey| {
         let count = if arrival.is_some() && is_narrowed(guest) { 5 } else { 2 };
         let [dump, expiry] = replies.split_off(..count)?.last_chunk()?;
         Some([dump.as_slice(), expiry])
@@ -104,7 +105,7 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
 }
 
 /// The operand that has all members of the result, with its size.
-fn filter_of<'p>(plan: &Plan, operands: &[(&'p Place, u64)]) -> Option<(&'p Place, u64)> {
+fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'p DatabaseKey, u64)> {
     use CommandId as Id;
     let first_index = match plan.command.id {
         Id::Sinter | Id::Sinterstore | Id::Sintercard | Id::Zinter | Id::Zinterstore | Id::Zintercard => {

@@ -15,7 +15,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         check([&without_source])?;
     }
     let Ok([source, target]) = <[_; 2]>::try_from(named_places(plan)) else { return gathered::run(plan_run) };
-    let exists = |(database, key): &gathered::Place| Call {
+    let exists = |(database, key): &gathered::DatabaseKey| Call {
         step: SlotCommand::new(*database, [b"EXISTS".as_slice(), key]),
         ..plan.read(&[b"", key])
     };

@@ -3,7 +3,7 @@
 
 use super::exchange::{Exchange, primaries};
 use super::touches::Touches;
-use crate::spanning::calls::Line;
+use crate::spanning::calls::CallContext;
 use crate::spanning::links::{Links, Owner};
 use crate::spanning::myself;
 use crate::surroundings::Below;
@@ -56,15 +56,15 @@ impl Comparisons {
         {
             self.compared_at.insert((peer, database), now);
             self.repeat_at = now.plus_ms(REPEAT_MS);
-            let line = &mut Line { below, links, owner: Owner::Catalogues, database };
+            let context = &mut CallContext { below, links, owner: Owner::Catalogues, database };
             let asked = if own.has_slots { vec![own, others[&peer]] } else { nodes };
-            self.running = Some((database, Exchange::begin(line, &asked)));
+            self.running = Some((database, Exchange::begin(context, &asked)));
         }
     }
 
     pub fn advance(&mut self, below: &mut Below<'_>, links: &mut Links) {
         let ended = self.running.take_if(|(database, exchange)| {
-            exchange.advance(&mut Line { below, links, owner: Owner::Catalogues, database: *database })
+            exchange.advance(&mut CallContext { below, links, owner: Owner::Catalogues, database: *database })
         });
         if let Some((database, exchange)) = ended
             && exchange.has_foreign_record()

@@ -1,7 +1,7 @@
 //! Makes the catalogues of some primaries equal. Each round reads a page of all, and then sends each the records that it lacks.
 
 use super::messages::page_unless;
-use crate::spanning::calls::{Calls, Line, is_failing, is_passing};
+use crate::spanning::calls::{CallContext, Calls, is_failing, is_passing};
 use crate::surroundings::Base;
 use shoal_cluster::NodeFlags;
 use shoal_formats::catalogue::Record;
@@ -55,8 +55,8 @@ pub(super) fn records_in(reply: &[u8]) -> Option<BTreeSet<Record>> {
 }
 
 impl Exchange {
-    pub fn begin(line: &mut Line<'_, '_>, nodes: &[Primary]) -> Self {
-        let catalogue = DatabaseIndexes::catalogue_of(line.below.keys().database(line.database));
+    pub fn begin(context: &mut CallContext<'_, '_>, nodes: &[Primary]) -> Self {
+        let catalogue = DatabaseIndexes::catalogue_of(context.below.keys().database(context.database));
         let mut exchange = Self {
             reading: Calls::new(),
             writing: Calls::new(),
@@ -67,33 +67,33 @@ impl Exchange {
             lacks_shard: nodes.iter().any(|node| node.is_failing && node.has_slots),
             refusal: None,
         };
-        exchange.read(line);
+        exchange.read(context);
         exchange
     }
 
     /// Also finds the shards that take no writes now. They would miss a change, and then fail each query.
-    pub fn before_change(line: &mut Line<'_, '_>, nodes: &[Primary]) -> Self {
-        let mut exchange = Self::begin(line, nodes);
+    pub fn before_change(context: &mut CallContext<'_, '_>, nodes: &[Primary]) -> Self {
+        let mut exchange = Self::begin(context, nodes);
         for node in nodes.iter().filter(|node| node.has_slots && !node.is_failing) {
-            exchange.writing.send(line, node.peer, &merge_words([], false), REPLY_MS, *node);
+            exchange.writing.send(context, node.peer, &merge_words([], false), REPLY_MS, *node);
         }
         exchange
     }
 
     /// Sends the records of a change to the nodes that have answered. The others get them in a later exchange.
-    pub fn spread(&mut self, line: &mut Line<'_, '_>, records: &BTreeSet<Record>) {
+    pub fn spread(&mut self, context: &mut CallContext<'_, '_>, records: &BTreeSet<Record>) {
         if records.is_empty() {
             return;
         }
         let words = merge_words(records, true);
         for node in &self.nodes {
-            self.writing.send(line, node.peer, &words, REPLY_MS, *node);
+            self.writing.send(context, node.peer, &words, REPLY_MS, *node);
         }
     }
 
     /// Returns true at the end.
-    pub fn advance(&mut self, line: &mut Line<'_, '_>) -> bool {
-        while let Some((node, reply)) = self.reading.next(line) {
+    pub fn advance(&mut self, context: &mut CallContext<'_, '_>) -> bool {
+        while let Some((node, reply)) = self.reading.next(context) {
             match reply {
                 Some(reply) if is_null(&reply) => self.pages.push((node, None)),
                 Some(ref reply) if let Some(page) = Page::read(reply) => {
@@ -102,16 +102,16 @@ impl Exchange {
                 _ => self.record_failure(node, reply),
             }
             if self.reading.is_empty() {
-                self.correct(line);
+                self.correct(context);
             }
         }
-        while let Some((node, reply)) = self.writing.next(line) {
+        while let Some((node, reply)) = self.writing.next(context) {
             if reply.as_ref().is_none_or(|reply| reply.starts_with(b"-")) {
                 self.record_failure(node, reply);
             }
         }
         if self.is_idle() && self.has_source && self.merger.after().is_some() {
-            self.read(line);
+            self.read(context);
         }
         self.is_idle()
     }
@@ -126,9 +126,9 @@ impl Exchange {
         self.merger.has_dropped && self.has_source && !self.lacks_shard
     }
 
-    pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
-        self.reading.cancel(line);
-        self.writing.cancel(line);
+    pub fn cancel(&mut self, context: &mut CallContext<'_, '_>) {
+        self.reading.cancel(context);
+        self.writing.cancel(context);
     }
 
     fn record_failure(&mut self, node: Primary, reply: Option<Vec<u8>>) {
@@ -143,19 +143,19 @@ impl Exchange {
         self.reading.is_empty() && self.writing.is_empty()
     }
 
-    fn read(&mut self, line: &mut Line<'_, '_>) {
+    fn read(&mut self, context: &mut CallContext<'_, '_>) {
         let words = page_unless(&self.merger.common, self.merger.after());
         for node in &self.nodes {
-            self.reading.send(line, node.peer, &words, REPLY_MS, *node);
+            self.reading.send(context, node.peer, &words, REPLY_MS, *node);
         }
     }
 
-    fn correct(&mut self, line: &mut Line<'_, '_>) {
+    fn correct(&mut self, context: &mut CallContext<'_, '_>) {
         self.nodes = self.pages.iter().map(|(node, _)| *node).collect();
         self.has_source = self.nodes.iter().any(|node| node.has_slots);
         for (node, missing) in self.merger.take(std::mem::take(&mut self.pages), |node| node.has_slots) {
             self.writing.send(
-                line,
+                context,
                 node.peer,
                 &merge_words(missing.iter().map(Arc::as_ref), false),
                 REPLY_MS,

@@ -19,11 +19,11 @@ pub use messages::{Coverage, PURGED, UNFINISHED, read_question, take_subject};
 pub use orphans::ENDED_SEARCHERS_MAX;
 pub(super) use orphans::Orphans;
 
-use super::calls::{Calls, Line, is_passing};
+use super::calls::{CallContext, Calls, is_passing};
 use super::carrier::failover_ms;
 use super::links::Owner;
 use super::{Tools, error_reply};
-use crate::forwarding::Order;
+use crate::forwarding::CrossShardOrder;
 use crate::surroundings::{Base, Below};
 use exchange::{Exchange, primaries, records_in};
 use messages::Ask;
@@ -150,7 +150,7 @@ pub fn needs_all_shards(base: &dyn Base, command: &Command) -> bool {
 }
 
 impl Search {
-    pub fn new(below: &Below<'_>, owner: Owner, order: &Order) -> Option<Self> {
+    pub fn new(below: &Below<'_>, owner: Owner, order: &CrossShardOrder) -> Option<Self> {
         let (role, &Session { database, is_resp3, .. }) =
             (Role::of(order.requests[0].0)?, order.session(below.base)?);
         let (began_at, retries) = (below.now.monotonic, Retries::default());
@@ -180,13 +180,20 @@ impl Search {
     }
 
     /// Returns the reply for the client at the end.
-    pub fn advance(&mut self, below: &mut Below<'_>, tools: &mut Tools, order: &Order) -> Option<Vec<u8>> {
-        let line = &mut Line { below, links: &mut tools.links, owner: self.owner, database: self.database };
+    pub fn advance(
+        &mut self,
+        below: &mut Below<'_>,
+        tools: &mut Tools,
+        order: &CrossShardOrder,
+    ) -> Option<Vec<u8>> {
+        let context =
+            &mut CallContext { below, links: &mut tools.links, owner: self.owner, database: self.database };
         loop {
-            let admitted = self.follow_long_query(line.below, &tools.orphans, order);
-            let failure = match admitted.map_err(Failure::from).and_then(|()| self.has_waited(line, order)) {
+            let admitted = self.follow_long_query(context.below, &tools.orphans, order);
+            let failure = match admitted.map_err(Failure::from).and_then(|()| self.has_waited(context, order))
+            {
                 Ok(false) => return None,
-                Ok(true) => match self.next_phase(line, order) {
+                Ok(true) => match self.next_phase(context, order) {
                     Ok(Phase::Ended(reply)) => return Some(reply),
                     Ok(phase) => {
                         self.phase = phase;
@@ -197,8 +204,8 @@ impl Search {
                 Err(failure) => failure,
             };
             match &mut std::mem::replace(&mut self.phase, Phase::Pausing) {
-                Phase::Asking(shards, _) | Phase::Purging(shards, _) => shards.sweep.cancel(line),
-                Phase::Exchanging(exchange) => exchange.cancel(line),
+                Phase::Asking(shards, _) | Phase::Purging(shards, _) => shards.sweep.cancel(context),
+                Phase::Exchanging(exchange) => exchange.cancel(context),
                 _ => {}
             }
             if let Failure::Reply(reply) = failure {
@@ -208,7 +215,12 @@ impl Search {
     }
 
     /// Keeps a TEMPORARY index alive, and asks for a permit if the client has closed its side.
-    fn follow_long_query(&mut self, below: &mut Below<'_>, orphans: &Orphans, order: &Order) -> Outcome {
+    fn follow_long_query(
+        &mut self,
+        below: &mut Below<'_>,
+        orphans: &Orphans,
+        order: &CrossShardOrder,
+    ) -> Outcome {
         if !matches!(self.phase, Phase::Asking(..))
             || below.now.monotonic.ms_since(self.began_at) <= SHORT_QUERY_MS
         {
@@ -223,59 +235,69 @@ impl Search {
     }
 
     /// Takes replies. Returns true at the end of the phase.
-    fn has_waited(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<bool, Failure> {
+    fn has_waited(
+        &mut self,
+        context: &mut CallContext<'_, '_>,
+        order: &CrossShardOrder,
+    ) -> Result<bool, Failure> {
         match &mut self.phase {
             // A change that has begun continues without its client.
-            Phase::Purging(shards, _) => shards.advance(line),
-            Phase::Spreading(exchange, _) => Ok(exchange.advance(line)),
-            Phase::Changing(calls, _) => match calls.next(line) {
-                Some(((), reply)) => self.spread(line, &reply.ok_or(UNKNOWN)?),
+            Phase::Purging(shards, _) => shards.advance(context),
+            Phase::Spreading(exchange, _) => Ok(exchange.advance(context)),
+            Phase::Changing(calls, _) => match calls.next(context) {
+                Some(((), reply)) => self.spread(context, &reply.ok_or(UNKNOWN)?),
                 None => Ok(false),
             },
-            _ if order.session(line.below.base).is_none() => Err(Failure::Reply(Vec::new())),
+            _ if order.session(context.below.base).is_none() => Err(Failure::Reply(Vec::new())),
             Phase::New | Phase::Ended(_) => Ok(true),
-            Phase::Pausing => Ok(self.retries.is_due(line.below.now.monotonic, failover_ms(line.below))?),
-            Phase::Exchanging(exchange) => Ok(exchange.advance(line)),
-            Phase::Asking(shards, _) => shards.advance(line).inspect(|_| {
+            Phase::Pausing => {
+                Ok(self.retries.is_due(context.below.now.monotonic, failover_ms(context.below))?)
+            }
+            Phase::Exchanging(exchange) => Ok(exchange.advance(context)),
+            Phase::Asking(shards, _) => shards.advance(context).inspect(|_| {
                 self.memory.raise_to(shards.answers.iter().map(|answer| block_bytes(answer.len())).sum());
             }),
             Phase::Joining(pending) => Ok(pending.is_ready()),
         }
     }
 
-    fn next_phase(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<Phase, ErrorReply> {
+    fn next_phase(
+        &mut self,
+        context: &mut CallContext<'_, '_>,
+        order: &CrossShardOrder,
+    ) -> Result<Phase, ErrorReply> {
         Ok(match std::mem::replace(&mut self.phase, Phase::Pausing) {
             // Only an exchange shows whether an error is final.
             Phase::New if !needs_exchange(self.role) => {
-                let catalogue = DatabaseIndexes::catalogue_of(line.below.keys().database(self.database));
-                self.read(line.below, order, &catalogue).unwrap_or(Phase::Pausing)
+                let catalogue = DatabaseIndexes::catalogue_of(context.below.keys().database(self.database));
+                self.read(context.below, order, &catalogue).unwrap_or(Phase::Pausing)
             }
             Phase::New | Phase::Changing(..) => Phase::Pausing,
             Phase::Pausing if matches!(self.role, Role::Change) => {
-                Phase::Exchanging(Exchange::before_change(line, &primaries(line.below.base)))
+                Phase::Exchanging(Exchange::before_change(context, &primaries(context.below.base)))
             }
-            Phase::Pausing => Phase::Exchanging(Exchange::begin(line, &primaries(line.below.base))),
+            Phase::Pausing => Phase::Exchanging(Exchange::begin(context, &primaries(context.below.base))),
             Phase::Exchanging(mut exchange) => {
                 self.retries.refusal = exchange.refusal.take();
                 match (self.role, &self.retries.refusal) {
                     (Role::Change, Some(refusal)) if !is_passing(refusal) => return Err(refusal_of(refusal)),
                     _ if !exchange.has_source => Phase::Pausing,
                     (Role::Change, _) if exchange.lacks_shard => Phase::Pausing,
-                    (Role::Change, _) => self.begin_change(line, order, exchange)?,
-                    _ => self.read(line.below, order, &exchange.take_catalogue())?,
+                    (Role::Change, _) => self.begin_change(context, order, exchange)?,
+                    _ => self.read(context.below, order, &exchange.take_catalogue())?,
                 }
             }
             Phase::Asking(shards, mut plan) => {
                 if shards.sweep.gather.has_gap() {
                     plan.warn("A shard has not answered, so the result is partial");
                 }
-                self.join(line.below, plan, Some(shards.answers))
+                self.join(context.below, plan, Some(shards.answers))
             }
             Phase::Joining(pending) => match pending.take().ok_or(STRANGE_REPLY)? {
-                Joined::Unfinished(plan) => self.ask(line.below, order, plan),
+                Joined::Unfinished(plan) => self.ask(context.below, order, plan),
                 Joined::Reply(reply) => Phase::Ended(reply),
             },
-            Phase::Purging(_, exchange) => ask_leader(line, order, exchange, Some(self.digest)),
+            Phase::Purging(_, exchange) => ask_leader(context, order, exchange, Some(self.digest)),
             Phase::Spreading(_, reply) | Phase::Ended(reply) => Phase::Ended(reply),
         })
     }
@@ -284,7 +306,7 @@ impl Search {
     fn read(
         &mut self,
         below: &mut Below<'_>,
-        order: &Order,
+        order: &CrossShardOrder,
         catalogue: &Catalogue,
     ) -> Result<Phase, ErrorReply> {
         let (command, request) = checked_request(below.base, order, catalogue)?;
@@ -305,7 +327,7 @@ impl Search {
         Ok(self.ask(below, order, Box::new(plan)))
     }
 
-    fn ask(&self, below: &mut Below<'_>, order: &Order, plan: Box<Plan>) -> Phase {
+    fn ask(&self, below: &mut Below<'_>, order: &CrossShardOrder, plan: Box<Plan>) -> Phase {
         let Some(question) = plan.question() else { return self.join(below, plan, None) };
         let ask = Ask {
             timeout_ms: plan.timeout_ms(),
@@ -357,18 +379,18 @@ impl Search {
 
     fn begin_change(
         &mut self,
-        line: &mut Line<'_, '_>,
-        order: &Order,
+        context: &mut CallContext<'_, '_>,
+        order: &CrossShardOrder,
         mut exchange: Exchange,
     ) -> Result<Phase, ErrorReply> {
         let catalogue = exchange.take_catalogue();
-        let (command, request) = checked_request(line.below.base, order, &catalogue)?;
+        let (command, request) = checked_request(context.below.base, order, &catalogue)?;
         let digest = catalogue.subject(request.argument(1)).map_or(0, |(_, digest)| digest);
         if ![0, digest].contains(&self.digest) {
             return Err(OTHER_INDEX);
         }
         if !catalogue.purges(command.id, Arguments::of(command, request)) {
-            return Ok(ask_leader(line, order, exchange, None));
+            return Ok(ask_leader(context, order, exchange, None));
         }
         self.digest = digest;
         let head = messages::head(request.argument(1), digest, None);
@@ -376,13 +398,13 @@ impl Search {
     }
 
     /// Takes the reply to CHANGE. Returns true if no node needs its records.
-    fn spread(&mut self, line: &mut Line<'_, '_>, reply: &[u8]) -> Result<bool, Failure> {
+    fn spread(&mut self, context: &mut CallContext<'_, '_>, reply: &[u8]) -> Result<bool, Failure> {
         let phase = std::mem::replace(&mut self.phase, Phase::Pausing);
         let failure = || if is_passing(reply) { Failure::OtherDefinition } else { Failure::of_shard(reply) };
         let Phase::Changing(_, mut exchange) = phase else { return Err(failure()) };
         let [own, records] = elements(reply).unwrap_or_default()[..] else { return Err(failure()) };
-        exchange.spread(line, &records_in(records).ok_or(STRANGE_REPLY)?);
-        let has_ended = exchange.advance(line);
+        exchange.spread(context, &records_in(records).ok_or(STRANGE_REPLY)?);
+        let has_ended = exchange.advance(context);
         self.phase = Phase::Spreading(exchange, own.to_vec());
         Ok(has_ended)
     }
@@ -411,14 +433,19 @@ fn needs_exchange(role: Role) -> bool {
     )
 }
 
-fn index_of(order: &Order) -> &[u8] {
+fn index_of(order: &CrossShardOrder) -> &[u8] {
     let (command, words) = &order.requests[0];
     Arguments::of(command, words.request()).peek().unwrap_or_default()
 }
 
 /// `purged` is the digest of the index whose documents were deleted.
-fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange, purged: Option<u64>) -> Phase {
-    let view = line.below.view().map(|view| &**view);
+fn ask_leader(
+    context: &mut CallContext<'_, '_>,
+    order: &CrossShardOrder,
+    exchange: Exchange,
+    purged: Option<u64>,
+) -> Phase {
+    let view = context.below.view().map(|view| &**view);
     let Some(leader) = (0..SLOT_COUNT).find_map(|slot| super::owner_of(view, slot)) else {
         return Phase::Pausing;
     };
@@ -427,10 +454,10 @@ fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange, purged
         [shard::COMMAND, b"CHANGE", command.name.as_bytes()].into_iter().chain(request.iter().skip(1));
     let mut calls = Calls::new();
     calls.send(
-        line,
+        context,
         leader,
         &Vec::from_iter(words.map(Vec::from).chain(purged.map(messages::number))),
-        failover_ms(line.below),
+        failover_ms(context.below),
         (),
     );
     Phase::Changing(calls, exchange)
@@ -438,7 +465,7 @@ fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange, purged
 
 fn checked_request<'a>(
     base: &dyn Base,
-    order: &'a Order,
+    order: &'a CrossShardOrder,
     catalogue: &Catalogue,
 ) -> Result<(&'static Command, Request<'a>), ErrorReply> {
     let (command, request) = (order.requests[0].0, order.requests[0].1.request());

@@ -6,7 +6,7 @@
 
 use super::messages::{Coverage, OTHER_DEFINITION, UNFINISHED};
 use super::{Failure, STRANGE_REPLY};
-use crate::spanning::calls::{DAY_MS, Line, is_passing};
+use crate::spanning::calls::{CallContext, DAY_MS, is_passing};
 use crate::spanning::carrier::failover_ms;
 use crate::spanning::error_reply;
 use crate::spanning::sweep::{Assignment, Share, Sweep};
@@ -30,29 +30,34 @@ impl ShardAnswers {
     }
 
     /// Returns true at the end.
-    pub fn advance(&mut self, line: &mut Line<'_, '_>) -> Result<bool, Failure> {
-        while let Some((assignment, reply)) = self.sweep.next_reply(line, is_temporary) {
-            self.take(line, assignment, &reply)?;
+    pub fn advance(&mut self, context: &mut CallContext<'_, '_>) -> Result<bool, Failure> {
+        while let Some((assignment, reply)) = self.sweep.next_reply(context, is_temporary) {
+            self.take(context, assignment, &reply)?;
         }
-        for mut assignment in self.sweep.take_due(line)? {
+        for mut assignment in self.sweep.take_due(context)? {
             // The node owns these slots, even if an earlier request has looked for them at the target of a move.
             assignment.share.is_arriving = false;
-            self.ask(line, assignment);
+            self.ask(context, assignment);
         }
-        Ok(self.sweep.has_ended(line)?)
+        Ok(self.sweep.has_ended(context)?)
     }
 
     /// The node can wait for the initial indexing, then for its thread, and then compute.
-    fn ask(&mut self, line: &mut Line<'_, '_>, assignment: Assignment) {
-        let limit_ms = 2 * bounded_ms(line.below.config().search_timeout_ms)
+    fn ask(&mut self, context: &mut CallContext<'_, '_>, assignment: Assignment) {
+        let limit_ms = 2 * bounded_ms(context.below.config().search_timeout_ms)
             + self.timeout_ms.map_or(DAY_MS, bounded_ms)
-            + failover_ms(line.below);
+            + failover_ms(context.below);
         let words = assignment.share.words(&self.head);
-        let link = line.links.take(line.below, assignment.peer);
-        self.sweep.send(line, link, assignment, &words, limit_ms);
+        let link = context.links.take(context.below, assignment.peer);
+        self.sweep.send(context, link, assignment, &words, limit_ms);
     }
 
-    fn take(&mut self, line: &mut Line<'_, '_>, assignment: Assignment, reply: &[u8]) -> Result<(), Failure> {
+    fn take(
+        &mut self,
+        context: &mut CallContext<'_, '_>,
+        assignment: Assignment,
+        reply: &[u8],
+    ) -> Result<(), Failure> {
         if reply == error_reply(&OTHER_DEFINITION) {
             return Err(Failure::OtherDefinition);
         }
@@ -62,7 +67,7 @@ impl ShardAnswers {
         }
         if answer == UNFINISHED {
             self.sweep.gather.record_progress();
-            self.ask(line, assignment);
+            self.ask(context, assignment);
             return Ok(());
         }
         if !coverage.slots.is_empty() {
@@ -77,7 +82,7 @@ impl ShardAnswers {
             if share.is_arriving {
                 self.sweep.gather.want(moved);
             } else {
-                self.ask(line, Assignment { peer: target, share: moved });
+                self.ask(context, Assignment { peer: target, share: moved });
             }
         }
         let slots = share.slots.minus(&coverage.slots);

@@ -1,6 +1,6 @@
 //! Reports the use of TEMPORARY indexes to the owner of the first slot, which drops the idle ones.
 
-use crate::spanning::calls::{Calls, Line};
+use crate::spanning::calls::{CallContext, Calls};
 use crate::spanning::links::{Links, Owner};
 use crate::spanning::{myself, owner_of};
 use crate::surroundings::Below;
@@ -18,24 +18,24 @@ pub(super) struct Touches {
 
 impl Touches {
     pub fn tick(&mut self, below: &mut Below<'_>, links: &mut Links) {
-        let line = &mut Line { below, links, owner: Owner::Catalogues, database: 0 };
-        while self.calls.next(line).is_some() {}
-        let leader = owner_of(line.below.view().map(AsRef::as_ref), 0)
-            .filter(|leader| Some(*leader) != myself(line.below.base));
+        let context = &mut CallContext { below, links, owner: Owner::Catalogues, database: 0 };
+        while self.calls.next(context).is_some() {}
+        let leader = owner_of(context.below.view().map(AsRef::as_ref), 0)
+            .filter(|leader| Some(*leader) != myself(context.below.base));
         let Some(leader) = leader else { return };
         if !self.calls.is_empty() {
             return;
         }
-        let since = std::mem::replace(&mut self.reported_at, line.below.now.monotonic);
-        for database in line.below.keys().indexed().to_vec() {
-            let indexes = DatabaseIndexes::of(line.below.keys().database(database));
+        let since = std::mem::replace(&mut self.reported_at, context.below.now.monotonic);
+        for database in context.below.keys().indexed().to_vec() {
+            let indexes = DatabaseIndexes::of(context.below.keys().database(database));
             let names = Vec::from_iter(
                 indexes.into_iter().flat_map(|own| own.temporaries_used_since(since)).cloned(),
             );
             if !names.is_empty() {
-                line.database = database;
+                context.database = database;
                 self.calls.send(
-                    line,
+                    context,
                     leader,
                     &[vec![COMMAND.into(), b"TOUCH".into()], names].concat(),
                     REPLY_MS,

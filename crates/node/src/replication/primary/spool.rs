@@ -47,13 +47,14 @@ struct File {
     first: u64,
     stored: u64,
     ordered: u64,
-    orders: VecDeque<Order>,
+    operations: VecDeque<SpoolOperation>,
     /// A write has failed. The stored bytes can still be read.
     has_failed: bool,
 }
 
+/// A read or a write of the file that the shell has not finished yet.
 #[derive(Clone, Copy, Debug)]
-struct Order {
+struct SpoolOperation {
     /// The replica of a read. `None` for a write.
     reader: Option<Handle>,
     offset: u64,
@@ -68,8 +69,8 @@ impl StreamSpool {
 
     /// The memory of the pieces on their way.
     pub fn memory_bytes(&self) -> u64 {
-        let orders = self.file.iter().flat_map(|file| &file.orders);
-        orders.map(|order| shoal_protocol::block_bytes(order.count as usize) as u64).sum()
+        let operations = self.file.iter().flat_map(|file| &file.operations);
+        operations.map(|order| shoal_protocol::block_bytes(order.count as usize) as u64).sum()
     }
 
     /// The first offset from this one on that is not in the file.
@@ -82,7 +83,7 @@ impl StreamSpool {
         self.file.as_ref().is_some_and(|file| file.next_read(base, replicas).is_some())
     }
 
-    /// Takes the answers of the shell, and gives it new orders. The stream before `until` may go to disk.
+    /// Takes the answers of the shell, and starts new operations. The stream before `until` may go to disk.
     pub(super) fn work(&mut self, below: &mut Below<'_>, replicas: &mut ReplicaTable, until: u64) {
         let is_allowed = below.config().maxmemory_extra_spool;
         if self.file.is_none() {
@@ -109,7 +110,7 @@ impl StreamSpool {
             let read =
                 SpoolOrder::Read { position: file.position_of(order.offset), count: order.count as usize };
             below.host.spool().order(read);
-            file.orders.push_back(order);
+            file.operations.push_back(order);
         }
         if is_allowed {
             file.write(below, until);
@@ -139,7 +140,7 @@ impl File {
             first,
             stored: first,
             ordered: first,
-            orders: VecDeque::new(),
+            operations: VecDeque::new(),
             has_failed: false,
         }
     }
@@ -156,7 +157,7 @@ impl File {
     fn write(&mut self, below: &mut Below<'_>, until: u64) {
         let until = until.min(self.first.saturating_add(self.capacity_bytes));
         while !self.has_failed
-            && self.orders.iter().filter(|order| order.reader.is_none()).count() < WRITES_MAX
+            && self.operations.iter().filter(|order| order.reader.is_none()).count() < WRITES_MAX
         {
             let (offset, count) = (self.ordered, self.piece_at(self.ordered, until));
             // Few large writes are cheaper, and the stream is only freed in blocks.
@@ -173,20 +174,20 @@ impl File {
                 return;
             }
             below.host.spool().order(SpoolOrder::Write { position: self.position_of(offset), bytes });
-            self.orders.push_back(Order { reader: None, offset, count });
+            self.operations.push_back(SpoolOperation { reader: None, offset, count });
             self.ordered += count;
         }
     }
 
-    fn next_read(&self, base: &Base, replicas: &ReplicaTable) -> Option<Order> {
+    fn next_read(&self, base: &Base, replicas: &ReplicaTable) -> Option<SpoolOperation> {
         let kept_from = base.stream().bytes().kept_from();
         replicas.online().iter().find_map(|&handle| {
             let is_in_file = |offset: &u64| (self.first..self.stored.min(kept_from)).contains(offset);
             let offset = replicas.stream_position(handle).filter(is_in_file)?;
             let session = base.session(handle).filter(|session| session.close == Close::No)?;
             let is_ready = session.output.len() as u64 <= 2 * self.piece_bytes
-                && self.orders.iter().all(|order| order.reader != Some(handle));
-            is_ready.then(|| Order {
+                && self.operations.iter().all(|order| order.reader != Some(handle));
+            is_ready.then(|| SpoolOperation {
                 reader: Some(handle),
                 offset,
                 count: self.piece_at(offset, self.stored),
@@ -197,10 +198,10 @@ impl File {
     /// Returns the reason of the first failed write.
     fn take_answers(&mut self, below: &mut Below<'_>, replicas: &mut ReplicaTable) -> Option<String> {
         let mut failure = None;
-        while let Some(&Order { reader, offset, count }) = self.orders.front()
+        while let Some(&SpoolOperation { reader, offset, count }) = self.operations.front()
             && let Some(answer) = below.host.spool().next_answer()
         {
-            self.orders.pop_front();
+            self.operations.pop_front();
             match (reader, answer) {
                 (None, _) if self.has_failed => {}
                 (None, Ok(_)) => {
