@@ -57,7 +57,8 @@ pub(crate) type NodeHandler = for<'a, 'q> fn(&'a mut NodeContext<'_>, Arguments<
 impl NodeContext<'_> {
     /// Runs a function on the keyspace, with the same context as data commands.
     pub(crate) fn with_store<R>(&mut self, run: impl FnOnce(&mut KeyContext<'_, '_>) -> R) -> R {
-        let (access, database) = (self.node.base.access(self.session, true), self.session.database);
+        let access = self.node.base.access(self.session, true);
+        let database = self.session.database;
         self.node.base.with_keys(self.now, database, &mut self.session.reply(), access, run)
     }
 

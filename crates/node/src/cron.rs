@@ -57,7 +57,8 @@ impl Cron {
         if now >= self.next_sample_at {
             self.next_sample_at = now.plus_ms(SAMPLE_INTERVAL_MS);
             let stats = below.stats_mut();
-            let (input, output) = (stats.replication_input_bytes, stats.replication_output_bytes);
+            let input = stats.replication_input_bytes;
+            let output = stats.replication_output_bytes;
             stats.replication_input_rate.sample(input, now.as_ms());
             stats.replication_output_rate.sample(output, now.as_ms());
             below.core_mut().stats.sample(now.as_ms(), input, output);
@@ -81,7 +82,8 @@ mod tests {
 
     #[test]
     fn the_peak_of_memory_is_sampled_once_per_second() {
-        let (mut ground, mut cron) = (Ground::new(""), super::Cron::default());
+        let mut ground = Ground::new("");
+        let mut cron = super::Cron::default();
         for used_bytes in [5, 900, 30] {
             ground.host.facts.used_memory_bytes = used_bytes;
             cron.sample(&mut ground.below(), &mut Eviction::default());

@@ -133,7 +133,9 @@ impl Ranking {
                 weakest.credit -= credit;
             } else {
                 key[..key.len().min(KEY_MAX_BYTES)].clone_into(&mut weakest.key);
-                (weakest.hash, weakest.sum, weakest.credit) = (Some(hash), amount, credit - weakest.credit);
+                weakest.hash = Some(hash);
+                weakest.sum = amount;
+                weakest.credit = credit - weakest.credit;
             }
         }
     }
@@ -152,7 +154,8 @@ mod tests {
 
     #[test]
     fn a_key_that_becomes_hot_late_is_found_among_many_others() {
-        let (mut ranking, hasher) = (Ranking::default(), Hasher::new(1, 2));
+        let mut ranking = Ranking::default();
+        let hasher = Hasher::new(1, 2);
         let mut add = |key: &str| ranking.add(hasher.hash(key.as_bytes()), key.as_bytes(), 10);
         for number in 0..200_000 {
             add(&format!("cold:{}", number % 50_000));

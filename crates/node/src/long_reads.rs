@@ -83,8 +83,10 @@ impl Running {
     }
 
     fn step(&mut self, below: &mut Below<'_>, output: &mut OutputBuffer) -> Progress {
-        let (began_us, before_bytes) = (below.host.stopwatch_us(), output.len());
-        let (mut reply, slice_bytes) = (Reply::new(output, self.is_resp3), slice_bytes(below));
+        let began_us = below.host.stopwatch_us();
+        let before_bytes = output.len();
+        let mut reply = Reply::new(output, self.is_resp3);
+        let slice_bytes = slice_bytes(below);
         let progress = self.read.step(below.keys(), (self.command, &self.request), &mut reply, slice_bytes);
         if let (_, Some(code)) = reply.errors() {
             below.core_mut().stats.count_error(code);
@@ -100,7 +102,8 @@ impl Running {
 
     /// Records the command with its whole cost, and frees its views.
     fn end(self, below: &mut Below<'_>, session: &Session) {
-        let (core, request) = (below.base.core_mut(), self.request.as_request());
+        let core = below.base.core_mut();
+        let request = self.request.as_request();
         core.stats.command(self.command.id).duration_us += self.later_us;
         core.stats.command_us += self.later_us;
         core.record_if_slow(below.now, session, (self.command, &request), self.first_us + self.later_us);

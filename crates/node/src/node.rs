@@ -106,7 +106,8 @@ impl Node {
             return;
         }
         let housekeeping = self.housekeeping();
-        let (primary, migrations) = (&mut self.replication.primary, &mut self.cluster.migrations);
+        let primary = &mut self.replication.primary;
+        let migrations = &mut self.cluster.migrations;
         let below = &mut self.base.below(now, host);
         let backlogs = Backlogs {
             replica_bytes: primary.backlog.lag_bytes(below, &primary.replicas),

@@ -22,7 +22,8 @@ pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut R
         reader.look_ahead(PREFETCHED_REQUESTS);
         let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
         let requests = look_ahead(session, reader, &mut requests);
-        let (database, last) = (session.database, session.last_command);
+        let database = session.database;
+        let last = session.last_command;
         prefetch_and_count(base, database, last, requests);
     }
 }

@@ -42,7 +42,9 @@ impl Requests {
     /// Starts the batch of a client, or ends the batch. The next request does not directly follow the previous one.
     #[inline]
     pub fn set_batch(&mut self, client: Option<Handle>) {
-        (self.client, self.path, self.stopwatch_us) = (client, Path::Full, None);
+        self.client = client;
+        self.path = Path::Full;
+        self.stopwatch_us = None;
     }
 
     /// The client whose batch is running.
@@ -55,7 +57,8 @@ impl Requests {
     }
 
     pub fn set_path(&mut self, core: &ClientCore, path: Path) {
-        (self.path, self.recorded_from_us) = (path, core.recorded_from_us());
+        self.path = path;
+        self.recorded_from_us = core.recorded_from_us();
         self.recorded_from_bytes =
             LogKind::LargeRequest.threshold(&core.config).min(LogKind::LargeReply.threshold(&core.config));
     }

@@ -122,7 +122,8 @@ impl Shutdown {
         };
         // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
         below.begin_pause(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
-        let (clients, aof_deadline) = (client.into_iter().collect(), below.now.monotonic.plus_ms(timeout_ms));
+        let clients = client.into_iter().collect();
+        let aof_deadline = below.now.monotonic.plus_ms(timeout_ms);
         let recall_deadline = below.now.monotonic.plus_ms(RECALL_MS);
         self.pending = Some(PendingShutdown {
             request,
@@ -299,9 +300,10 @@ mod tests {
     fn a_shutdown_without_replicas_saves_and_ends_the_process() {
         let mut ground = Ground::new("save 60 1");
         let below = &mut ground.below();
-        let (mut persistence, mut replication) =
-            (Persistence::new(below, below.now), Replication::new(below.base, below.now.monotonic));
-        let (request, cluster) = (ShutdownRequest::default(), &mut ClusterState::default());
+        let mut persistence = Persistence::new(below, below.now);
+        let mut replication = Replication::new(below.base, below.now.monotonic);
+        let request = ShutdownRequest::default();
+        let cluster = &mut ClusterState::default();
         below.dataset_mut().count_changes(1);
         let progress =
             Shutdown::default().start(below, &mut persistence, &mut replication, cluster, request, None);

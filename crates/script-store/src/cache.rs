@@ -40,7 +40,8 @@ pub fn parse_digest(text: &[u8]) -> Option<Digest> {
     let mut digest = Digest::default();
     let mut seen = 0;
     for (byte, [high, low]) in digest.iter_mut().zip(digits.as_chunks().0) {
-        let (high, low) = (VALUES[usize::from(*high)], VALUES[usize::from(*low)]);
+        let high = VALUES[usize::from(*high)];
+        let low = VALUES[usize::from(*low)];
         seen |= high | low;
         *byte = high << 4 | low;
     }

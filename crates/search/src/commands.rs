@@ -55,8 +55,8 @@ by_role! {
 }
 
 fn run(context: &mut KeyContext<'_, '_>, id: CommandId, arguments: Arguments<'_>) -> Outcome {
-    let (catalogue, name) =
-        (DatabaseIndexes::catalogue_of(context.database()), arguments.peek().unwrap_or_default());
+    let catalogue = DatabaseIndexes::catalogue_of(context.database());
+    let name = arguments.peek().unwrap_or_default();
     match Role::of(id.row()) {
         Some(Role::Query(kind)) => {
             let cursors =

@@ -51,7 +51,8 @@ pub fn cursor_prefixes(
 }
 
 pub(crate) fn read(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let ((cursors, catalogue), now_ms) = (find(context), context.now.unix_ms());
+    let (cursors, catalogue) = find(context);
+    let now_ms = context.now.unix_ms();
     let Some(plan) = read_cursor(&cursors, &catalogue, arguments, context.now.monotonic, context.reply)?
     else {
         return Ok(());

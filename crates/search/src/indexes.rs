@@ -126,7 +126,8 @@ impl DatabaseIndexes {
         if keys.layout() == Layout::Single {
             catalogue.keep_deletions(0);
         }
-        let (mut dropped, mut budget) = (Vec::new(), Budget::of_ns(SLICE_NS));
+        let mut dropped = Vec::new();
+        let mut budget = Budget::of_ns(SLICE_NS);
         for name in
             records.iter().filter(|record| record.name.kind == Kind::Index).map(|record| &record.name.owner)
         {
@@ -340,6 +341,7 @@ impl FrozenIndexes for Frozen {
 
 fn as_garbage(indexes: Vec<LiveIndex>) -> Removed {
     let sum = |measure: fn(&Index) -> usize| indexes.iter().map(|live| measure(live.index())).sum();
-    let (effort, size_bytes) = (sum(Index::len), sum(Index::size_bytes));
+    let effort = sum(Index::len);
+    let size_bytes = sum(Index::size_bytes);
     Removed::new(indexes, effort, size_bytes)
 }

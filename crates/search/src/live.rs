@@ -209,7 +209,8 @@ impl LiveIndex {
         // Other queries have waited for most of this work, but FT.INFO does not wait.
         let work_ns = if question.is_some_and(Question::reads_documents) { usize::MAX } else { SLICE_NS };
         _ = self.refresh_due(keys, now, &mut Budget::of_ns(work_ns));
-        (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
+        self.uses += 1;
+        self.used_at = now.monotonic;
         let share = |scan: Scan| (scan.position.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
         let reads = |first| question.is_none_or(|question| question.reads_fields_from(first));
         let scanned = match self.scan {

@@ -27,7 +27,8 @@ pub fn delete_slice(
     name: &[u8],
     is_meant: impl Fn(&[u8]) -> bool,
 ) -> Result<bool, ErrorReply> {
-    let (now, database) = (context.now, context.database_index);
+    let now = context.now;
+    let database = context.database_index;
     let (doomed, is_last) =
         context.keyspace.with_indexes(database, |indexes: &mut DatabaseIndexes, indexing, keys| {
             indexes.catch_up_within(indexing, keys, now, 0);
@@ -60,7 +61,8 @@ fn next_slice(
         return (Vec::new(), false);
     }
     live.continue_scan(keys, now, budget);
-    let (count, mut next) = (SLICE_KEYS + live.purge.slices / SLICES_PER_KEY, live.purge.next);
+    let count = SLICE_KEYS + live.purge.slices / SLICES_PER_KEY;
+    let mut next = live.purge.next;
     let found = live.index().keys_from(next).filter(|(_, key)| is_meant(key)).take(count);
     let doomed = Vec::from_iter(found.inspect(|(id, _)| next = id + 1).map(|(_, key)| key.to_vec()));
     live.purge.next = next;

@@ -123,16 +123,19 @@ impl Goal {
 
 /// Writes the reply, or leaves it to a long read. The catalogue has the definition of the index.
 pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope, goal: Goal) -> Outcome {
-    let (now, slice_bytes, reply) = (context.now, context.access.slice_bytes, &mut *context.reply);
-    let (room_bytes, account) =
-        (context.options.search.memory_max_bytes, context.keyspace.view_memory().clone());
+    let now = context.now;
+    let slice_bytes = context.access.slice_bytes;
+    let reply = &mut *context.reply;
+    let room_bytes = context.options.search.memory_max_bytes;
+    let account = context.keyspace.view_memory().clone();
     let rest = context.keyspace.with_indexes(
         context.database_index,
         |indexes: &mut DatabaseIndexes, indexing, keys| {
             indexes.catch_up(indexing, keys, now);
             let live = indexes.live_mut(name).expect("each definition has an index");
             let condition = live.prepare(keys, now, goal.question().as_ref());
-            let (mut run, index) = (Run::new(goal, scope, condition)?, live.index());
+            let mut run = Run::new(goal, scope, condition)?;
+            let index = live.index();
             if slice_bytes == 0 {
                 return run.finish_here(index, &Values(keys, None), reply).map(|()| None);
             }

@@ -93,7 +93,8 @@ impl Tentative<'_> {
             Vec::from_iter(self.records.iter().filter(|record| record.name.owner == *name).cloned());
         keys.with_indexes(self.database, |shared: &mut DatabaseIndexes, indexing, keys| {
             shared.catch_up(indexing, keys, self.now);
-            let (ground, age) = (self.ground(keys), if self.is_flushed { Age::Old } else { Age::New });
+            let ground = self.ground(keys);
+            let age = if self.is_flushed { Age::Old } else { Age::New };
             let indexes = if self.is_flushed {
                 &mut DatabaseIndexes::default()
             } else if changed.is_empty() && records.is_empty() {

@@ -63,7 +63,8 @@ fn an_index_follows_each_kind_of_change() {
 
 #[test]
 fn records_give_the_same_catalogue_in_any_order() {
-    let (mut fixture, mut history) = (fixture(Layout::PerSlot, "FT.CREATE old SCHEMA t TEXT"), Vec::new());
+    let mut fixture = fixture(Layout::PerSlot, "FT.CREATE old SCHEMA t TEXT");
+    let mut history = Vec::new();
     let lines = "FT.ALIASADD a old; FT.SYNUPDATE old g x y; FT.DICTADD d x y; FT.DROPINDEX a; _FT._CREATEIFNX new SCHEMA t TEXT; \
                  FT.ALIASADD a new; FT.SYNUPDATE a g z; FT.ALTER a SCHEMA ADD n NUMERIC; FT.DICTDEL d x";
     for line in lines.split("; ") {
@@ -71,8 +72,8 @@ fn records_give_the_same_catalogue_in_any_order() {
         run(&mut fixture, line);
         history.extend(DatabaseIndexes::catalogue_of(fixture.keyspace.database(0)).records().cloned());
     }
-    let (own, mut other) =
-        (DatabaseIndexes::catalogue_of(fixture.keyspace.database(0)), Catalogue::default());
+    let own = DatabaseIndexes::catalogue_of(fixture.keyspace.database(0));
+    let mut other = Catalogue::default();
     history.iter().rev().for_each(|record| _ = other.merge(record));
     assert_eq!(
         (own.digest(), own.subject(b"a").unwrap().1),
@@ -177,7 +178,8 @@ fn only_the_queries_that_read_a_new_field_wait_for_its_scan() {
     let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG old TEXT");
     (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x old y words z n 1")));
     run(&mut fixture, "FT.ALTER i SCHEMA ADD words TEXT n NUMERIC");
-    let (now, settings) = (fixture.now(), Settings::default());
+    let now = fixture.now();
+    let settings = Settings::default();
     for (rest, waits) in [
         ("*", false),
         ("@t:{words} RETURN 1 n", false),
@@ -206,7 +208,8 @@ fn many_indexes_share_their_scan() {
     (0..12_000).for_each(|n| run(&mut fixture, &format!("SET s{n} x")));
     (0..20).for_each(|n| run(&mut fixture, &format!("FT.CREATE i{n} PREFIX 2 d{n}: d{n}:1 SCHEMA t TAG")));
     assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 20);
-    let (now, mut instalments) = (fixture.now(), 0..8);
+    let now = fixture.now();
+    let mut instalments = 0..8;
     upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || instalments.next().is_some());
     assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 0);
     fixture.check("FT.SEARCH i7 * NOCONTENT", r#"[:1 "d7:1"]"#);
@@ -249,7 +252,8 @@ fn stored_graphs_are_not_data_while_they_load() {
     let mut fixture =
         fixture(Layout::Single, "FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE INT8 DIM 4 DISTANCE_METRIC L2");
     (0..300).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04}")));
-    let (now, mut loaded) = (fixture.now(), Loaded::default());
+    let now = fixture.now();
+    let mut loaded = Loaded::default();
     upkeep::catch_up(&mut (&mut fixture.keyspace).into(), now, true);
     upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || true);
     fixture
@@ -315,7 +319,8 @@ fn a_scan_does_not_wait_for_the_graph_of_another_database() {
     (0..12_000).for_each(|n| run(&mut fixture, &format!("SET s{n} x")));
     run(&mut fixture, "FT.CREATE j PREFIX 1 d SCHEMA t TAG");
     assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 1);
-    let (now, mut instalments) = (fixture.now(), 0..8);
+    let now = fixture.now();
+    let mut instalments = 0..8;
     upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || instalments.next().is_some());
     assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 0);
 }
@@ -362,7 +367,8 @@ fn build_beside(fixture: &mut Fixture, keys_percent: u64) -> u64 {
     for _ in 0..5000 {
         let room =
             Room { used_bytes: keys_percent * 10_000 + size_bytes(fixture), limit_bytes: 1_000_000, ..ROOM };
-        let (now, keys) = (fixture.now(), &mut (&mut fixture.keyspace).into());
+        let now = fixture.now();
+        let keys = &mut (&mut fixture.keyspace).into();
         upkeep::tick(keys, now, true);
         upkeep::work(keys, now, room, &mut || false);
     }
@@ -402,7 +408,8 @@ fn a_graph_that_does_not_fit_waits_for_memory_and_still_answers() {
     let first_bytes = build_beside(&mut fixture, 30);
     fixture.check("FT.SEARCH i * LIMIT 0 0", "[:3000]");
     assert!(first_bytes < 1_300_000 && upkeep::totals(&fixture.keyspace).linking == 1, "{first_bytes}");
-    let (now, keys) = (fixture.now(), &mut (&mut fixture.keyspace).into());
+    let now = fixture.now();
+    let keys = &mut (&mut fixture.keyspace).into();
     upkeep::tick(keys, now, true);
     upkeep::work(keys, now, ROOM, &mut || true);
     assert_eq!(upkeep::totals(&fixture.keyspace).linking, 0);

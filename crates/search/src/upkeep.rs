@@ -90,7 +90,8 @@ pub fn work(
     room: Room,
     may_continue: &mut dyn FnMut() -> bool,
 ) -> Vec<Vec<u8>> {
-    let (mut budget, mut paused) = (Budget::renewed_by(may_continue), Vec::new());
+    let mut budget = Budget::renewed_by(may_continue);
+    let mut paused = Vec::new();
     // The databases take turns in being the first. Each has two milliseconds, because its indexes take turns too.
     let count = keys.indexed().len();
     for place in (0..count).map(|step| (now.monotonic.as_ms() as usize / 2 + step) % count) {
@@ -182,7 +183,8 @@ pub fn drop_overdue(context: &mut KeyContext<'_, '_>) -> Vec<Vec<u8>> {
 
 /// Creates the indexes of a snapshot, after its keys. Returns the warnings.
 pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
-    let (mut warnings, mut databases) = (Vec::new(), BTreeMap::<usize, Vec<&Stored>>::new());
+    let mut warnings = Vec::new();
+    let mut databases = BTreeMap::<usize, Vec<&Stored>>::new();
     loaded.search.iter().for_each(|(number, stored)| databases.entry(*number).or_default().push(stored));
     for number in databases.split_off(&keys.database_count()).into_keys() {
         warnings.push(format!("The search indexes of database {number} were not loaded {MORE_DATABASES}"));
@@ -238,7 +240,8 @@ fn take_over(keys: &mut Keys<'_>, commands: Option<&[Vec<Vec<u8>>]>, now: Now) -
 }
 
 fn decide(database: &Database, request: &OwnedRequest, now: Now) -> Result<Vec<Record>, ErrorReply> {
-    let (request, catalogue) = (request.as_request(), DatabaseIndexes::catalogue_of(database));
+    let request = request.as_request();
+    let catalogue = DatabaseIndexes::catalogue_of(database);
     let command = Command::lookup(request.argument(0)).ok_or(errors::SYNTAX)?;
     Ok(Decision::new(&catalogue, command.id, Arguments::of(command, request), now.unix_us)?.records)
 }

@@ -204,7 +204,8 @@ impl<'a> Reader<'a> {
         let mut steps = Vec::with_capacity(self.rest.len() / 6);
         let mut list = RequestList::with_capacity(self.rest.len() / 2, self.rest.len() * 8);
         while !self.rest.is_empty() {
-            let (database, flags) = (self.number()?, u8::try_from(self.number()?).ok()?);
+            let database = self.number()?;
+            let flags = u8::try_from(self.number()?).ok()?;
             let count = self.number().filter(|count| (1..=self.rest.len()).contains(count))?;
             steps.push((
                 database,

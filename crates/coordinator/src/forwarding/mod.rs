@@ -149,7 +149,8 @@ impl Forwarding {
         self.looks.work(below, &mut self.upstream, &mut self.surveys);
         self.settle(below);
         self.end_confirmations(below);
-        let (upstream, mut resumed) = (&self.upstream, Vec::new());
+        let upstream = &self.upstream;
+        let mut resumed = Vec::new();
         self.relay.resume(
             below.core_mut(),
             upstream,

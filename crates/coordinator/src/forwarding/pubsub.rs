@@ -25,7 +25,8 @@ impl Forwarding {
         message: &[u8],
         holding: Option<u64>,
     ) {
-        let (number, message) = (self.surveys.new_number(), Question::of_message(channel, message));
+        let number = self.surveys.new_number();
+        let message = Question::of_message(channel, message);
         if holding.is_some() || self.has_held_messages() {
             self.held_messages.add(number, message, holding);
         } else {

@@ -92,7 +92,8 @@ impl Forwarding {
     ) -> Option<RequestStatus> {
         let is_own = below.view().filter(|view| self.peers.has_followed(view))?.owns(slot);
         let route = self.routes.find(command, &request).filter(|route| *route == Route::Keys)?;
-        let (now, is_read) = (below.now, command.flags.contains(Flags::READONLY));
+        let now = below.now;
+        let is_read = command.flags.contains(Flags::READONLY);
         self.context(below.base.core_mut()).is_clear_for(client).then_some(())?;
         let call = Call { now, client, command: Some(command), is_read, route, request, restriction: &[] };
         let status = match self.keep_order(below, &call, Some(slot), is_own) {
@@ -165,7 +166,8 @@ impl Forwarding {
 
     /// Counts the transaction of a client for the limit of all clients. Returns false if this client is disconnected.
     fn limit_transaction(&self, below: &mut Below<'_, impl Base + ?Sized>, client: Handle) -> bool {
-        let (core, bytes) = (below.base.core_mut(), self.relay.queued_bytes(client));
+        let core = below.base.core_mut();
+        let bytes = self.relay.queued_bytes(client);
         let session = core.clients.session_mut(client);
         if session.is_none_or(|session| std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes)
         {

@@ -84,7 +84,8 @@ impl Forwarding {
             request.received_bytes() <= REQUEST_MAX_BYTES && !self.upstream.clients().is_tracking(client);
         match (call.command.filter(is_for_data), slot, below.session(client)) {
             (Some(command), Some(slot), Some(session)) if is_suitable && self.pipelines.collects(client) => {
-                let (database, is_resp3) = (session.database, session.is_resp3);
+                let database = session.database;
+                let is_resp3 = session.is_resp3;
                 if !self.pipelines.reserve(client, request.received_bytes(), self.owes_replies(client)) {
                     return Some(self.context(below.core_mut()).pause(client, PauseCause::Replies));
                 }

@@ -283,10 +283,12 @@ impl Forwarding {
         reply: &[u8],
         read_keys: &[Vec<u8>],
     ) {
-        let (client, now) = (order.client, below.now);
+        let client = order.client;
+        let now = below.now;
         let Some(session) = order.session(below.base) else { return };
         let Origin::Client(expected) = &order.origin else { return };
-        let (database, is_resp3) = (session.database, session.is_resp3);
+        let database = session.database;
+        let is_resp3 = session.is_resp3;
         self.upstream.answer(below.core_mut(), expected, Answer::Reply(reply));
         below.core_mut().record_client_memory(client);
         if is_resp3 && !read_keys.is_empty() {

@@ -70,7 +70,8 @@ impl<T> Calls<T> {
 
     /// The next request that has ended. It lacks a reply if its node has failed, or is late.
     pub fn next(&mut self, context: &mut CallContext<'_, '_>) -> Option<(T, Option<Vec<u8>>)> {
-        let (now, mut index) = (context.below.now.monotonic, 0);
+        let now = context.below.now.monotonic;
+        let mut index = 0;
         while let Some(call) = self.0.get_mut(index) {
             let node = context.below.view().and_then(|view| view.node_by_name(&call.peer.0));
             match context.links.receive(call.link, context.owner) {

@@ -113,7 +113,8 @@ impl Errand {
         tools: &mut Tools,
         orders: &[CrossShardOrder],
     ) -> Option<Ending> {
-        let (owner, now) = (self.owner, node.below().now.monotonic);
+        let owner = self.owner;
+        let now = node.below().now.monotonic;
         let is_late = self.wake_at <= now;
         match &mut self.kind {
             Kind::Watching(open) => watch(&node.below(), tools, owner, &orders[0], open, is_late),

@@ -89,7 +89,8 @@ impl Habits {
     /// Records a wrong guess.
     pub fn doubt(&mut self, site: Site) {
         if let Some(habit) = self.0.get_mut(&site).filter(|habit| habit.count >= habit.needed) {
-            (habit.count, habit.needed) = (0, habit.needed.saturating_mul(DOUBT_FACTOR));
+            habit.count = 0;
+            habit.needed = habit.needed.saturating_mul(DOUBT_FACTOR);
         }
     }
 }
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn a_site_needs_more_equal_replies_after_each_wrong_guess() {
-        let (mut habits, site) = (Habits::default(), Site { script: 1, command: 2, words: 2 });
+        let mut habits = Habits::default();
+        let site = Site { script: 1, command: 2, words: 2 };
         for needed in [16, 128, 1024] {
             let learned = (1..2000).find(|_| {
                 habits.learn(site, b":1\r\n");

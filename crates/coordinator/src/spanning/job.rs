@@ -464,7 +464,8 @@ impl Job {
                 State::Away(Errand::give_way(below, tools, owner, peer, &message))
             }
             Failure::Temporary(_) if run.stall_ms > lessons.silence_ms && all_keep_order(below.base) => {
-                (lessons.silence_ms, lessons.failing_since) = (2 * run.stall_ms, Some(now));
+                lessons.silence_ms = 2 * run.stall_ms;
+                lessons.failing_since = Some(now);
                 self.due_at(now)
             }
             Failure::Temporary(text) => {

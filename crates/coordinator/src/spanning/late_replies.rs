@@ -49,7 +49,8 @@ impl Inquiry {
         attempt: &mut Attempt,
     ) -> bool {
         let now = below.now.monotonic;
-        let (is_due, is_over) = (self.look_at <= now, self.ends_at <= now);
+        let is_due = self.look_at <= now;
+        let is_over = self.ends_at <= now;
         if is_due {
             self.look_at = now.plus_ms(LOOK_MS);
         }

@@ -112,7 +112,8 @@ impl Program {
         let session = &mut client.session;
         let mut slots = SlotRanges::default();
         let mut results = Results::default();
-        let (mut items, mut has_only_reading_scripts) = (Vec::new(), true);
+        let mut items = Vec::new();
+        let mut has_only_reading_scripts = true;
         for (command, words) in &order.requests {
             let request = words.request();
             below.base.core_mut().check_rights(below.now, session, command, &request)?;

@@ -159,7 +159,9 @@ impl Script {
         results: &mut Results,
     ) -> Turned {
         let deadline_us = node.below().host.stopwatch_us() + SLICE_US;
-        let (name, state, habits) = (&self.name, &mut self.state, &mut interpreters.habits);
+        let name = &self.name;
+        let state = &mut self.state;
+        let habits = &mut interpreters.habits;
         let mut server = Serving {
             node,
             order,
@@ -174,7 +176,8 @@ impl Script {
         };
         if self.interpreter.run(&mut server) == Progress::Waits {
             // A wrong guess may be the reason why the script runs for so long.
-            let (want, client) = (server.want, server.client);
+            let want = server.want;
+            let client = server.client;
             let want = match want {
                 Want::Pause if client.guesses.has_unsent() => {
                     Want::Calls { calls: client.guesses.before(Vec::new(), |_| true), is_last: false }
@@ -315,7 +318,8 @@ struct Serving<'a> {
 impl Serving<'_> {
     /// Returns the reply, or `None` if the command needs other nodes.
     fn begin_command(&mut self, asked: &shoal_script::Command) -> Result<Option<Vec<u8>>, ErrorReply> {
-        let (request, is_resp3) = (asked.request.as_request(), asked.is_resp3);
+        let request = asked.request.as_request();
+        let is_resp3 = asked.is_resp3;
         let Below { base, now, .. } = self.node.below();
         let command =
             base.core().names.find(&request).map_err(|(command, _)| unknown_call(command.is_some()))?;

@@ -14,7 +14,8 @@ pub(super) fn record_query(below: &mut Below<'_>, order: &CrossShardOrder, since
         below.view().map_or(0, |view| view.nodes.iter().filter(|node| !node.slots.is_empty()).count());
     record_if_slow(below, order, since, shards);
     if matches!(order.origin, Origin::Blocked) {
-        let (id, stats) = (order.requests[0].0.id, &mut below.base.core_mut().stats);
+        let id = order.requests[0].0.id;
+        let stats = &mut below.base.core_mut().stats;
         stats.command(id).duration_us += below.now.monotonic.0.saturating_sub(since.0);
         if let Some(text) = reply.strip_prefix(b"-") {
             stats.command(id).failed_calls += 1;

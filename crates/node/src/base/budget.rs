@@ -183,7 +183,8 @@ impl Below<'_> {
 
     /// Compares the memory with the budget, and takes the steps of the base. Returns a holder that the caller must give up.
     pub fn keep_budget(&mut self, housekeeping: &Housekeeping, backlogs: Backlogs) -> Option<Holder> {
-        let (now, process_bytes) = (self.now.monotonic, self.host.used_memory_bytes());
+        let now = self.now.monotonic;
+        let process_bytes = self.host.used_memory_bytes();
         if self.measure_clients_for_budget(process_bytes) {
             self.return_empty_pages();
         }
@@ -232,7 +233,8 @@ impl Below<'_> {
 
     /// Measures the clients if that is due. Returns whether the memory of the process has grown noticeably.
     fn measure_clients_for_budget(&mut self, process_bytes: u64) -> bool {
-        let (now, Base { budget, core, .. }) = (self.now.monotonic, &mut *self.base);
+        let now = self.now.monotonic;
+        let Base { budget, core, .. } = &mut *self.base;
         let earlier = &mut budget.clients;
         earlier.process_bytes = earlier.process_bytes.min(process_bytes);
         let has_grown =
@@ -256,7 +258,8 @@ impl Below<'_> {
     }
 
     fn set_pace(&mut self, limit_bytes: u64, snapshot_bytes: u64, backlogs: Backlogs) {
-        let (aof_bytes, budget) = (self.base.changes.aof.waiting_bytes(), &mut self.base.budget);
+        let aof_bytes = self.base.changes.aof.waiting_bytes();
+        let budget = &mut self.base.budget;
         let backlog_bytes = snapshot_bytes + backlogs.replica_bytes + backlogs.export_bytes + aof_bytes;
         let other_bytes = budget.used_bytes.saturating_sub(backlog_bytes);
         let room_bytes = limit_bytes.saturating_sub(other_bytes).max(limit_bytes / HOLDER_SHARE);

@@ -84,7 +84,8 @@ impl Defragmentation {
     /// Looks for an overflow between two runs of the regular timer. Writers can fill many pages in that time.
     #[inline]
     pub fn watch_writers(&mut self, below: &mut Below<'_>) {
-        let (now, limit_bytes) = (below.now.monotonic, below.core.config.maxmemory_bytes);
+        let now = below.now.monotonic;
+        let limit_bytes = below.core.config.maxmemory_bytes;
         let elapsed_us = now.0.saturating_sub(self.watched.0.0);
         if elapsed_us < WRITING_INTERVAL_US {
             return;
@@ -100,7 +101,8 @@ impl Defragmentation {
     }
 
     fn look(&mut self, below: &mut Below<'_>, period_us: u64) {
-        let (now, config) = (below.now.monotonic, &below.base.core.config);
+        let now = below.now.monotonic;
+        let config = &below.base.core.config;
         let Pages { active_bytes, empty_bytes } = below.host.process().pages();
         if self.has_writers && empty_bytes > overflow_step_bytes(config) / 2 {
             below.host.process().return_empty_pages(empty_bytes);
@@ -146,7 +148,8 @@ impl Defragmentation {
 
     fn end(&mut self, below: &mut Below<'_>) {
         below.stats.defragmentation_us += self.state(below.now.monotonic).1;
-        (self.run, self.budget_us) = (None, 0);
+        self.run = None;
+        self.budget_us = 0;
     }
 
     /// Moves blocks for a short time.
@@ -163,10 +166,11 @@ impl Defragmentation {
         let Some(pass) = &mut run.pass else { return };
         let config = &below.core.config;
         let least_us = if run.overflow_percent > run.percent { OVERFLOW_SLICE_US } else { 0 };
-        let (slice_us, blocks_max) =
-            (least_us.max(config.active_defrag_cycle_us.into()), config.active_defrag_max_scan_fields);
-        let (began_us, mut mover, mut keys) =
-            (below.host.stopwatch_us(), Mover::new(heap, &mut run.dense_pages), KeyCounts::default());
+        let slice_us = least_us.max(config.active_defrag_cycle_us.into());
+        let blocks_max = config.active_defrag_max_scan_fields;
+        let began_us = below.host.stopwatch_us();
+        let mut mover = Mover::new(heap, &mut run.dense_pages);
+        let mut keys = KeyCounts::default();
         heap.set_cache(false);
         let is_over = loop {
             let is_over = !below.base.dataset.defragment(pass, &mut mover, blocks_max, &mut keys);
@@ -180,16 +184,18 @@ impl Defragmentation {
         run.pass.take_if(|_| is_over);
         self.budget_us = if is_over { 0 } else { budget_us.saturating_sub(spent_us) };
         let stats = &mut below.base.stats;
-        (stats.moved_blocks, stats.kept_blocks) =
-            (stats.moved_blocks + mover.moved, stats.kept_blocks + mover.kept);
-        (stats.moved_keys, stats.kept_keys) = (stats.moved_keys + keys.moved, stats.kept_keys + keys.kept);
+        stats.moved_blocks += mover.moved;
+        stats.kept_blocks += mover.kept;
+        stats.moved_keys += keys.moved;
+        stats.kept_keys += keys.kept;
         below.base.core.record_latency(below.now, "active-defrag-cycle", spent_us);
     }
 }
 
 impl Run {
     fn new(began_at: Monotonic, percent: u64, active_bytes: u64) -> Self {
-        let (pass, dense_pages) = (Some(Pass::default()), DensePages::new(active_bytes));
+        let pass = Some(Pass::default());
+        let dense_pages = DensePages::new(active_bytes);
         Self { began_at, percent, overflow_percent: 0, pass, dense_pages, moved_bytes: 0 }
     }
 }
@@ -208,7 +214,8 @@ fn effort_percent(config: &Config, used_bytes: u64, waste_bytes: u64) -> Option<
 
 /// The share of the CPU time while writers cause this overflow, or `None` if it is too small.
 fn overflow_percent(config: &Config, used_bytes: u64, active_bytes: u64) -> Option<u64> {
-    let (limit_bytes, step) = (config.maxmemory_bytes, overflow_step_bytes(config));
+    let limit_bytes = config.maxmemory_bytes;
+    let step = overflow_step_bytes(config);
     if limit_bytes == 0 {
         return None;
     }

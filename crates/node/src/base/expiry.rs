@@ -94,7 +94,8 @@ impl Expiry {
         if self.is_off || below.pauses.holds_data() || below.dataset.is_loading() {
             return true;
         }
-        let (now_ms, mut is_round_done) = (below.now.unix_ms(), expire_stream_records(below));
+        let now_ms = below.now.unix_ms();
+        let mut is_round_done = expire_stream_records(below);
         if below.is_replica() {
             expire_own_keys(below);
             return is_round_done;
@@ -164,7 +165,8 @@ fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
 
 /// Removes old records of idempotent XADD from some streams. Returns true if all are removed.
 fn expire_stream_records(below: &mut Below<'_>) -> bool {
-    let (now, mut is_done) = (below.now, true);
+    let now = below.now;
+    let mut is_done = true;
     for database in 0..below.dataset.keys().database_count() {
         let due = below.dataset.find_due_streams(now.unix_ms(), database, STREAMS_PER_STEP);
         is_done &= due.is_round_done;
@@ -242,7 +244,8 @@ mod tests {
         fixture.run("HSET later a 1 b 2");
         fixture.run("HPEXPIRE later 10 FIELDS 1 a");
         fixture.run("HPEXPIRE later 20 FIELDS 1 a");
-        let (listener, watcher) = (fixture.connect(), fixture.connect());
+        let listener = fixture.connect();
+        let watcher = fixture.connect();
         fixture.run_as(listener, "PSUBSCRIBE __keyevent@0__:*");
         fixture.run_as(watcher, "WATCH one");
         fixture.advance_ms(15);

@@ -60,14 +60,16 @@ impl Indexer {
             }
             Evicts::AllKeys => true,
         };
-        let (used_bytes, limit_bytes) = (options.memory.counted_bytes(), options.value_max_bytes);
+        let used_bytes = options.memory.counted_bytes();
+        let limit_bytes = options.value_max_bytes;
         let room = Room { used_bytes, limit_bytes, refuses_writes: !evicts, is_replica };
         // Retired documents would cause further evictions.
         upkeep::catch_up(keys, below.now, evicts && !is_replica && room.is_exceeded());
         let began_us = below.host.stopwatch_us();
         let slice_us =
             began_us.saturating_sub(self.paused_at_us.unwrap_or(began_us)).clamp(SLICE_MIN_US, SLICE_MAX_US);
-        let (until_us, mut instalments) = (began_us + slice_us, 0..slice_us / INSTALMENT_MIN_US);
+        let until_us = began_us + slice_us;
+        let mut instalments = 0..slice_us / INSTALMENT_MIN_US;
         let mut has_time = || instalments.next().is_some() && below.host.stopwatch_us() < until_us;
         for name in upkeep::work(keys, below.now, room, &mut has_time) {
             below.warn(&format!(

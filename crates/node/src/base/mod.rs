@@ -487,8 +487,8 @@ impl Below<'_> {
             _ => AccessNotes::None,
         };
         let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);
-        let (method, sync_often) =
-            (self.core.config.snapshot_method, self.core.config.rdb_save_incremental_fsync);
+        let method = self.core.config.snapshot_method;
+        let sync_often = self.core.config.rdb_save_incremental_fsync;
         SnapshotContext { method, options, key_delay_us, sync_often }
     }
 
@@ -512,7 +512,8 @@ impl Below<'_> {
             context,
         )?;
         if let Some(fork_us) = start.fork_us {
-            (self.stats.forks, self.stats.last_fork_us) = (self.stats.forks + 1, fork_us);
+            self.stats.forks += 1;
+            self.stats.last_fork_us = fork_us;
         }
         Ok(start)
     }

@@ -30,7 +30,8 @@ impl Price {
     /// The price while the memory has this size. `None` below the range.
     pub fn within(range: std::ops::Range<u64>, bytes: u64, command_max_us: u64) -> Option<Self> {
         const STEPS: u64 = 256;
-        let (above, width) = (bytes.checked_sub(range.start)?, (range.end - range.start).max(1));
+        let above = bytes.checked_sub(range.start)?;
+        let width = (range.end - range.start).max(1);
         let steps = (u128::from(above.min(width.saturating_add(width / 2))) * u128::from(DOUBLINGS * STEPS)
             / u128::from(width)) as u64;
         let byte_picoseconds = (LEAST_PICOSECONDS << (steps / STEPS)) * (STEPS + steps % STEPS) / STEPS;
@@ -139,7 +140,8 @@ mod tests {
             [None, Some(500), Some(1000), Some(8_192_000), Some(9_000_000)]
         );
         for bytes in 1000..2400 {
-            let (low, high) = (cost_us(bytes).unwrap(), cost_us(bytes + 1).unwrap());
+            let low = cost_us(bytes).unwrap();
+            let high = cost_us(bytes + 1).unwrap();
             assert!((low..=low + low / 50).contains(&high), "{bytes}");
         }
         assert_eq!(Price::within(0..1, 1, 7).unwrap().cost_us(u64::MAX), 7);

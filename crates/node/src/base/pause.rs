@@ -189,7 +189,8 @@ impl Base {
 
     /// Sets the moving slots for which writes must wait, and those for which all commands must wait.
     pub fn hold_slots(&mut self, writes: Option<Box<SlotSet>>, all: Option<Box<SlotSet>>) {
-        (self.pauses.held_writes, self.pauses.held_all) = (writes, all);
+        self.pauses.held_writes = writes;
+        self.pauses.held_all = all;
     }
 
     /// Sets the own slots that the other primaries have not confirmed yet.

@@ -110,7 +110,8 @@ impl Base {
     ) -> R {
         self.effects.skip_propagation = !self.changes.has_consumers();
         let (keyspace, options) = self.dataset.keys_and_options();
-        let (effects, rng) = (&mut self.effects, &mut self.rng);
+        let effects = &mut self.effects;
+        let rng = &mut self.rng;
         run(&mut KeyContext {
             now,
             keyspace,

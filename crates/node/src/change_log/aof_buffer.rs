@@ -84,13 +84,16 @@ impl AofBuffer {
     pub fn open_empty(&mut self, previous_size: Option<u64>) {
         self.close();
         self.previous_size = previous_size;
-        (self.is_open, self.noted_s) = (true, 0);
+        self.is_open = true;
+        self.noted_s = 0;
     }
 
     /// Takes no more effects, and discards the buffer. Returns whether a file was open.
     pub fn close(&mut self) -> bool {
-        (self.buffer, self.selected_database, self.place, self.has_old_place) =
-            (Vec::new(), None, None, false);
+        self.buffer = Vec::new();
+        self.selected_database = None;
+        self.place = None;
+        self.has_old_place = false;
         self.timestamp_bytes = 0;
         self.queue_memory_bytes = 0;
         std::mem::take(&mut self.is_open)

@@ -56,19 +56,23 @@ impl Marks {
                 && old.migrating == view.migrating
         };
         if !self.view.replace(Arc::clone(view)).is_some_and(is_same) {
-            (self.has_new_view, self.due_us) = (true, 0);
+            self.has_new_view = true;
+            self.due_us = 0;
         }
     }
 
     /// Puts the slots into the next mark, and that before the next change.
     pub fn repeat_slots(&mut self) {
-        (self.marked_slots, self.has_new_view, self.due_us) = (None, true, 0);
+        self.marked_slots = None;
+        self.has_new_view = true;
+        self.due_us = 0;
     }
 
     /// Returns whether the stream has had no mark for `idle_ms`. `confirmed` is for the next marks.
     pub fn tick(&mut self, now: Now, confirmed: Option<u64>, idle_ms: u64) -> bool {
         // The clock may have been set back.
-        (self.now_us, self.confirmed) = (now.unix_us, confirmed);
+        self.now_us = now.unix_us;
+        self.confirmed = confirmed;
         if self.due_us > self.now_us + STEP_MS * 1000 {
             self.due_us = 0;
         }

@@ -108,7 +108,8 @@ impl StreamLog {
 
     /// Records that the data have been dropped, or differ from the stream.
     pub fn lose_offset(&mut self) {
-        (self.can_resume, self.has_known_offset) = (false, false);
+        self.can_resume = false;
+        self.has_known_offset = false;
     }
 
     /// Declares the data to be the result of the stream, whatever their origin. Records the stream from now on.
@@ -197,7 +198,8 @@ impl StreamLog {
 
     /// The current position, for files. `None` if writes are not recorded.
     pub fn place(&self) -> Option<ReplicationPlace> {
-        let (offset, database) = (self.offset(), self.database() as u64);
+        let offset = self.offset();
+        let database = self.database() as u64;
         self.has_backlog.then(|| ReplicationPlace { id: self.id.to_bytes(), offset, database })
     }
 
@@ -276,7 +278,8 @@ impl StreamLog {
         self.end_lineage_stream();
         self.set_id(ReplicationId::random(rng).descending_from(self.id));
         self.bytes.clear();
-        (self.asked_at, self.has_backlog) = (0, false);
+        self.asked_at = 0;
+        self.has_backlog = false;
     }
 
     /// Gives the same data an ID under which no replica can continue.
@@ -286,7 +289,8 @@ impl StreamLog {
     }
 
     fn set_id(&mut self, id: ReplicationId) {
-        (self.id, self.second_id) = (id, None);
+        self.id = id;
+        self.second_id = None;
     }
 
     /// Continues the primary's history. Another ID becomes the first one, and the old one stays valid up to now.
@@ -294,19 +298,23 @@ impl StreamLog {
         if id != self.id {
             self.rename(id);
         }
-        (self.has_backlog, self.has_own_tail) = (true, false);
+        self.has_backlog = true;
+        self.has_own_tail = false;
     }
 
     /// Ends the history, because new data belongs to another one. Neither a replica nor this node can continue it.
     pub fn leave_history(&mut self) {
-        (self.can_resume, self.has_backlog) = (false, false);
+        self.can_resume = false;
+        self.has_backlog = false;
     }
 
     /// Begins behind a snapshot of the primary that ends at this offset, with this selected database.
     pub fn adopt(&mut self, id: ReplicationId, offset: u64, database: usize) {
         self.set_id(id);
         self.bytes.restart(offset.saturating_add(1));
-        (self.has_backlog, self.has_known_offset, self.followed_database) = (true, true, database);
+        self.has_backlog = true;
+        self.has_known_offset = true;
+        self.followed_database = database;
         self.changed_until = self.changed_until.min(offset);
         self.received_until = offset;
     }
@@ -325,7 +333,9 @@ impl StreamLog {
 
     /// Makes a primary a replica. Its data may be an earlier state of the new primary's data, so it can try to resume.
     pub fn demote(&mut self, has_replicas: bool) {
-        (self.is_following, self.can_resume, self.has_own_tail) = (true, true, true);
+        self.is_following = true;
+        self.can_resume = true;
+        self.has_own_tail = true;
         // Without a backlog, writes do not change the end of the stream.
         match self.second_id.filter(|(_, end)| self.has_backlog && *end == self.end() && !has_replicas) {
             // Nothing was written since the promotion, and more nodes know the previous ID. The new primary is in the middle of
@@ -338,7 +348,9 @@ impl StreamLog {
 
     /// Makes a replica a primary. The old ID stays valid up to now, so other replicas of the old primary can continue here.
     pub fn promote(&mut self, rng: &mut Rng) {
-        (self.is_following, self.can_resume, self.selected_database) = (false, false, None);
+        self.is_following = false;
+        self.can_resume = false;
+        self.selected_database = None;
         self.marks.repeat_slots();
         self.begin_own_stream(ReplicationId::random(rng).descending_from(self.id));
     }

@@ -116,7 +116,8 @@ fn kill_filters_select_clients() {
     let other = fixture.connect();
     fixture.check("CLIENT KILL 127.0.0.1:50001", "+OK");
     assert!(!fixture.is_connected(other));
-    let (second, third) = (fixture.connect(), fixture.connect());
+    let second = fixture.connect();
+    let third = fixture.connect();
     fixture.check("CLIENT KILL TYPE normal LADDR 127.0.0.1:6379", ":2");
     assert!(!fixture.is_connected(second) && !fixture.is_connected(third));
     fixture.send_as(fixture.first(), &["CLIENT", "KILL", "ID", "1", "SKIPME", "no"]);

@@ -76,7 +76,8 @@ fn watches_and_subscriptions_count() {
 #[test]
 fn protected_clients_are_not_evicted() {
     let mut fixture = Fixture::new();
-    let (kept, other) = (fixture.connect(), fixture.connect());
+    let kept = fixture.connect();
+    let other = fixture.connect();
     fixture.check_as(kept, "CLIENT NO-EVICT ON", "+OK");
     fixture.check("CLIENT NO-EVICT ON", "+OK");
     fill_input(&mut fixture, kept, 500_000);

@@ -6,7 +6,8 @@ use crate::testing::Fixture;
 fn slow_subscribers_are_disconnected() {
     let mut fixture = Fixture::new();
     fixture.configure(&["client-output-buffer-limit", "pubsub 100000 50000 1"]);
-    let (hard, soft) = (fixture.connect(), fixture.connect());
+    let hard = fixture.connect();
+    let soft = fixture.connect();
     fixture.run_as(hard, "SUBSCRIBE a b");
     fixture.run_as(soft, "SUBSCRIBE b");
     let message = "x".repeat(30_000);
@@ -59,7 +60,8 @@ fn administrators_have_further_places() {
         ("protected-mode", "no"),
     ]);
     let ordinary = fixture.connect();
-    let (administrator, program) = (fixture.connect(), fixture.connect());
+    let administrator = fixture.connect();
+    let program = fixture.connect();
     let late = fixture.connect();
     fixture.check_as(late, "CLIENT ID", FULL);
     fixture.check_as(program, "PING", "+PONG");
@@ -78,7 +80,8 @@ fn administrators_have_further_places() {
 #[test]
 fn unused_places_of_administrators_are_freed() {
     let mut fixture = Fixture::with_configuration(&[("maxclients", "1")]);
-    let (administrator, silent) = (fixture.connect(), fixture.connect());
+    let administrator = fixture.connect();
+    let silent = fixture.connect();
     fixture.check_as(administrator, "PING", "+PONG");
     fixture.advance_ms(900);
     assert!(fixture.is_connected(silent));

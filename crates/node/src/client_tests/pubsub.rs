@@ -28,7 +28,8 @@ fn subscriptions_are_confirmed() {
 #[test]
 fn messages_reach_subscribers() {
     let mut fixture = Fixture::new();
-    let (plain, pattern) = (fixture.connect(), fixture.connect());
+    let plain = fixture.connect();
+    let pattern = fixture.connect();
     fixture.run_as(plain, "SUBSCRIBE news");
     fixture.run_as(plain, "SSUBSCRIBE news");
     fixture.run_as(pattern, "HELLO 3");

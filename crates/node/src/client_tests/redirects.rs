@@ -8,7 +8,8 @@ const REDIRECT: &str = "-REDIRECT 127.0.0.1:1";
 #[test]
 fn a_replica_redirects_the_clients_that_can_follow() {
     let mut fixture = Fixture::new();
-    let (other, blocked) = (fixture.connect(), fixture.connect());
+    let other = fixture.connect();
+    let blocked = fixture.connect();
     fixture.run_as(blocked, "CLIENT CAPA redirect");
     fixture.send_as(blocked, &["BLPOP", "list", "0"]);
     fixture.check_all(&[

@@ -116,7 +116,8 @@ fn compare_nodes(
         let primary = node.primary.and_then(|key| view.node(key));
         if node.flags.has(NodeFlags::REPLICA) { primary.map(|primary| primary.id) } else { None }
     };
-    let (followed, follows) = (name_of(old, earlier), name_of(new, node));
+    let followed = name_of(old, earlier);
+    let follows = name_of(new, node);
     let was_replica = earlier.flags.has(NodeFlags::REPLICA);
     let is_replica = node.flags.has(NodeFlags::REPLICA);
     match (was_replica, is_replica) {
@@ -150,9 +151,11 @@ fn compare_slots(old: &ClusterView, new: &ClusterView, found: &mut Vec<Differenc
         let named = |(first, last, owner)| Some((first, last, view.node(owner)?.id));
         view.owners.runs().filter_map(named).collect()
     };
-    let (before, after) = (runs(old), runs(new));
+    let before = runs(old);
+    let after = runs(new);
     let mut changed: BTreeMap<(Option<NodeId>, Option<NodeId>), u32> = BTreeMap::new();
-    let (mut one, mut other) = (before.iter().peekable(), after.iter().peekable());
+    let mut one = before.iter().peekable();
+    let mut other = after.iter().peekable();
     let mut slot = 0u32;
     while slot < u32::from(shoal_protocol::slot::SLOT_COUNT) {
         // The owner of the current slot, and the end of its run.
@@ -164,7 +167,8 @@ fn compare_slots(old: &ClusterView, new: &ClusterView, found: &mut Vec<Differenc
                 None => (None, u32::from(shoal_protocol::slot::SLOT_COUNT)),
             }
         };
-        let ((was, until), (is, also_until)) = (owner(&mut one), owner(&mut other));
+        let (was, until) = owner(&mut one);
+        let (is, also_until) = owner(&mut other);
         let end = until.min(also_until);
         if was != is {
             *changed.entry((was, is)).or_default() += end - slot;

@@ -44,7 +44,8 @@ impl Peers {
 
     fn publish(&mut self, mut view: ClusterView) {
         self.version += 1;
-        (view.version, view.published_at) = (self.version, self.fixture.host.clock.monotonic);
+        view.version = self.version;
+        view.published_at = self.fixture.host.clock.monotonic;
         let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
         self.fixture.node.cluster_message(self.fixture.host.clock, &mut self.fixture.host, message);
     }
@@ -59,7 +60,8 @@ impl Peers {
     fn open_links(&mut self) {
         for action in std::mem::take(&mut self.fixture.actions) {
             let Action::ConnectPeer { link, port, .. } = action else { continue };
-            let (Fixture { node, host, .. }, link) = (&mut self.fixture, NodeLink::Peer(link));
+            let Fixture { node, host, .. } = &mut self.fixture;
+            let link = NodeLink::Peer(link);
             let handle = node.link_opened(host.clock, host, link, Identity::default()).unwrap();
             self.links.insert(port, (link, handle));
             let count =
@@ -80,7 +82,8 @@ impl Peers {
 
     /// Returns the new replies for the client.
     fn answer(&mut self, port: u16, bytes: &str) -> String {
-        let ((link, handle), Fixture { node, host, .. }) = (self.links[&port], &mut self.fixture);
+        let (link, handle) = self.links[&port];
+        let Fixture { node, host, .. } = &mut self.fixture;
         node.link_input(host.clock, host, link, handle, bytes.as_bytes());
         self.fixture.settle();
         self.open_links();

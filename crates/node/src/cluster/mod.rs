@@ -518,13 +518,15 @@ mod tests {
     /// The first copy for several replicas does not wait for `repl-diskless-sync-delay`, nor for a failed replica.
     #[test]
     fn a_copy_begins_when_all_replicas_of_the_shard_wait() {
-        let (up, down) = (NodeFlags::REPLICA, NodeFlags::REPLICA | NodeFlags::FAILED);
+        let up = NodeFlags::REPLICA;
+        let down = NodeFlags::REPLICA | NodeFlags::FAILED;
         for (replicas, wanted) in [([up, up], 2), ([up, down], 1)] {
             let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
             let mut view = cluster_view(3, SlotOwners::none());
             view.published_at = fixture.host.clock.monotonic;
             for (node, flags) in view.nodes[1..].iter_mut().zip(replicas) {
-                (node.flags, node.primary) = (flags, Some(view.myself));
+                node.flags = flags;
+                node.primary = Some(view.myself);
             }
             let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
             fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);

@@ -163,7 +163,8 @@ impl Misroute {
                 };
                 let place = base.view().and_then(|view| Some((view, view.node(node).filter(has_address)?)));
                 let Some((view, node)) = place else { return errors::CLUSTER_DOWN_UNBOUND };
-                let (word, network) = (if is_ask { "ASK" } else { "MOVED" }, client_network(session));
+                let word = if is_ask { "ASK" } else { "MOVED" };
+                let network = client_network(session);
                 let port = node.port_for(network, view.config.tls_cluster);
                 ErrorReply::from(format!("{word} {slot} {}:{port}", endpoint(node, view, network)))
             }
@@ -220,7 +221,8 @@ impl<'a> RequestKeys<'a> {
     fn summary(&self, base: &Base, session: &Session) -> &Summary {
         self.summary.get_or_init(|| {
             let database = base.keys().database(session.database);
-            let (mut summary, mut first) = (Summary::default(), None);
+            let mut summary = Summary::default();
+            let mut first = None;
             self.for_each(session, |key| summary.add(&mut first, key, database));
             summary
         })

@@ -456,7 +456,8 @@ fn addresses_for_clients() {
 #[test]
 fn the_router_names_the_reason_without_a_text() {
     use super::{Misroute, RequestKeys, Router};
-    let (mut ground, router) = (crate::testing::Ground::new("cluster-enabled yes"), Router::default());
+    let mut ground = crate::testing::Ground::new("cluster-enabled yes");
+    let router = Router::default();
     let now = ground.host.clock;
     ground.base.set_view(Arc::new(ClusterView { published_at: now.monotonic, ..view() }));
     let session = shoal_server_core::Session::new(1, Default::default(), now);

@@ -19,8 +19,8 @@ impl Node {
         // Some directives cannot change during a load.
         let directives = if self.base.is_loading() { Vec::new() } else { shared.take_directives() };
         if !directives.is_empty() {
-            let (session, command) =
-                (&mut Session::new(0, Identity::default(), now), CommandId::ConfigSet.row());
+            let session = &mut Session::new(0, Identity::default(), now);
+            let command = CommandId::ConfigSet.row();
             let dispatch = Self::dispatch;
             apply_directives(
                 &mut NodeContext { node: self, session, handle: NOBODY, host, now, command, dispatch },

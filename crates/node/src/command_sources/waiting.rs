@@ -85,7 +85,9 @@ impl Node {
     fn retry(&mut self, now: Now, host: &mut dyn Host, handle: Handle) -> bool {
         let Some(waiter) = self.base.observers().blocking.waiter(handle) else { return true };
         let Some(session) = self.base.session(handle) else { return true };
-        let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
+        let command = waiter.command;
+        let request = Arc::clone(&waiter.retry);
+        let spent_us = waiter.spent_us;
         let needs = Needs::new(session, command, request.as_request(), command.flags);
         let is_held = self.base.pauses().kind().is_some_and(|kind| needs.is_paused_by(kind))
             || self.base.has_locks()
@@ -109,7 +111,9 @@ impl Node {
     /// Continues the suspended script for a short time, if there is one.
     pub(crate) fn resume_script(&mut self, host: &mut dyn Host) {
         let Some(script) = self.scripts.resume(&mut self.base) else { return };
-        let (handle, now, command) = (script.run.caller, script.run.now, script.command);
+        let handle = script.run.caller;
+        let now = script.run.now;
+        let command = script.command;
         let taken = self.base.core_mut().clients.take(handle);
         let mut session = taken.unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));
         let mark = session.output.mark();
@@ -124,7 +128,8 @@ impl Node {
             command,
             dispatch: Self::dispatch,
         };
-        let (has_ended, base) = (continue_script(&mut context, script), &mut self.base);
+        let has_ended = continue_script(&mut context, script);
+        let base = &mut self.base;
         if !has_ended {
             return if handle == NOBODY {
             } else {

@@ -73,7 +73,8 @@ fn slot_ranges(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resu
     }
     let mut slots = Vec::new();
     while let (Some(first), Some(last)) = (arguments.take_optional(), arguments.take_optional()) {
-        let (first, last) = (parse_slot(first)?, parse_slot(last)?);
+        let first = parse_slot(first)?;
+        let last = parse_slot(last)?;
         if first > last {
             return Err(command::range_error(first, last).into());
         }

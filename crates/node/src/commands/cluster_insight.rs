@@ -46,7 +46,8 @@ pub(super) fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments
     let view = context.view()?;
     let known = metrics(context);
     let slots: Vec<u16> = if arguments.take_keyword("slotsrange") {
-        let (first, last) = (parse_slot(arguments.take()?)?, parse_slot(arguments.take()?)?);
+        let first = parse_slot(arguments.take()?)?;
+        let last = parse_slot(arguments.take()?)?;
         arguments.finish()?;
         if first > last {
             let text = format!("ERR Start slot number {first} is greater than end slot number {last}");
@@ -76,7 +77,8 @@ pub(super) fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments
 
 /// Parses `[LIMIT n] [ASC | DESC]`. Each option can occur once.
 fn take_order(arguments: &mut Arguments<'_>) -> Result<(usize, bool), ErrorReply> {
-    let (mut limit, mut direction) = (None, None);
+    let mut limit = None;
+    let mut direction = None;
     while !arguments.is_empty() {
         if limit.is_none() && arguments.take_keyword("limit") {
             let bad =
@@ -111,7 +113,8 @@ fn figure(context: &NodeContext<'_>, slot: u16, metric: Metric) -> u64 {
 
 /// The estimated memory of the keys of a slot, based on the first few keys.
 fn memory_bytes(database: &Database, slot: u16) -> u64 {
-    let (mut bytes, mut seen) = (0, 0);
+    let mut bytes = 0;
+    let mut seen = 0;
     database.slot_entries(slot, SAMPLED_KEYS, |entry| {
         bytes += entry.size_bytes(SAMPLED_ELEMENTS) as u64;
         seen += 1;

@@ -123,7 +123,8 @@ impl Reconfigure for NodeContext<'_> {
 
     fn memory_limit(&mut self, config: &Config) -> Reconfigured {
         self.node.eviction.limit_changed(config);
-        let (limit, used) = (config.maxmemory_bytes, self.host.process().stats().used_memory_bytes);
+        let limit = config.maxmemory_bytes;
+        let used = self.host.process().stats().used_memory_bytes;
         if limit != 0 && limit < used {
             let text = format!(
                 "WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than the current memory usage \
@@ -244,7 +245,8 @@ mod tests {
             ),
             ("CONFIG GET port", "[\"port\", \"6379\"]"),
         ]);
-        let (limit, port) = (Consequence::file_limit, Consequence::tcp_port);
+        let limit = Consequence::file_limit;
+        let port = Consequence::tcp_port;
         assert_eq!(fixture.host.applied, [(limit, 7000), (port, 7000), (limit, 6379), (port, 6379)]);
     }
 

@@ -295,7 +295,9 @@ const RELOAD_FAILED: ErrorReply =
 /// steps. With MERGE, loaded keys replace existing keys.
 fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     refuse_while_loading(context)?;
-    let (mut save, mut flush, mut merge) = (true, true, false);
+    let mut save = true;
+    let mut flush = true;
+    let mut merge = false;
     while let Some(option) = arguments.take_optional() {
         match option.to_ascii_lowercase().as_slice() {
             b"nosave" => save = false,
@@ -387,7 +389,9 @@ fn drop_cluster_packet_filter(context: &mut NodeContext<'_>, mut arguments: Argu
 }
 
 fn close_cluster_links(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (kill, direction, name) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let kill = arguments.take()?;
+    let direction = arguments.take()?;
+    let name = arguments.take()?;
     if !kill.eq_ignore_ascii_case(b"kill") {
         let text = "ERR unknown subcommand or wrong number of arguments for 'CLUSTERLINK'. Try DEBUG HELP.";
         return Err(ErrorReply::new(text));
@@ -419,7 +423,8 @@ fn rewrite_all(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 fn string_match(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     use shoal_protocol::glob::{Case, matches};
-    let (pattern, text) = (arguments.take()?, arguments.take()?);
+    let pattern = arguments.take()?;
+    let text = arguments.take()?;
     context.reply().integer(i64::from(matches(pattern, text, Case::Sensitive)));
     Ok(())
 }

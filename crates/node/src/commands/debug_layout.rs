@@ -71,7 +71,8 @@ fn describe_node(index: usize, node: &Node, lines: &mut Vec<String>) {
 }
 
 fn describe_listpack(listpack: &Listpack, lines: &mut Vec<String>) {
-    let (bytes, count) = (listpack.byte_len(), listpack.len());
+    let bytes = listpack.byte_len();
+    let count = listpack.len();
     lines.push(format!("{{total bytes {bytes}}} {{num entries {count}}}"));
     let left = LINES_MAX.saturating_sub(lines.len());
     lines.extend(listpack.iter().take(left).map(|element| element.with_text(shown)));

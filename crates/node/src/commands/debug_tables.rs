@@ -14,7 +14,8 @@ pub(super) fn of_database(context: &mut NodeContext<'_>, mut arguments: Argument
     let index =
         usize::try_from(arguments.take_i64()?).ok().filter(|index| *index < keyspace.database_count());
     let database = keyspace.database(index.ok_or(NO_SUCH_DATABASE)?);
-    let (all, expiring) = (database.statistics(false), database.statistics(true));
+    let all = database.statistics(false);
+    let expiring = database.statistics(true);
     let text = format!("[Dictionary HT]\n{all}[Expires HT]\n{expiring}");
     context.reply_text(&text)
 }

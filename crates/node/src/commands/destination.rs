@@ -67,7 +67,8 @@ fn claim(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     }
     base.dataset_mut().destination.set_writer(token);
     // A batch can exceed `maxmemory-clients` of a small server, and the copy would repeat it without end.
-    (context.session.choices.copy_token, context.session.no_evict) = (token, true);
+    context.session.choices.copy_token = token;
+    context.session.no_evict = true;
     context.reply_ok()
 }
 
@@ -137,7 +138,8 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     }
     let Parts { below, replication, .. } = &mut context.parts();
     replication.primary.begin_marked_stream(below, lease_s);
-    let (id, offset) = (below.stream().id().to_string(), below.stream().offset());
+    let id = below.stream().id().to_string();
+    let offset = below.stream().offset();
     let mut reply = context.reply();
     reply.array(2);
     reply.bulk(id.as_bytes());

@@ -130,7 +130,8 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 }
 
 pub(super) fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (mut with_code, mut pattern) = (false, None);
+    let mut with_code = false;
+    let mut pattern = None;
     while let Some(option) = arguments.take_optional() {
         if !with_code && option.eq_ignore_ascii_case(b"withcode") {
             with_code = true;

@@ -75,7 +75,8 @@ fn take_slots(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resul
     let words = arguments
         .take_many(count as usize)
         .map_err(|_| ErrorReply::new("ERR not enough slot numbers provided"))?;
-    let (served, mut slots) = (context.view()?.shard_slots().to_set(), Box::<SlotSet>::default());
+    let served = context.view()?.shard_slots().to_set();
+    let mut slots = Box::<SlotSet>::default();
     for word in words {
         let slot = super::cluster::parse_slot(word)?;
         if !served.contains(slot) {
@@ -108,7 +109,8 @@ pub(super) fn reset(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 
 pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let reading = context.parts().below.reading();
-    let (base, mut reply) = (&context.node.base, context.session.reply());
+    let base = &context.node.base;
+    let mut reply = context.session.reply();
     let Some(hot_keys) = base.hot_keys() else {
         reply.null();
         return Ok(());
@@ -143,7 +145,8 @@ pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 fn figures(hot_keys: &HotKeys, end: Reading) -> Vec<(&'static str, u64)> {
     let HotKeys { order, start, all, chosen, sampled, .. } = hot_keys;
     let has_slots = order.slots.is_some();
-    let (has_samples, has_cpu) = (has_slots && order.sample_ratio > 1, order.by_cpu.is_some());
+    let has_samples = has_slots && order.sample_ratio > 1;
+    let has_cpu = order.by_cpu.is_some();
     let Cost { cpu_us, network_bytes } = *all;
     let fields = [
         (has_samples, "sampled-commands-selected-slots-us", sampled.cpu_us),

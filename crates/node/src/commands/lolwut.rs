@@ -40,7 +40,8 @@ fn draw(rng: &mut Rng, width: usize, height: usize) -> Vec<u8> {
     for _ in 0..(width * height / PLACES_PER_FISH).max(1) {
         let against = usize::from(rng.below(8) == 0);
         let fish = FISH[(way + against) % 2][rng.below(3) as usize];
-        let (row, column) = (rng.below(height as u64) as usize, rng.below(width as u64) as usize);
+        let row = rng.below(height as u64) as usize;
+        let column = rng.below(width as u64) as usize;
         let length = shown_length(fish);
         let is_free = column + length <= width
             && rows[row]

@@ -55,8 +55,10 @@ struct MigrateArguments<'a> {
 impl<'a> MigrateArguments<'a> {
     fn parse(mut arguments: Arguments<'a>) -> Result<Self, ErrorReply> {
         let host = String::from_utf8_lossy(arguments.take()?).into_owned();
-        let (port, key) = (arguments.take()?, arguments.take()?);
-        let (database, timeout) = (arguments.take()?, arguments.take()?);
+        let port = arguments.take()?;
+        let key = arguments.take()?;
+        let database = arguments.take()?;
+        let timeout = arguments.take()?;
         let mut order = Self { host, port, keys: vec![key], ..Self::default() };
         while !arguments.is_empty() {
             if arguments.take_keyword("COPY") {
@@ -155,7 +157,8 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let is_from_client = context.session.kind == ClientKind::Normal && !context.session.is_internal;
     if is_from_client && let Some(slot) = arguments.peek().map(key_slot) {
-        let (fences, session) = (&mut context.node.cluster.fences, &mut *context.session);
+        let fences = &mut context.node.cluster.fences;
+        let session = &mut *context.session;
         if session.name == LINK_NAME.as_bytes() && fences.shuts_out(slot, session.id) {
             // A source that still waits tries again on a new connection.
             session.close = Close::Now;
@@ -164,7 +167,8 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
         fences.raise(slot, session.id);
     }
     let room_bytes = if is_from_client && context.node.base.config().maxmemory_bytes > 0 {
-        let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
+        let housekeeping = context.node.housekeeping();
+        let own = (context.handle, &mut *context.session);
         let below = &mut context.node.base.below(context.now, context.host);
         housekeeping.room_bytes(below, Some(own))
     } else {
@@ -395,8 +399,8 @@ fn put_together(
         batch.preamble_count += 1;
     }
     let restore: &[u8] = if is_clustered { b"RESTORE-ASKING" } else { b"RESTORE" };
-    let (now_ms, options) =
-        (context.now.unix_ms(), StoreOptions { rdb_version, ..*context.node.base.dataset().options() });
+    let now_ms = context.now.unix_ms();
+    let options = StoreOptions { rdb_version, ..*context.node.base.dataset().options() };
     let database = context.keys().database(context.session.database);
     for &key in keys {
         let Some(found) = database.find(key) else { continue };

@@ -92,7 +92,8 @@ fn status(context: &mut NodeContext<'_>, name: Option<&[u8]>) {
 }
 
 fn reply_task(reply: &mut Reply<'_>, task: &JobFacts) {
-    let (slots, state) = (task.slots_text(), state_of(task));
+    let slots = task.slots_text();
+    let state = state_of(task);
     let texts = [
         ("id", task.name.as_str()),
         ("slots", &slots),

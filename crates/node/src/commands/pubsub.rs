@@ -29,7 +29,8 @@ pub(super) fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
 }
 
 fn take_message(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_sharded: bool) -> Outcome {
-    let (channel, message) = (arguments.take()?, arguments.take()?);
+    let channel = arguments.take()?;
+    let message = arguments.take()?;
     let base = &mut context.node.base;
     let count = match base.trial_mut() {
         Some(trial) => {

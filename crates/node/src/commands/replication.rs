@@ -20,7 +20,8 @@ use shoal_store::commands::timeout::timeout_given_in_ms;
 const ADDRESS_MAX_BYTES: usize = 255;
 
 pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (address, port) = (arguments.take()?, arguments.take()?);
+    let address = arguments.take()?;
+    let port = arguments.take()?;
     let is_promotion = address.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one");
     let is_forced = is_promotion && arguments.take_keyword("force");
     if !arguments.is_empty() {
@@ -263,7 +264,8 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
         && !context.session.is_in_exec;
     let report = if is_link { Report::parse(text) } else { None };
     let report = report.ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
-    (context.session.kind, context.session.no_evict) = (ClientKind::Member, true);
+    context.session.kind = ClientKind::Member;
+    context.session.no_evict = true;
     let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
     if replication.quorum.record_report(below, context.handle, context.session, report) && !below.is_cluster()
     {
@@ -354,7 +356,8 @@ fn link_channels(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
 }
 
 pub(super) fn psync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (id, offset) = (arguments.take()?, arguments.take()?);
+    let id = arguments.take()?;
+    let offset = arguments.take()?;
     if arguments.take_keyword("FAILOVER") {
         take_over(context, id)?;
     }
@@ -382,8 +385,8 @@ pub(super) fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[u8])>) -> Outcome {
-    let (replica, view) =
-        (context.node.replication.primary.replicas.get(context.handle), context.node.base.view());
+    let replica = context.node.replication.primary.replicas.get(context.handle);
+    let view = context.node.base.view();
     if context.session.is_monitor || replica.is_some_and(Replica::is_replica) {
         return Ok(());
     }

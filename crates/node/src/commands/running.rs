@@ -51,10 +51,8 @@ pub(super) fn run_script(
     let NodeContext { node, session, host, command, .. } = context;
     log_slowness(*host, &run.name, node.config().busy_reply_threshold_ms);
     session.is_blocked = true;
-    let (request, pushes) = (
-        OwnedRequest::copy(&arguments.request()),
-        std::mem::take(&mut node.base.core_mut().pushes_after_reply),
-    );
+    let request = OwnedRequest::copy(&arguments.request());
+    let pushes = std::mem::take(&mut node.base.core_mut().pushes_after_reply);
     node.scripts.suspend(
         &mut node.base,
         Box::new(Suspended { interpreter, run, command, request, pushes, closes_transaction, rest: None }),
@@ -76,8 +74,8 @@ pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Sus
         return false;
     }
     let Suspended { interpreter, run, command, request, closes_transaction, mut rest, .. } = *script;
-    let (mark, duration_us) =
-        (context.session.output.mark(), context.host.stopwatch_us().saturating_sub(run.began_us));
+    let mark = context.session.output.mark();
+    let duration_us = context.host.stopwatch_us().saturating_sub(run.began_us);
     context.session.is_blocked = false;
     rest.iter_mut().for_each(|rest| context.session.output.extend(&std::mem::take(&mut rest.replies)));
     finish_script(context, interpreter, run, closes_transaction);
@@ -103,7 +101,8 @@ pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Sus
 pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mark: OutputPosition) {
     let NodeContext { node, session, handle, host, dispatch, .. } = context;
     let outer = node.base.begin_nested();
-    (session.is_in_exec, session.restriction) = (true, rest.restriction.clone());
+    session.is_in_exec = true;
+    session.restriction = rest.restriction.clone();
     while !node.base.is_script_running()
         && !trials::has_failed(&node.base)
         && let Some((command, request)) = rest.queue.next()
@@ -111,7 +110,8 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mar
         let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
         dispatch(node, rest.now, *host, caller, request.as_request());
     }
-    (session.is_in_exec, session.restriction) = (false, None);
+    session.is_in_exec = false;
+    session.restriction = None;
     node.base.end_nested(outer);
     if node.base.is_script_running() {
         rest.replies = session.output.split_off(mark);
@@ -129,12 +129,11 @@ fn begin_script(
     key_count: usize,
     arguments: &Arguments<'_>,
 ) -> Result<(Run, Box<Interpreter>), ErrorReply> {
-    let (session, now) = (&*context.session, context.now);
+    let session = &*context.session;
+    let now = context.now;
     let Node { base, persistence, replication, cluster, scripts, requests, .. } = context.node;
-    let (conditions, keys) = (
-        Conditions { persistence, replication, cluster },
-        RequestKeys::new(context.command, arguments.request()),
-    );
+    let conditions = Conditions { persistence, replication, cluster };
+    let keys = RequestKeys::new(context.command, arguments.request());
     let mut rules = Rules::new(&base.below(now, context.host), conditions, scripts, session, &keys, flags)?;
     rules.allow_fast_path(requests.path(context.handle) == Path::Fast);
     let words = arguments.rest();
@@ -152,7 +151,8 @@ fn begin_script(
     if base.is_cluster() {
         interpreter.scatter_random(|| base.rng().next_u64());
     }
-    let (began_us, threshold_ms) = (context.host.stopwatch_us(), base.config().busy_reply_threshold_ms);
+    let began_us = context.host.stopwatch_us();
+    let threshold_ms = base.config().busy_reply_threshold_ms;
     let must_end = threshold_ms == 0 || is_obeyed(session);
     let deadline_us =
         if must_end { u64::MAX } else { began_us.saturating_add(threshold_ms.saturating_mul(1000)) };

@@ -34,7 +34,8 @@ pub(super) fn config_get(context: &mut NodeContext<'_>, mut arguments: Arguments
 }
 
 pub(super) fn config_set(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (wanted, value) = (arguments.take()?, arguments.take()?);
+    let wanted = arguments.take()?;
+    let value = arguments.take()?;
     let found = OLD_SEARCH_NAMES.iter().find(|(old, _)| wanted.eq_ignore_ascii_case(old.as_bytes()));
     let (_, directive) = found.ok_or(ErrorReply::new("SEARCH_OPTION_INVALID Invalid option"))?;
     let request = OwnedRequest::new([&b"CONFIG"[..], b"SET", directive.as_bytes(), value]);
@@ -43,7 +44,8 @@ pub(super) fn config_set(context: &mut NodeContext<'_>, mut arguments: Arguments
 
 pub(super) fn ask(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let (asked, rest) = read_question(arguments)?;
-    let (subject, share) = (subject_of(context, &mut arguments)?, Share::take(rest)?);
+    let subject = subject_of(context, &mut arguments)?;
+    let share = Share::take(rest)?;
     let coverage = cover(context, &subject, &share, Hold::All)?;
     with_keys(context, coverage, |keys, slots| {
         shard::answer(keys, &subject, &asked, slots, share.skipped_keys)
@@ -104,7 +106,8 @@ fn with_keys(
     coverage: Coverage,
     answer: impl FnOnce(&mut KeyContext<'_, '_>, SlotSet) -> Outcome,
 ) -> Outcome {
-    let (access, database) = (context.node.base.access(context.session, true), context.session.database);
+    let access = context.node.base.access(context.session, true);
+    let database = context.session.database;
     let reply = &mut context.session.reply();
     coverage.write(reply);
     context.node.base.with_keys(context.now, database, reply, access, |keys| answer(keys, coverage.slots))

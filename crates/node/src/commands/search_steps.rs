@@ -29,23 +29,26 @@ pub(super) fn run(
     if step.database >= keys.database_count() {
         return Err(errors::DB_OUT_OF_RANGE);
     }
-    let (request, is_merge) = (step.words.request(), command.id == CommandId::FtShardMerge);
+    let request = step.words.request();
+    let is_merge = command.id == CommandId::FtShardMerge;
     let records = if is_merge { shard::take_records(Arguments::new(request, 3))? } else { Vec::new() };
     let branch = spans.branch(context.handle.0, id)?;
     let slots = branch.slots().to_set();
     let work = branch.work().ok_or(Refusal::Lost)?;
     work.footprint.add_all(Use::Read);
     let indexes = work.indexes(keys, step.database, slots, records);
-    let (mut output, mut arguments) = (OutputBuffer::new(), Arguments::of(command, request));
-    let (catalogue, reply) = (indexes.catalogue(keys), &mut Reply::new(&mut output, false));
+    let mut output = OutputBuffer::new();
+    let mut arguments = Arguments::of(command, request);
+    let catalogue = indexes.catalogue(keys);
+    let reply = &mut Reply::new(&mut output, false);
     let outcome = match command.id {
         CommandId::FtShardRecords => shard::write_records(&catalogue, arguments, reply),
         CommandId::FtShardPurge => {
             indexes.list_documents(keys, &take_subject(&catalogue, &mut arguments)?, reply)
         }
         CommandId::FtShardAsk => {
-            let ((asked, _), subject) =
-                (read_question(arguments)?, take_subject(&catalogue, &mut arguments)?);
+            let (asked, _) = read_question(arguments)?;
+            let subject = take_subject(&catalogue, &mut arguments)?;
             let prepare =
                 |query| upkeep::prepare(&mut (&mut *keys).into(), step.database, query, indexes.now);
             if asked.upcoming().and_then(prepare) == Some(Delay::Scan) {

@@ -255,7 +255,8 @@ pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
         true => u64::try_from(arguments.take_i64()?).map(Some).map_err(|_| errors::SYNTAX),
         false => Ok(None),
     };
-    let (epoch_max, above) = (epoch_after("EPOCH")?, epoch_after("ABOVE")?.unwrap_or(0));
+    let epoch_max = epoch_after("EPOCH")?;
+    let above = epoch_after("ABOVE")?.unwrap_or(0);
     let bounds = epoch_max.map(|epoch_max| EpochBounds { epoch_max, above });
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
 
@@ -274,7 +275,9 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if context.session.kind != ClientKind::Normal || context.session.transaction.is_some() {
         return Err(errors::SYNTAX);
     }
-    let (mut name, mut source, mut slots) = (None, None, None);
+    let mut name = None;
+    let mut source = None;
+    let mut slots = None;
     while !arguments.is_empty() {
         if arguments.take_keyword("SOURCE") && source.is_none() {
             let node = view.node_by_name(arguments.take_optional().ok_or(errors::SYNTAX)?);
@@ -336,7 +339,8 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
 
 /// Handles the start of an import. The primary or a file reports it.
 fn follow(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (mut name, mut slots) = (None, None);
+    let mut name = None;
+    let mut slots = None;
     while !arguments.is_empty() {
         if arguments.take_keyword("SOURCE") {
             let _ = arguments.take();
@@ -360,7 +364,9 @@ fn finish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     if context.session.kind != ClientKind::Primary {
         return Err(error("CLUSTER SYNCSLOTS FINISH should only be used by slot migration clients"));
     }
-    let (mut name, mut is_success, mut message) = (None, None, String::new());
+    let mut name = None;
+    let mut is_success = None;
+    let mut message = String::new();
     while !arguments.is_empty() {
         if arguments.take_keyword("STATE") && is_success.is_none() {
             is_success = match arguments.take_optional().ok_or(errors::SYNTAX)? {

@@ -107,8 +107,10 @@ fn run_here(
 ) {
     let NodeContext { node, session, handle, host, dispatch, .. } = context;
     let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
-    (session.kind, session.database, session.is_resp3, session.is_in_exec) =
-        (kind, step.database, step.is_resp3, true);
+    session.kind = kind;
+    session.database = step.database;
+    session.is_resp3 = step.is_resp3;
+    session.is_in_exec = true;
     let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
     node.base.effects_mut().event_names = step.part_of.event_names();
     dispatch(node, now, *host, caller, step.words.request());
@@ -132,7 +134,8 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
     if command.parent == Some(CommandId::FtShard) {
         return super::search_steps::run(context, id, command, step);
     }
-    let (connection, access) = (context.handle.0, private_access(context.session));
+    let connection = context.handle.0;
+    let access = private_access(context.session);
     let is_valid = step.database < context.keys().database_count();
     let hasher = context.keys().hasher();
     let awaited = awaited_keys(&context.node.base, command, &step);
@@ -160,7 +163,8 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
         CommandId::Spublish | CommandId::Destination => Some(b":0\r\n".to_vec()),
         _ => {
             let closes_transaction = context.node.base.changes_mut().open_transaction();
-            let (mark, outer) = (context.session.output.mark(), context.node.base.begin_nested());
+            let mark = context.session.output.mark();
+            let outer = context.node.base.begin_nested();
             run_here(context, now, ClientKind::Normal, command, &step);
             context.node.base.end_nested(outer);
             if closes_transaction {
@@ -252,7 +256,8 @@ fn run_on_scratch(
     step: &SlotCommand,
     scratch: &mut Option<Scratch>,
 ) -> Result<Vec<u8>, ErrorReply> {
-    let (base, access) = (&mut context.node.base, private_access(context.session));
+    let base = &mut context.node.base;
+    let access = private_access(context.session);
     let request = step.words.request();
     if step.database >= base.keys().database_count() {
         return Err(UNSUITABLE);
@@ -337,7 +342,8 @@ fn check_step(
 
 /// The keys of a step of [`StepKind::Pipelined`] for which clients wait. A commit serves these only at its end.
 fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usize, Vec<u8>)> {
-    let (blocking, remote_waiters) = (&base.observers().blocking, &base.observers().remote_waiters);
+    let blocking = &base.observers().blocking;
+    let remote_waiters = &base.observers().remote_waiters;
     let mut places = Vec::new();
     if step.kind == StepKind::Pipelined && !(blocking.is_empty() && remote_waiters.is_empty()) {
         keys::for_each(command, &step.words.request(), |key| places.push((step.database, key.to_vec())));

@@ -285,8 +285,8 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
         write_record(base, &end);
     }
     if let Some(commit) = base.dataset_mut().spans.commit(id) {
-        let (mark, is_orphan) =
-            (context.session.output.mark(), commit.work.is_none() && commit.changes.is_queued);
+        let mark = context.session.output.mark();
+        let is_orphan = commit.work.is_none() && commit.changes.is_queued;
         apply(context, commit);
         if let Some(spanning) = context.node.spanning.as_mut()
             && is_orphan
@@ -334,7 +334,8 @@ fn write_encoded(base: &mut Base, record: Option<Vec<u8>>) {
 /// Checks that this node still serves the slots of a branch, and that its replicas can keep a record of it.
 fn check_branch(context: &mut NodeContext<'_>, id: SpanId, is_home: bool) -> Outcome {
     let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
-    let (slots, needs_record) = (branch.slots().clone(), branch.has_changes() && !is_home);
+    let slots = branch.slots().clone();
+    let needs_record = branch.has_changes() && !is_home;
     check_slots(&context.node.base, context.now, &slots)?;
     if needs_record { check_replicas(&context.node.base) } else { Ok(()) }
 }

@@ -31,7 +31,8 @@ pub(super) fn restrict(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         context.session.close = Close::AfterReply;
         return Err(ErrorReply::new("ERR RESTRICT without MULTI"));
     };
-    let (name, mut user) = (arguments.take()?.to_vec(), User::new(false));
+    let name = arguments.take()?.to_vec();
+    let mut user = User::new(false);
     let applied = arguments.rest().try_for_each(|rule| user.apply(rule, false));
     if applied.is_err() || transaction.restriction.is_some() {
         transaction.is_spoilt = true;

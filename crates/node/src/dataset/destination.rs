@@ -26,7 +26,8 @@ impl Destination {
     }
 
     pub fn set_record(&mut self, record: Option<CopyRecord>, offset: u64) {
-        (self.record, self.record_offset) = (record, offset);
+        self.record = record;
+        self.record_offset = offset;
     }
 
     pub fn record_offset(&self) -> u64 {

@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn a_read_waits_only_for_a_changed_key_and_a_write_for_each_used_one() {
-        let (hasher, mut footprint) = (Hasher::new(1, 2), Footprint::default());
+        let hasher = Hasher::new(1, 2);
+        let mut footprint = Footprint::default();
         let mut conflicts_after = |line: &str| {
             let words = OwnedRequest::new(line.split(' '));
             footprint.add(

@@ -346,7 +346,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_of_redis_decides_the_format_of_later_ones() {
-        let (config, mut host) = (Config::default(), crate::testing::TestHost::default());
+        let config = Config::default();
+        let mut host = crate::testing::TestHost::default();
         let mut dataset = Dataset::new(&config, Hasher::new(1, 2));
         dataset.configure(&config);
         for (version, expected) in [(VERSION, 80), (12, 12), (VERSION, 12), (80, 80)] {

@@ -196,7 +196,8 @@ impl Workspace {
         let Conditions { now, options, rng, access } = conditions;
         let conditions = Conditions { now, options, rng, access };
         let own = run_privately(&mut copies.keys, conditions, &mut Effects::default(), command, step);
-        let (names, is_flushed) = (&copies.names[step.database], copies.is_flushed[step.database]);
+        let names = &copies.names[step.database];
+        let is_flushed = copies.is_flushed[step.database];
         let is_hidden = |key: &[u8]| is_flushed || bulk(key).is_none_or(|key| names.contains(key));
         match command.id {
             _ if command.has(Properties::LABELLED) => own,

@@ -26,7 +26,8 @@ impl Node {
         caller: &mut Caller<'_>,
         keys: &RequestKeys<'_>,
     ) -> Result<Admission, Refusal> {
-        let (command, session) = (keys.command, &mut *caller.session);
+        let command = keys.command;
+        let session = &mut *caller.session;
         match &mut caller.source {
             Source::Connection => return self.admit_connection(now, host, caller.handle, session, keys),
             Source::File => return Ok(run_or_queue(session, command, command.flags)),
@@ -57,7 +58,8 @@ impl Node {
         session: &mut Session,
         keys: &RequestKeys<'_>,
     ) -> Result<Admission, Refusal> {
-        let (command, base) = (keys.command, &mut self.base);
+        let command = keys.command;
+        let base = &mut self.base;
         base.core_mut().check_place(session, command, &keys.request)?;
         let needs = &keys.needs(session, base.dataset().flags_of(command, &keys.request));
         if session.is_stopped && uses_keys_now(session, needs) {

@@ -176,7 +176,8 @@ impl Node {
         request: Request<'_>,
     ) -> bool {
         let Some(handler) = shoal_commands::handler(command.id) else { return true };
-        let (began_us, base) = (self.requests.begin_command(host), &mut self.base);
+        let began_us = self.requests.begin_command(host);
+        let base = &mut self.base;
         let before = base.changes().has_consumers().then(|| {
             base.set_time(now);
             base.changes().positions()

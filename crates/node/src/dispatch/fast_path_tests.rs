@@ -134,7 +134,8 @@ fn stream_bytes(fixture: &Fixture) -> Vec<u8> {
 
 /// The statistics without times.
 fn counters(fixture: &Fixture) -> String {
-    let (stats, clients) = (fixture.node.base.stats(), &fixture.node.base.core().stats);
+    let stats = fixture.node.base.stats();
+    let clients = &fixture.node.base.core().stats;
     let commands: Vec<_> = clients
         .commands
         .0
@@ -181,7 +182,8 @@ fn all_paths_have_the_same_effects() {
             for (fixture, _) in [&mut *fast, &mut *full] {
                 fixture.advance_ms(pause_ms);
             }
-            let (fast_client, full_client) = (fast.0.first(), full.0.first());
+            let fast_client = fast.0.first();
+            let full_client = full.0.first();
             assert_eq!(fast.0.received(fast_client), full.0.received(full_client), "replies of {shown}");
             assert_eq!(fast.0.received(fast.1), full.0.received(full.1), "events of {shown}");
             assert_eq!(fast.0.received(others[0]), full.0.received(others[1]), "observer of {shown}");

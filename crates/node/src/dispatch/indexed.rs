@@ -28,7 +28,9 @@ pub(super) fn prepare(
     caller: &mut Caller<'_>,
     keys: &RequestKeys<'_>,
 ) -> Result<Scope, ErrorReply> {
-    let (base, session, role) = (&node.base, &mut *caller.session, Role::of(keys.command));
+    let base = &node.base;
+    let session = &mut *caller.session;
+    let role = Role::of(keys.command);
     if is_obeyed(session) || matches!(caller.source, Source::File) {
         return Ok(Scope::Here);
     }

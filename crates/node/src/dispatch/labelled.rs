@@ -37,7 +37,8 @@ pub(super) fn scope(
 }
 
 fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> Result<Scope, ErrorReply> {
-    let (base, session) = (&node.base, &mut *caller.session);
+    let base = &node.base;
+    let session = &mut *caller.session;
     let is_direct = matches!(caller.source, Source::Connection);
     let is_part = if is_direct {
         session.choices.answers_for_shard

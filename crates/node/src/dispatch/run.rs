@@ -45,12 +45,14 @@ impl Node {
         caller: &mut Caller<'_>,
         keys: &RequestKeys<'_>,
     ) {
-        let (command, request) = (keys.command, keys.request);
+        let command = keys.command;
+        let request = keys.request;
         let scope = labelled::scope(self, caller, keys);
         let handle = caller.handle;
         let session = &mut *caller.session;
         let began_us = self.requests.begin_command(host);
-        let (is_outermost, before) = (!self.base.changes().is_collecting(), self.base.changes().positions());
+        let is_outermost = !self.base.changes().is_collecting();
+        let before = self.base.changes().positions();
         self.base.set_time(now);
         self.base.effects_mut().reset();
         self.base.effects_mut().track_changed_keys = self.base.needs_changed_keys(session);
@@ -62,8 +64,8 @@ impl Node {
         });
         let is_counted =
             !self.cluster.is_idle() && session.kind != ClientKind::Primary && !command.key_specs.is_empty();
-        let (slot, waiting_bytes) =
-            (is_counted.then(|| keys.slot(&self.base, session)).flatten(), session.output.len());
+        let slot = is_counted.then(|| keys.slot(&self.base, session)).flatten();
+        let waiting_bytes = session.output.len();
         let is_good = match scope {
             Ok(Scope::Here) => self.run_handler(now, host, handle, session, command, request),
             Ok(Scope::AllShards) => true,
@@ -145,7 +147,8 @@ impl Node {
         access: Access,
     ) -> Handled {
         let DataCommand { command, request, handler } = data_command;
-        let (database, mut reply) = (session.database, session.reply());
+        let database = session.database;
+        let mut reply = session.reply();
         let outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
             handler(context, Arguments::of(command, request))
         });
@@ -260,7 +263,9 @@ impl Node {
         duration_us: u64,
         has_waited: bool,
     ) {
-        let (command, request, base) = (keys.command, &keys.request, &mut self.base);
+        let command = keys.command;
+        let request = &keys.request;
+        let base = &mut self.base;
         // A suspended script counts when it has finished.
         if session.is_internal || base.is_script_running() && session.is_blocked {
             return;

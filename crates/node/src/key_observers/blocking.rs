@@ -127,7 +127,8 @@ impl Blocking {
         if let Some(queue) = self.queues.get_mut(&database).and_then(|queues| queues.get_mut(key))
             && !queue.is_ready
         {
-            (queue.is_ready, queue.may_be_expired) = (true, false);
+            queue.is_ready = true;
+            queue.may_be_expired = false;
             self.ready.push_back((database, key.to_vec()));
         }
     }
@@ -136,7 +137,8 @@ impl Blocking {
     pub fn record_database(&mut self, database: usize) {
         let Some(queues) = self.queues.get_mut(&database) else { return };
         for (key, queue) in queues.iter_mut().filter(|(_, queue)| !queue.is_ready) {
-            (queue.is_ready, queue.may_be_expired) = (true, true);
+            queue.is_ready = true;
+            queue.may_be_expired = true;
             self.ready.push_back((database, key.clone()));
         }
     }

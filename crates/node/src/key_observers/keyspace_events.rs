@@ -15,14 +15,16 @@ pub(crate) fn publish_events(
     events: &[KeyEvent],
     is_replica: bool,
 ) {
-    let (wanted, mut digits) = (core.config.notify_keyspace_events, itoa::Buffer::new());
+    let wanted = core.config.notify_keyspace_events;
+    let mut digits = itoa::Buffer::new();
     let mut publish = |channel: &[u8], message: &[u8]| {
         core.deliver_key_event(channel, message, is_replica, reborrow(own));
     };
     let mut channel = Vec::with_capacity(CHANNEL_BYTES);
     for event in events.iter().filter(|event| wanted.contains(class_bit(event.class))) {
         let KeyEvent { database, key, name, .. } = event;
-        let (database, name) = (digits.format(*database).as_bytes(), name.as_bytes());
+        let database = digits.format(*database).as_bytes();
+        let name = name.as_bytes();
         let kinds = [
             (KeyspaceEvents::KEYSPACE, b"__keyspace@", &key[..], name),
             (KeyspaceEvents::KEYEVENT, b"__keyevent@", name, key),

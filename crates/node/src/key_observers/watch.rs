@@ -71,7 +71,8 @@ impl Watchers {
             }
         }
         session.watches.expired.clear();
-        (session.watches.size_bytes, session.watches.is_broken) = (0, false);
+        session.watches.size_bytes = 0;
+        session.watches.is_broken = false;
     }
 
     /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already expired at WATCH does not

@@ -127,8 +127,8 @@ fn a_long_reply_is_that_of_its_first_moment() {
         let limits = ["hash", "set", "zset"].map(|kind| format!("{kind}-max-listpack-entries"));
         let mut directives: Vec<_> = limits.iter().map(|name| (name.as_str(), "8")).collect();
         directives.extend([("list-max-listpack-size", "7"), ("stream-node-max-entries", "5")]);
-        let (mut fixture, mut rng) =
-            (Fixture::with_configuration_and_seed(&directives, seed), Rng::new(seed));
+        let mut fixture = Fixture::with_configuration_and_seed(&directives, seed);
+        let mut rng = Rng::new(seed);
         let reader = fixture.connect();
         fixture.run_as(reader, if seed % 2 == 0 { "HELLO 2" } else { "HELLO 3" });
         let mut needs_data = true;

@@ -182,7 +182,8 @@ fn log_summary(below: &mut Below<'_>, loaded: &Loaded) {
         let megabytes = bytes as f64 / (1024.0 * 1024.0);
         below.notice(&format!("RDB memory usage when created {megabytes:.2} Mb"));
     }
-    let (keys, expired) = (loaded.keys, loaded.expired);
+    let keys = loaded.keys;
+    let expired = loaded.expired;
     let mut text = format!("Done loading RDB, keys loaded: {keys}, keys expired: {expired}");
     if loaded.empty > 0 {
         text.push_str(&format!(", empty keys skipped: {}", loaded.empty));

@@ -68,7 +68,8 @@ impl Saves {
     }
 
     pub(super) fn record_loaded(&mut self, keys: u64, expired_keys: u64) {
-        (self.loaded_keys, self.loaded_expired_keys) = (keys, expired_keys);
+        self.loaded_keys = keys;
+        self.loaded_expired_keys = expired_keys;
     }
 
     /// Writes a snapshot to the file. The whole server waits.
@@ -253,7 +254,8 @@ mod tests {
     #[test]
     fn a_failed_snapshot_is_retried_later_and_keeps_its_changes() {
         let mut ground = Ground::new("save 1 1");
-        let (mut saves, aof) = (Saves::new(ground.host.clock), Aof::default());
+        let mut saves = Saves::new(ground.host.clock);
+        let aof = Aof::default();
         ground.base.dataset_mut().count_changes(3);
         for (wait_ms, result, unsaved) in
             [(1001, Err("full".to_owned()), 3), (RETRY_AFTER_MS + 1, Ok(SnapshotReport::default()), 0)]

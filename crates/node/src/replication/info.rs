@@ -13,8 +13,10 @@ pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut Str
     for (index, (handle, replica)) in primary.replicas.iter().enumerate() {
         let Some(state) = replica.state() else { continue };
         let lag_s = if replica.is_online() { below.now.monotonic.ms_since(replica.ack_at) / 1000 } else { 0 };
-        let (address, port) = (replica.address(below.session(handle)), replica.port);
-        let (offset, kind) = (replica.ack_offset, replica.channel_kind());
+        let address = replica.address(below.session(handle));
+        let port = replica.port;
+        let offset = replica.ack_offset;
+        let kind = replica.channel_kind();
         let _ = write!(
             text,
             "slave{index}:ip={address},port={port},state={state},offset={offset},lag={lag_s}{kind}\r\n"

@@ -415,7 +415,8 @@ impl Replication {
 
     /// The replication status for the cluster state machine.
     pub fn status(&self, below: &Below<'_>) -> NodeStatus {
-        let (now, started_at) = (below.now.monotonic, below.core().started_at.monotonic);
+        let now = below.now.monotonic;
+        let started_at = below.core().started_at.monotonic;
         let connection = self.connection();
         let standing = connection.map(PrimaryConnection::standing);
         // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
@@ -525,8 +526,8 @@ impl Replication {
 
     /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
-        let (was_primary, has_replicas) =
-            (!self.is_replica(), self.primary.replicas.readers().next().is_some());
+        let was_primary = !self.is_replica();
+        let has_replicas = self.primary.replicas.readers().next().is_some();
         self.replica_link.take().into_iter().for_each(|mut old| old.connection.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers().blocking.iter().map(|(handle, ..)| handle).collect();
@@ -560,7 +561,8 @@ impl Replication {
 /// Continues the stream of another node under a new replication ID.
 fn begin_own_stream(below: &mut Below<'_>, primary: &mut Primary) {
     below.dataset_mut().own_keys().clear();
-    let (old, end) = (below.stream().id(), below.stream().end());
+    let old = below.stream().id();
+    let end = below.stream().end();
     below.change_history(StreamLog::promote);
     let id = below.stream().id();
     below.warn(&format!(

@@ -62,9 +62,11 @@ impl Rules {
         keys: &RequestKeys<'_>,
         flags: ScriptFlags,
     ) -> Result<Self, ErrorReply> {
-        let (config, is_read_only) = (below.config(), keys.command.flags.contains(Flags::READONLY));
+        let config = below.config();
+        let is_read_only = keys.command.flags.contains(Flags::READONLY);
         let has_declared = !flags.contains(ScriptFlags::UNDECLARED);
-        let (is_obeyed, is_stale) = (is_obeyed(session), conditions.replication.is_stale(config));
+        let is_obeyed = is_obeyed(session);
+        let is_stale = conditions.replication.is_stale(config);
         let writes = !flags.contains(ScriptFlags::NO_WRITES);
         if has_declared {
             if flags.contains(ScriptFlags::NO_CLUSTER) && below.is_cluster() && !session.takes_trials() {
@@ -222,7 +224,8 @@ impl Rules {
 
 /// The slots for which a command of a script would have to wait. The script has waited only for its declared keys.
 fn awaited_slots(base: &Base, now: Now, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
-    let (command, dataset) = (keys.command, base.dataset());
+    let command = keys.command;
+    let dataset = base.dataset();
     if !base.has_locks() {
         return None;
     }

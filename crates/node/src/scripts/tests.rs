@@ -286,7 +286,8 @@ fn a_snapshot_can_hold_functions_alone() {
         assert_eq!(bytes[..start], *format!("${}\r\n", bytes.len() - start).as_bytes());
         let mut reader = shoal_formats::rdb::RdbReader::new(true);
         reader.feed(&bytes[start..]);
-        let (mut functions, mut keys) = (0, 0);
+        let mut functions = 0;
+        let mut keys = 0;
         while let Some(event) = reader.next().unwrap() {
             match event {
                 shoal_formats::rdb::RdbEvent::Function(_) => functions += 1,
@@ -340,10 +341,12 @@ fn commands_are_not_charged_for_the_time_between_them() {
 
 #[test]
 fn a_reused_session_has_the_state_of_its_new_caller() {
-    let (mut scripts, now) = (super::Scripts::default(), crate::testing::TestHost::default().clock);
+    let mut scripts = super::Scripts::default();
+    let now = crate::testing::TestHost::default().clock;
     let mut caller = shoal_server_core::Session::new(1, Default::default(), now);
     for (database, is_asking) in [(3, true), (0, false)] {
-        (caller.database, caller.is_asking) = (database, is_asking);
+        caller.database = database;
+        caller.is_asking = is_asking;
         let session = scripts.take_session(now, &caller);
         assert_eq!((session.database, session.is_asking), (database, is_asking));
         scripts.keep_session(session);

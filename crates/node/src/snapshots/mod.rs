@@ -107,7 +107,8 @@ impl Snapshots {
 
     fn abandon(&mut self, dataset: &mut Dataset) {
         dataset.abandon_walk();
-        (self.walk, self.has_marks) = (None, true);
+        self.walk = None;
+        self.has_marks = true;
     }
 
     /// Stops a snapshot that is no longer needed. The shell still reports its end.
@@ -131,7 +132,8 @@ impl Snapshots {
                 SnapshotTarget::File | SnapshotTarget::Stream => "RDB",
             };
             let megabytes = |bytes: u64| bytes >> 20;
-            let (current, peak) = (megabytes(progress.copied_bytes), megabytes(progress.peak_copied_bytes));
+            let current = megabytes(progress.copied_bytes);
+            let peak = megabytes(progress.peak_copied_bytes);
             let average = megabytes(progress.average_copied_bytes);
             let text =
                 format!("Fork CoW for {kind}: current {current} MB, peak {peak} MB, average {average} MB");

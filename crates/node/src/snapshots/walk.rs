@@ -34,7 +34,8 @@ impl Walk {
     }
 
     pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, dataset: &mut Dataset) {
-        let (shell, before) = (host.snapshots(), self.backlog);
+        let shell = host.snapshots();
+        let before = self.backlog;
         self.backlog = shell.backlog();
         let slice_bytes = shell.slice_bytes();
         let has_moved = self.backlog.batches != before.batches || self.backlog.bytes != before.bytes;

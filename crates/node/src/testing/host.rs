@@ -236,7 +236,8 @@ impl Snapshots for TestHost {
             return Err(error.clone());
         }
         self.snapshots.push(target);
-        (self.walk, self.backlog) = (Some((census, context.options.clone(), Vec::new())), Backlog::default());
+        self.walk = Some((census, context.options.clone(), Vec::new()));
+        self.backlog = Backlog::default();
         Ok(SnapshotStart { process_id: 4711, fork_us: None })
     }
 

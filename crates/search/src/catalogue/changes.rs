@@ -38,8 +38,10 @@ impl Decision {
         now_us: u64,
     ) -> Result<Self, ErrorReply> {
         use CommandId::*;
-        let (mut draft, name) = (Draft { catalogue, changes: BTreeMap::new() }, arguments.take()?);
-        let (exists, is_alias) = (catalogue.resolve(name).is_ok(), catalogue.target_of(name).is_some());
+        let mut draft = Draft { catalogue, changes: BTreeMap::new() };
+        let name = arguments.take()?;
+        let exists = catalogue.resolve(name).is_ok();
+        let is_alias = catalogue.target_of(name).is_some();
         match id {
             FtCreateifnx if exists => {}
             FtCreate if exists => return Err(INDEX_EXISTS),

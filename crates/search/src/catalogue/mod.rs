@@ -90,7 +90,8 @@ impl Catalogue {
     pub fn subject(&self, name: &[u8]) -> Result<(Subject, u64), ErrorReply> {
         let own = self.resolve(name)?;
         let subject = self.indexes.get(own).and_then(|parsed| {
-            let (definition, synonyms) = (parsed.definition.clone()?, parsed.synonyms.clone());
+            let definition = parsed.definition.clone()?;
+            let synonyms = parsed.synonyms.clone();
             Some((Subject { name: own.to_vec(), definition, synonyms }, parsed.digest))
         });
         subject
@@ -148,7 +149,8 @@ impl Catalogue {
 
     /// Adds a record with all that derives from it, or takes it out.
     fn count(&mut self, record: &Arc<Record>, is_added: bool) {
-        let (Name { kind, owner, part }, hash) = (&record.name, hash_of(record));
+        let Name { kind, owner, part } = &record.name;
+        let hash = hash_of(record);
         toggle(&mut self.records, record.clone(), is_added);
         toggle(&mut self.places, OrderedRecord::of(record.clone()), is_added);
         self.digest ^= hash;

@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn pages_give_the_union_and_end_after_the_last_difference() {
-        let (mut nodes, mut all) = (vec![Catalogue::default(); 3], Catalogue::default());
+        let mut nodes = vec![Catalogue::default(); 3];
+        let mut all = Catalogue::default();
         for (node, step, later_us) in [(1, 2, 0), (2, 3, 700)] {
             add(&mut nodes[node], (0..3000).step_by(step), later_us);
             add(&mut all, (0..3000).step_by(step), later_us);

@@ -28,9 +28,11 @@ const BAD_MAX: ErrorReply = ErrorReply::new("ERR MAX must be a positive integer"
 
 /// `FT.SUGADD key string score [INCR] [PAYLOAD payload]`. As in Redis, an empty string or a score of 0 changes nothing.
 pub fn ft_sugadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, text) = (arguments.take()?, take_text(&mut arguments)?);
+    let key = arguments.take()?;
+    let text = take_text(&mut arguments)?;
     let score = arguments.take_f64().ok().filter(|score| !score.is_nan()).ok_or(BAD_SCORE)?;
-    let (mut increments, mut payload) = (false, b"".as_slice());
+    let mut increments = false;
+    let mut payload = b"".as_slice();
     loop {
         if arguments.take_keyword("INCR") {
             increments = true;
@@ -64,7 +66,8 @@ pub fn ft_sugadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>)
 
 /// `FT.SUGGET key prefix [FUZZY] [TRIM] [WITHSCORES] [WITHPAYLOADS] [MAX count]`
 pub fn ft_sugget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, prefix) = (arguments.take()?, take_text(&mut arguments)?);
+    let key = arguments.take()?;
+    let prefix = take_text(&mut arguments)?;
     let mut query = Query { prefix, results_max: DEFAULT_RESULTS, ..Query::default() };
     loop {
         if arguments.take_keyword("MAX") {
@@ -95,7 +98,8 @@ pub fn ft_sugget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>)
 
 /// `FT.SUGDEL key string`. The case of the string matters. The key ends with its last suggestion.
 pub fn ft_sugdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, text) = (arguments.take()?, take_text(&mut arguments)?);
+    let key = arguments.take()?;
+    let text = take_text(&mut arguments)?;
     arguments.finish()?;
     let Some(found) = context.find_module_for_write::<Dictionary>(key)? else {
         context.reply.integer(0);

@@ -36,7 +36,8 @@ impl Query<'_> {
             true => Position::default(),
             false => dictionary.seek(|other| other.folded() < prefix.as_str()),
         };
-        let (mut results, mut effort_left) = (Results::new(), effort_max);
+        let mut results = Results::new();
+        let mut effort_left = effort_max;
         while let Some(suggestion) = dictionary.at(position) {
             let folded = suggestion.folded();
             effort_left = effort_left.checked_sub(1 + folded.len() / BYTES_PER_VISIT)?;
@@ -92,7 +93,8 @@ impl Query<'_> {
 fn mismatch_bytes(text: &str, prefix: &str) -> Option<usize> {
     let equal = text.chars().zip(prefix.chars()).take_while(|(one, other)| one == other);
     let equal_bytes: usize = equal.map(|(character, _)| character.len_utf8()).sum();
-    let (found, wanted) = (&text[equal_bytes..], &prefix[equal_bytes..]);
+    let found = &text[equal_bytes..];
+    let wanted = &prefix[equal_bytes..];
     let mut length = 0;
     for (found, wanted) in [(found, tail(wanted)), (tail(found), tail(wanted)), (tail(found), wanted)] {
         let common = found.bytes().zip(wanted.bytes()).take_while(|(one, other)| one == other).count();

@@ -65,9 +65,11 @@ pub(super) fn on_scratch(slot: u16, step: SlotCommand) -> Call {
 /// elements into a list, and a SORT that takes all of that list.
 pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand; 2]>, Stop> {
     let plan = plan_run.plan;
-    let (key, mut index) = (plan.word(1), 2);
+    let key = plan.word(1);
+    let mut index = 2;
     let mut words = vec![b"SORT_RO".as_slice(), key];
-    let (mut keeps_order, mut has_limit) = (false, false);
+    let mut keeps_order = false;
+    let mut has_limit = false;
     while index < plan.step.words.count() {
         let (count, is_for_source) = match plan.word(index).to_ascii_lowercase().as_slice() {
             b"by" if plan.word(index + 1).contains(&b'*') => return Ok(None),

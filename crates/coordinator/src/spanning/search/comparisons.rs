@@ -33,7 +33,9 @@ impl Comparisons {
         if self.running.is_some() || below.keys().indexed().is_empty() || below.is_loading() || !is_current {
             return;
         }
-        let (nodes, keys, now) = (primaries(below.base), below.keys(), below.now.monotonic);
+        let nodes = primaries(below.base);
+        let keys = below.keys();
+        let now = below.now.monotonic;
         let Some(&own) = nodes.iter().find(|node| Some(node.peer) == myself(below.base)) else { return };
         let others = BTreeMap::from_iter(
             nodes

@@ -61,7 +61,8 @@ pub(super) fn page_unless(known: &Catalogue, after: Option<&Record>) -> Vec<Vec<
 
 /// Reads the index and its digest.
 pub fn take_subject(catalogue: &Catalogue, arguments: &mut Arguments<'_>) -> Result<Subject, ErrorReply> {
-    let (name, digest) = (arguments.take()?, arguments.take_i64()?.cast_unsigned());
+    let name = arguments.take()?;
+    let digest = arguments.take_i64()?.cast_unsigned();
     catalogue
         .subject(name)
         .ok()
@@ -72,16 +73,18 @@ pub fn take_subject(catalogue: &Catalogue, arguments: &mut Arguments<'_>) -> Res
 
 /// Reads the arguments of ASK. Returns those of the share too.
 pub fn read_question(mut rest: Arguments<'_>) -> Result<(Asked<'_>, Arguments<'_>), ErrorReply> {
-    let (index, _digest) = (rest.take()?, rest.take()?);
-    let (timeout_ms, awaits_scan) = (rest.take_i64()?.cast_unsigned(), rest.take_i64()? != 0);
+    let index = rest.take()?;
+    let _digest = rest.take()?;
+    let timeout_ms = rest.take_i64()?.cast_unsigned();
+    let awaits_scan = rest.take_i64()? != 0;
     Ok((Asked { index, question: rest.take()?, timeout_ms, awaits_scan }, rest))
 }
 
 impl Share {
     /// Reads the last arguments of ASK or PURGE.
     pub fn take(mut arguments: Arguments<'_>) -> Result<Self, ErrorReply> {
-        let (slots, is_arriving) =
-            (slots_in(arguments.take()?).ok_or(errors::SYNTAX)?, arguments.take_i64()? != 0);
+        let slots = slots_in(arguments.take()?).ok_or(errors::SYNTAX)?;
+        let is_arriving = arguments.take_i64()? != 0;
         Ok(Self { slots, is_arriving, skipped_keys: arguments.rest().map(Vec::from).collect() })
     }
 
@@ -106,7 +109,8 @@ impl Coverage {
         let [slots, moved, answer] = elements(reply)?[..] else { return None };
         let share = |reply| {
             let mut words = elements(reply)?.into_iter().map(bulk);
-            let (target, slots) = (Peer(words.next()??.try_into().ok()?), slots_in(words.next()??)?);
+            let target = Peer(words.next()??.try_into().ok()?);
+            let slots = slots_in(words.next()??)?;
             Some((
                 target,
                 Share { slots, is_arriving: true, skipped_keys: words.flatten().map(Vec::from).collect() },

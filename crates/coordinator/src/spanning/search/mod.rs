@@ -151,9 +151,10 @@ pub fn needs_all_shards(base: &dyn Base, command: &Command) -> bool {
 
 impl Search {
     pub fn new(below: &Below<'_>, owner: Owner, order: &CrossShardOrder) -> Option<Self> {
-        let (role, &Session { database, is_resp3, .. }) =
-            (Role::of(order.requests[0].0)?, order.session(below.base)?);
-        let (began_at, retries) = (below.now.monotonic, Retries::default());
+        let role = Role::of(order.requests[0].0)?;
+        let &Session { database, is_resp3, .. } = order.session(below.base)?;
+        let began_at = below.now.monotonic;
+        let retries = Retries::default();
         let memory = below.keys().view_memory().claim(0).into();
         Some(Self {
             owner,
@@ -310,7 +311,8 @@ impl Search {
         catalogue: &Catalogue,
     ) -> Result<Phase, ErrorReply> {
         let (command, request) = checked_request(below.base, order, catalogue)?;
-        let (arguments, mut plan) = (Arguments::of(command, request), None);
+        let arguments = Arguments::of(command, request);
+        let mut plan = None;
         let asker = asker(below, below.now, self.database, self.is_resp3);
         let reply = written(self.is_resp3, |reply| {
             plan = match self.role {
@@ -346,8 +348,8 @@ impl Search {
     }
 
     fn join(&self, below: &mut Below<'_>, mut plan: Box<Plan>, answers: Option<Vec<Vec<u8>>>) -> Phase {
-        let (is_resp3, elapsed_us) =
-            (self.is_resp3, below.now.monotonic.since(self.began_at).as_micros() as u64);
+        let is_resp3 = self.is_resp3;
+        let elapsed_us = below.now.monotonic.since(self.began_at).as_micros() as u64;
         let is_small = answers.iter().flatten().map(Vec::len).sum::<usize>() <= JOINED_HERE_BYTES
             && plan.own_work_ns() <= JOINED_HERE_NS;
         let memory = self.memory.clone();
@@ -468,7 +470,8 @@ fn checked_request<'a>(
     order: &'a CrossShardOrder,
     catalogue: &Catalogue,
 ) -> Result<(&'static Command, Request<'a>), ErrorReply> {
-    let (command, request) = (order.requests[0].0, order.requests[0].1.request());
+    let command = order.requests[0].0;
+    let request = order.requests[0].1.request();
     check_reach(base, order.session(base).ok_or(FORBIDDEN)?, catalogue, command, request)
         .map(|()| (command, request))
 }

@@ -51,7 +51,8 @@ pub(in crate::spanning) fn next(below: &mut Below<'_>, client: &mut Client, plan
 
 impl<'a> Rounds<'a> {
     fn follow(&mut self, below: &mut Below<'_>, client: &Client) -> Result<Vec<u8>, Stop> {
-        let (command, step) = (self.command, self.step);
+        let command = self.command;
+        let step = self.step;
         let catalogue = self.common_catalogue(client.catalogue.clone().unwrap_or_default())?;
         check_reach(below.base, &client.session, &catalogue, command, step.words.request())?;
         match Role::of(command) {

@@ -87,7 +87,9 @@ fn waits_end_with_the_shortage() {
 fn a_stuck_snapshot_is_cancelled_last_and_costs_no_key() {
     let directives = [("maxmemory-extra", "8mb"), ("maxmemory", "1gb"), ("maxmemory-policy", "allkeys-lru")];
     let mut fixture = stalled(SnapshotTarget::Stream, &directives);
-    let (began, mut next, mut peak_bytes) = (fixture.host.clock.monotonic, 0, 0);
+    let began = fixture.host.clock.monotonic;
+    let mut next = 0;
+    let mut peak_bytes = 0;
     while fixture.host.cancelled_snapshots == 0 {
         next = write_until_slowed(&mut fixture, next);
         assert!(fixture.host.is_spooling);

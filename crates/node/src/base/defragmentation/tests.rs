@@ -15,8 +15,8 @@ fn node(used_mib: u64, active_mib: u64) -> Fixture {
 }
 
 fn set_memory(fixture: &mut Fixture, used_mib: u64, active_mib: u64) {
-    (fixture.host.facts.used_memory_bytes, fixture.host.facts.allocator_active_bytes) =
-        (used_mib * MIB, active_mib * MIB);
+    fixture.host.facts.used_memory_bytes = used_mib * MIB;
+    fixture.host.facts.allocator_active_bytes = active_mib * MIB;
 }
 
 fn field(fixture: &mut Fixture, name: &str) -> u64 {

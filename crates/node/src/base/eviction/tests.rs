@@ -205,7 +205,9 @@ fn replicas_watchers_and_subscribers_are_informed() {
     for (is_lazy, name) in [("no", "DEL"), ("yes", "UNLINK")] {
         let mut fixture = fixture("allkeys-lru");
         fixture.configure(&["lazyfree-lazy-eviction", is_lazy, "notify-keyspace-events", "Ke"]);
-        let (listener, watcher, replica) = (fixture.connect(), fixture.connect(), fixture.connect());
+        let listener = fixture.connect();
+        let watcher = fixture.connect();
+        let replica = fixture.connect();
         fixture.check("SET gone x", "+OK");
         fixture.run_as(listener, "PSUBSCRIBE *");
         fixture.run_as(watcher, "WATCH gone");
@@ -305,7 +307,8 @@ fn tenacity_sets_a_time_limit() {
 
 #[test]
 fn the_time_over_the_limit_counts_until_memory_is_free() {
-    let (mut ground, mut eviction) = (Ground::new("maxmemory 1000000"), Eviction::default());
+    let mut ground = Ground::new("maxmemory 1000000");
+    let mut eviction = Eviction::default();
     for (used_bytes, pressure, exceeded_us) in [
         (2_000_000, Pressure::Failed, (7, 7)),
         (2_000_000, Pressure::Failed, (14, 14)),

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn a_failover_has_one_cause_for_each_event() {
-        let (mut old, mut new) = (view([0, 1]), view([0, 2]));
+        let mut old = view([0, 1]);
+        let mut new = view([0, 2]);
         follow(&mut old, 2, 1);
         follow(&mut old, 3, 1);
         new.nodes[2].shard_id = old.nodes[1].shard_id;
@@ -123,7 +124,8 @@ mod tests {
 
     #[test]
     fn a_new_replica_and_a_moved_one_differ() {
-        let (mut old, mut new) = (view([0, 1]), view([0, 1]));
+        let mut old = view([0, 1]);
+        let mut new = view([0, 1]);
         follow(&mut old, 3, 0);
         follow(&mut new, 2, 1);
         follow(&mut new, 3, 1);
@@ -133,7 +135,8 @@ mod tests {
 
     #[test]
     fn reports_are_counted_only_if_some_have_arrived() {
-        let (old, mut new) = (view([0, 1]), view([0, 1]));
+        let old = view([0, 1]);
+        let mut new = view([0, 1]);
         new.nodes[2].flags.set(NodeFlags::FAILED);
         new.nodes[3].flags.set(NodeFlags::FAILED);
         new.nodes[3].failure_reports = 1;
@@ -143,7 +146,8 @@ mod tests {
 
     #[test]
     fn an_outage_counts_the_silent_primaries() {
-        let (old, mut new) = (view([0, 1]), view([0, 1]));
+        let old = view([0, 1]);
+        let mut new = view([0, 1]);
         new.nodes[1].flags.set(NodeFlags::SUSPECTED);
         new.is_ok = false;
         assert_eq!(

@@ -42,7 +42,8 @@ impl ConditionWatch {
         replication: &Replication,
         view: &ClusterView,
     ) -> Condition {
-        let (now, used_bytes) = (below.now.monotonic, below.host.used_memory_bytes());
+        let now = below.now.monotonic;
+        let used_bytes = below.host.used_memory_bytes();
         let config = below.config();
         let level = match config.durability {
             Durability::Async => Level::Async,
@@ -90,7 +91,8 @@ impl ConditionWatch {
         let now = below.now.monotonic;
         let is_served = replication.connection().is_some_and(|connection| connection.is_accepted());
         if is_served || !below.keys().is_empty() || view.my_facts().is_some_and(|me| !me.slots.is_empty()) {
-            (self.unlinked, self.cut_off_until) = (None, now);
+            self.unlinked = None;
+            self.cut_off_until = now;
             return false;
         }
         let primary = view.my_facts().and_then(|me| view.node(me.primary?));

@@ -37,7 +37,8 @@ impl PortProbes {
     pub fn record(&mut self, now: Monotonic, ticket: u64, is_open: bool) {
         if let Some((_, member, _)) = self.running.take_if(|(running, ..)| *running == ticket) {
             let (failures, at) = self.results.entry(member).or_default();
-            (*failures, *at) = (if is_open { 0 } else { failures.saturating_add(1) }, now);
+            *failures = if is_open { 0 } else { failures.saturating_add(1) };
+            *at = now;
         }
     }
 

@@ -14,12 +14,14 @@ pub(super) fn names(core: &ClientCore) -> BTreeSet<Vec<u8>> {
 /// # Errors
 /// The text for the log. The rules are invalid here, and the user has no rights now.
 pub(super) fn apply(core: &mut ClientCore, name: &[u8], rules: Option<&[u8]>) -> Result<(), String> {
-    let (mut removed, mut result) = (None, Ok(()));
+    let mut removed = None;
+    let mut result = Ok(());
     if let Some(rules) = rules {
         let words = std::iter::once(name).chain(rules.split(|&byte| byte == b' '));
         if let Err(reason) = core.users.set_from_line(&words.map(<[u8]>::to_vec).collect::<Vec<_>>()) {
             let _ = core.users.set_from_line(&[name.to_vec()]);
-            let (name, reason) = (name.escape_ascii(), reason.escape_ascii());
+            let name = name.escape_ascii();
+            let reason = reason.escape_ascii();
             result = Err(format!("The shared user {name} is disabled on this node: {reason}"));
         }
     } else {
@@ -28,8 +30,8 @@ pub(super) fn apply(core: &mut ClientCore, name: &[u8], rules: Option<&[u8]>) ->
             return Ok(());
         }
     }
-    let (changed, mut no_client) =
-        (core.users.find(name), Session::new(0, Identity::default(), Now::default()));
+    let changed = core.users.find(name);
+    let mut no_client = Session::new(0, Identity::default(), Now::default());
     core.enforce_users(NOBODY, &mut no_client, removed.as_slice(), |user| Some(user) == changed);
     result
 }

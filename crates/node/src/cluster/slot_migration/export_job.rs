@@ -82,7 +82,8 @@ impl ExportJob {
         target: NodeId,
     ) -> Self {
         let mut facts = JobFacts::new(below.now, name, slots, false);
-        let (mut outputs, config) = (Vec::new(), below.config());
+        let mut outputs = Vec::new();
+        let config = below.config();
         let of_valkey = u64::try_from(config.slot_migration_max_failover_repl_bytes).unwrap_or(u64::MAX);
         let pause = PauseLimits {
             unsent_bytes: config.cluster_slot_migration_handoff_max_lag_bytes.max(of_valkey),
@@ -94,8 +95,9 @@ impl ExportJob {
             pause,
             &mut outputs,
         );
-        (facts.source, facts.target, facts.state) =
-            (view.my_facts().map(|node| node.id), Some(target), machine.state_word());
+        facts.source = view.my_facts().map(|node| node.id);
+        facts.target = Some(target);
+        facts.state = machine.state_word();
         below.notice(&format!(
             "Slot migration initiated through CLUSTER MIGRATESLOTS command: {}",
             facts.describe()
@@ -370,14 +372,17 @@ impl ExportJob {
                 ExportOutput::CancelSnapshot => {}
                 ExportOutput::PauseWrites => {
                     assert!(!self.is_pinned(below), "a locked slot would move");
-                    (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()));
+                    self.hold = Some(Hold::Writes);
+                    self.facts.paused_ms = Some(below.now.unix_ms());
                 }
                 ExportOutput::PauseAll => {
-                    (self.hold, self.wants_grant) = (Some(Hold::All), Some(below.stream().changed_until()));
+                    self.hold = Some(Hold::All);
+                    self.wants_grant = Some(below.stream().changed_until());
                 }
                 ExportOutput::Release => {
                     self.reclaim(below, None);
-                    (self.hold, self.wants_grant) = (None, None);
+                    self.hold = None;
+                    self.wants_grant = None;
                     below.resume_deferred();
                 }
                 ExportOutput::Revoke { epoch_max } => {
@@ -409,7 +414,8 @@ impl ExportJob {
     }
 
     fn connect(&mut self, below: &mut Below<'_>) {
-        (self.ticket, self.decoder) = (below.new_ticket(), Decoder::new());
+        self.ticket = below.new_ticket();
+        self.decoder = Decoder::new();
         if !connect(below, self.ticket, self.target) {
             self.input(below, ExportInput::Unreachable("target node not found".to_owned()));
         }
@@ -443,7 +449,8 @@ impl ExportJob {
         let mut words = vec!["CLUSTER", "SYNCSLOTS", word_of(message)];
         let (most, least);
         if let LinkMessage::FailoverGranted { epoch_max, above } = message {
-            (most, least) = (epoch_max.to_string(), above.to_string());
+            most = epoch_max.to_string();
+            least = above.to_string();
             words.extend(["EPOCH", &most, "ABOVE", &least]);
         }
         self.send(below, &words);
@@ -485,8 +492,8 @@ impl ExportJob {
         // Targets ignore capabilities that they do not know.
         self.send(below, &["CLUSTER", "SYNCSLOTS", "CAPA", "KEYS", &keys_total.to_string()]);
         let mut context = below.snapshot_context();
-        (context.options.as_commands, context.options.only_slots) =
-            (true, Some(self.facts.slots.as_slice().to_vec()));
+        context.options.as_commands = true;
+        context.options.only_slots = Some(self.facts.slots.as_slice().to_vec());
         match below.begin_snapshot(SnapshotTarget::Slots, &context) {
             Ok(_) => self.input(below, ExportInput::SnapshotBegan),
             Err(reason) => self.input(below, ExportInput::SnapshotFailed(reason)),

@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn a_cancelled_export_moves_to_the_archive() {
         let mut ground = Ground::new("cluster-enabled yes");
-        let (below, past) = (&mut ground.below(), &mut Archive::default());
+        let below = &mut ground.below();
+        let past = &mut Archive::default();
         let mut exports = begin(below, past);
         assert!(exports.take_new() && !exports.take_new());
         assert!(exports.contains(7) && !exports.contains(8));
@@ -211,7 +212,8 @@ mod tests {
     #[test]
     fn the_largest_export_ends_in_an_immediate_tick() {
         let mut ground = Ground::new("cluster-enabled yes");
-        let (below, past) = (&mut ground.below(), &mut Archive::default());
+        let below = &mut ground.below();
+        let past = &mut Archive::default();
         let mut exports = begin(below, past);
         exports.end_largest(below);
         assert_eq!(exports.next_deadline(), Some(Monotonic(0)));
@@ -222,7 +224,8 @@ mod tests {
     #[test]
     fn granted_slots_wait_until_they_are_claimed_again() {
         let mut ground = Ground::new("cluster-enabled yes");
-        let (base, past) = (&mut ground.base, &mut Archive::default());
+        let base = &mut ground.base;
+        let past = &mut Archive::default();
         let slots: SlotRanges = [7].into_iter().collect();
         let mut exports = Exports { reclaiming: vec![slots.clone()], ..Exports::default() };
         exports.refresh(base, past);

@@ -48,7 +48,8 @@ pub(crate) struct Progress {
 impl Progress {
     pub(super) fn complete(&mut self) {
         self.keys_total = self.keys_total.max(self.keys);
-        (self.keys, self.is_complete) = (self.keys_total, true);
+        self.keys = self.keys_total;
+        self.is_complete = true;
     }
 
     /// The share of the keys that has been sent, in percent.
@@ -134,7 +135,8 @@ impl JobFacts {
         if outcome == Outcome::Success {
             self.progress.complete();
         }
-        (self.message, self.ended_ms) = (message, Some(below.now.unix_ms()));
+        self.message = message;
+        self.ended_ms = Some(below.now.unix_ms());
     }
 }
 

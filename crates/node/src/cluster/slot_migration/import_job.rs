@@ -60,14 +60,17 @@ impl ImportJob {
         slots: SlotRanges,
         source: Option<(NodeId, Handle)>,
     ) -> Self {
-        let (now, timeout_ms) = (below.now.monotonic, below.repl_timeout_ms());
+        let now = below.now.monotonic;
+        let timeout_ms = below.repl_timeout_ms();
         let machine =
             if source.is_some() { Import::new(now, timeout_ms) } else { Import::elsewhere(now, timeout_ms) };
         let mut facts = JobFacts::new(below.now, name, slots, true);
         facts.state = machine.state_word();
         if let Some((source, _)) = source {
             let myself = below.view().and_then(|view| view.my_facts()).map(|node| node.id);
-            (facts.source, facts.target, facts.progress.began) = (Some(source), myself, Some(now));
+            facts.source = Some(source);
+            facts.target = myself;
+            facts.progress.began = Some(now);
         }
         below.notice(&format!("New slot import job created: {}.", facts.describe()));
         // On a replica, this command is only for the append-only file. The stream already has it from the primary.
@@ -148,7 +151,8 @@ impl ImportJob {
     }
 
     pub fn take_command(&mut self) -> Option<ClusterCommand> {
-        let (epoch, from) = (self.wanted_epoch.take()?, self.facts.source?);
+        let epoch = self.wanted_epoch.take()?;
+        let from = self.facts.source?;
         Some(ClusterCommand::TakeSlots {
             slots: self.facts.slots.clone(),
             from,
@@ -281,17 +285,20 @@ impl ImportJob {
                 // After a failover to a replica, the data that it lacks would be lost. A replica of the source may have had this
                 // data, and clients may have a confirmation for it.
                 ImportOutput::WaitForReplicas => {
-                    (self.wanted_offset, self.is_urgent) = (Some(below.stream().offset()), true);
+                    self.wanted_offset = Some(below.stream().offset());
+                    self.is_urgent = true;
                     below.stream_mut().ask_replicas();
                 }
                 ImportOutput::AgreeOnEpoch { above } => {
                     let Some(source) = self.facts.source else { continue };
                     self.epoch_ticket = below.new_ticket();
-                    let (ticket, slots) = (self.epoch_ticket, self.facts.slots.clone());
+                    let ticket = self.epoch_ticket;
+                    let slots = self.facts.slots.clone();
                     below.notify(NodeMessage::AgreeOnEpoch { ticket, above, source, slots });
                 }
                 ImportOutput::Claim { epoch, epoch_max } => {
-                    (self.wanted_epoch, self.epoch_max) = (Some(epoch), epoch_max);
+                    self.wanted_epoch = Some(epoch);
+                    self.epoch_max = epoch_max;
                 }
                 ImportOutput::CleanUp => {
                     // The slots must not be claimed without their keys.

@@ -30,7 +30,8 @@ impl Imports {
 
     /// The figures of CLUSTER INFO, with the names of Redis. It calls the deletion of the keys of lost slots a trim.
     pub fn counters(&self, keys: &Keyspace) -> [(&'static str, u64); 6] {
-        let (drops, left) = (self.drops.counters, self.drops.slots().map(|slot| keys.slot_len(slot) as u64));
+        let drops = self.drops.counters;
+        let left = self.drops.slots().map(|slot| keys.slot_len(slot) as u64);
         [
             ("active_trim_running", self.has_keys_to_drop().into()),
             ("active_trim_current_job_keys", drops.keys + left.sum::<u64>()),
@@ -342,7 +343,8 @@ mod tests {
     fn the_keys_of_a_running_import_are_not_dropped() {
         let mut ground = Ground::new("cluster-enabled yes");
         let below = &mut ground.below();
-        let (mut imports, name) = (Imports::default(), JobName::parse(&[b'a'; 40]).unwrap());
+        let mut imports = Imports::default();
+        let name = JobName::parse(&[b'a'; 40]).unwrap();
         let job = ImportJob::begin(below, name, slots(&[7]), None);
         imports.add(below, job);
         assert_eq!(below.dataset().imports(), [(name.to_string(), vec![(7, 7)])]);
@@ -359,7 +361,8 @@ mod tests {
     #[test]
     fn kept_slots_stay_until_the_order_to_drop_them() {
         let mut ground = Ground::new("cluster-enabled yes");
-        let (below, past) = (&mut ground.below(), &mut Archive::default());
+        let below = &mut ground.below();
+        let past = &mut Archive::default();
         let mut imports = Imports::default();
         imports.keep_hidden(below, &slots(&[7]));
         imports.drop_all(below, past);

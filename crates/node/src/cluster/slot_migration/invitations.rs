@@ -49,8 +49,11 @@ impl Invitations {
         debug_assert!(self.open.len() < JOBS_MAX);
         let mut facts = JobFacts::new(below.now, name, slots, true);
         let myself = below.view().and_then(|view| view.my_facts()).map(|node| node.id);
-        (facts.source, facts.target, facts.state) = (Some(source), myself, "connecting");
-        let (ticket, now) = (below.new_ticket(), below.now.monotonic);
+        facts.source = Some(source);
+        facts.target = myself;
+        facts.state = "connecting";
+        let ticket = below.new_ticket();
+        let now = below.now.monotonic;
         let until = now.plus_ms(below.repl_timeout_ms());
         self.open.push(Invitation {
             facts,

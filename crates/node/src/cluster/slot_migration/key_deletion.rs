@@ -101,7 +101,8 @@ impl Drops {
 
     /// Deletes the keys of one turn. Returns whether a slot has become empty.
     pub fn delete_some(&mut self, below: &mut Below<'_>) -> bool {
-        let (mut left, mut has_emptied) = (KEYS_PER_TURN, false);
+        let mut left = KEYS_PER_TURN;
+        let mut has_emptied = false;
         while left > 0 {
             let Some(slot) = self.slots().next() else { break };
             let count = delete_keys(below, slot, left);
@@ -135,7 +136,8 @@ impl Drops {
         if let Some(set) = &mut self.slots {
             set.remove(slot);
             if set.is_empty() {
-                (self.slots, self.counters.keys) = (None, 0);
+                self.slots = None;
+                self.counters.keys = 0;
                 self.counters.completed_runs += 1;
             }
         }

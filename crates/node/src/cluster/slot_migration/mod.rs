@@ -189,7 +189,9 @@ impl Migrations {
     /// Accepts the connection that [`Action::ConnectTarget`] asked for.
     pub fn target_connected(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Handle {
         let mut session = below.base.core_mut().new_session(below.now, identity);
-        (session.kind, session.is_authenticated, session.no_evict) = (ClientKind::Export, true, true);
+        session.kind = ClientKind::Export;
+        session.is_authenticated = true;
+        session.no_evict = true;
         let handle = below.core_mut().clients.insert(session);
         let is_meant = |job: &ExportJob| job.has_ticket(ticket);
         if !self.exports.each(below, &mut self.past, is_meant, |job, below| job.connected(below, handle))
@@ -235,7 +237,8 @@ impl Migrations {
     ) {
         // Existing keys in these slots are left over from earlier.
         self.imports.drop_at_once(below, &mut self.past, &slots);
-        (session.kind, session.no_evict) = (ClientKind::Import, true);
+        session.kind = ClientKind::Import;
+        session.no_evict = true;
         let mut job = ImportJob::begin(below, name, slots, Some((source, handle)));
         if let Some(invited) = self.invitations.accept(below, name) {
             job.facts_mut().created_ms = invited.created_ms;
@@ -299,7 +302,8 @@ impl Migrations {
         session: &mut Session,
         reason: &str,
     ) {
-        let (own, input) = (&mut Some((handle, session)), ImportInput::Abort(reason.to_owned()));
+        let own = &mut Some((handle, session));
+        let input = ImportInput::Abort(reason.to_owned());
         self.imports.each(
             below,
             &mut self.past,

@@ -62,8 +62,8 @@ fn divide_memory(
     table_bytes: u64,
     own: &Session,
 ) -> MemoryUse {
-    let ((startup_bytes, peak_bytes), base) =
-        (node.cron.record_memory(now, process.used_memory_bytes), &node.base);
+    let (startup_bytes, peak_bytes) = node.cron.record_memory(now, process.used_memory_bytes);
+    let base = &node.base;
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
     let has_replicas = !node.replication.primary.replicas.online().is_empty() || base.stream().marks.are_on();
     let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
@@ -196,9 +196,10 @@ fn write_limit(base: &Base, lines: &mut Lines) {
 
 /// Writes the memory of scripts and functions. The fields with `vm` are the memory of the interpreters.
 fn write_scripts(dataset: &Dataset, lines: &mut Lines) {
-    let (cache, libraries) = (&dataset.scripts, &dataset.libraries);
-    let (eval_bytes, function_bytes) =
-        (cache.interpreter_bytes() as u64, libraries.interpreter_bytes() as u64);
+    let cache = &dataset.scripts;
+    let libraries = &dataset.libraries;
+    let eval_bytes = cache.interpreter_bytes() as u64;
+    let function_bytes = libraries.interpreter_bytes() as u64;
     lines.field("used_memory_lua", eval_bytes);
     lines.field("used_memory_vm_eval", eval_bytes);
     lines.field("used_memory_lua_human", Human(eval_bytes));

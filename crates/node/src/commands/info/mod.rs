@@ -199,7 +199,8 @@ mod tests {
     #[test]
     fn newer_fields_count_what_has_happened() {
         let mut fixture = Fixture::new();
-        let (subscriber, watcher) = (fixture.connect(), fixture.connect());
+        let subscriber = fixture.connect();
+        let watcher = fixture.connect();
         fixture.run_as(subscriber, "SUBSCRIBE a");
         fixture.run_as(watcher, "WATCH a b");
         for line in

@@ -57,7 +57,8 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     let (exceeded_us, now_exceeded_us) =
         facts.node.eviction.exceeded_us(&facts.node.base.below(facts.now, facts.host));
     let node = &facts.node;
-    let (stats, clients) = (node.base.stats(), &node.base.core().stats);
+    let stats = node.base.stats();
+    let clients = &node.base.core().stats;
     let peers = PeerTraffic {
         input_bytes: stats.replication_input_bytes,
         output_bytes: stats.replication_output_bytes,

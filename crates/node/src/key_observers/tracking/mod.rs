@@ -153,7 +153,8 @@ impl Tracking {
 
     /// Ends the tracking of a client, for `CLIENT TRACKING OFF` or `RESET`. The client may begin again.
     pub fn end(&mut self, handle: Handle, session: &mut Session) {
-        (session.memory.tracked_prefix_bytes, session.tracking) = (0, TrackingSummary::OFF);
+        session.memory.tracked_prefix_bytes = 0;
+        session.tracking = TrackingSummary::OFF;
         self.remove(handle);
     }
 
@@ -431,7 +432,8 @@ impl Tracking {
     fn report_broken_redirect(&mut self, audience: &mut Audience<'_>, client: Handle) {
         let Some(settings) = self.clients.get_mut(&client) else { return };
         settings.is_redirect_broken = true;
-        let (id, summary) = (settings.redirect_id(), settings.summary());
+        let id = settings.redirect_id();
+        let summary = settings.summary();
         let Some(session) = audience.session(client) else { return };
         session.tracking = summary;
         if session.is_resp3 {

@@ -284,8 +284,11 @@ fn noloop_skips_own_changes() {
 fn messages_can_go_to_another_client() {
     const MESSAGE: &str = "[\"message\", \"__redis__:invalidate\", [\"k\"]]";
     let mut fixture = Fixture::new();
-    let (old, new, tracking) = (fixture.connect(), fixture.connect(), fixture.connect());
-    let (old_id, new_id) = (id_of(&mut fixture, old), id_of(&mut fixture, new));
+    let old = fixture.connect();
+    let new = fixture.connect();
+    let tracking = fixture.connect();
+    let old_id = id_of(&mut fixture, old);
+    let new_id = id_of(&mut fixture, new);
     fixture.run_as(new, "HELLO 3");
     fixture.check_as(tracking, &format!("CLIENT TRACKING ON REDIRECT {old_id}"), "+OK");
     fixture.check_as(tracking, "GET k", "nil");
@@ -459,7 +462,8 @@ fn a_flush_empties_the_table_without_tracking_clients() {
 
 #[test]
 fn keys_of_lost_slots_are_reported() {
-    let (moved, kept) = (key_slot(b"moved"), key_slot(b"kept"));
+    let moved = key_slot(b"moved");
+    let kept = key_slot(b"kept");
     let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
     let show = |fixture: &mut Fixture, owner: u32, orders: Vec<NodeOrder>| {
         let mut owners = SlotOwners::none();

@@ -136,7 +136,8 @@ impl AofFiles {
             names.join(", ")
         );
         below.warn(&text);
-        let (base_sequence, increment_sequence) = (manifest.base_sequence, manifest.increment_sequence);
+        let base_sequence = manifest.base_sequence;
+        let increment_sequence = manifest.increment_sequence;
         self.manifest = Manifest { base_sequence, increment_sequence, ..Manifest::default() };
     }
 

@@ -71,7 +71,9 @@ impl AofLoad {
     /// Prepares loading the files of a manifest. Returns `None` if they are empty.
     pub(super) fn new(below: &mut Below<'_>, manifest: &Manifest) -> Result<Option<Self>, String> {
         let mut session = Box::new(Session::new(0, Identity::default(), below.now));
-        (session.kind, session.is_authenticated, session.is_internal) = (ClientKind::Primary, true, true);
+        session.kind = ClientKind::Primary;
+        session.is_authenticated = true;
+        session.is_internal = true;
         let mut load = Self {
             files: manifest.files().map(|file| file.name.clone()).collect(),
             position: 0,
@@ -230,7 +232,8 @@ impl AofLoad {
         if let Some((keys, expired_keys)) = self.base_keys {
             saves.record_loaded(keys, expired_keys);
         }
-        (aof.current_size, aof.base_size) = (self.total_bytes, self.base_bytes);
+        aof.current_size = self.total_bytes;
+        aof.base_size = self.base_bytes;
         self.place
     }
 
@@ -244,7 +247,8 @@ impl AofLoad {
         if self.session.transaction.is_some() {
             return;
         }
-        (self.valid_bytes, self.place) = (reader.offset(), reader.place());
+        self.valid_bytes = reader.offset();
+        self.place = reader.place();
         if let Some(place) = self.place
             && let Some(ended) = self.last_place.replace(place).filter(|last| last.id != place.id)
         {
@@ -314,8 +318,8 @@ impl AofLoad {
                     self.valid_bytes = loader.offset();
                     rest = loader.take_rest();
                     let loaded = loader.loaded();
-                    (self.base_keys, self.place) =
-                        (Some((loaded.keys, loaded.expired)), loaded.replication());
+                    self.base_keys = Some((loaded.keys, loaded.expired));
+                    self.place = loaded.replication();
                     self.last_place = self.place;
                     below.keep_beside_keys(loaded, false);
                     below.stream_mut().take_lineage(loaded);
@@ -456,7 +460,9 @@ impl AofLoad {
 
     fn continue_at_cut(&mut self) {
         self.position = self.valid_bytes;
-        (self.session.transaction, self.running_bytes, self.fed_bytes) = (None, 0, self.piece.len());
+        self.session.transaction = None;
+        self.running_bytes = 0;
+        self.fed_bytes = self.piece.len();
         self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
     }
 }

@@ -345,7 +345,8 @@ impl Aof {
         if below.snapshots().running().is_some() || below.is_loading() || below.changes().is_collecting() {
             return;
         }
-        let (size, base) = (self.current_size, self.base_size.max(1));
+        let size = self.current_size;
+        let base = self.base_size.max(1);
         let percentage = u64::from(below.config().auto_aof_rewrite_percentage);
         let growth = (u128::from(size) * 100 / u128::from(base)).saturating_sub(100);
         let has_grown = self.state == AofState::On
@@ -424,7 +425,9 @@ impl Aof {
 
     /// Enters a state in which the files do not hold the dataset.
     fn leave_files(&mut self, state: AofState) {
-        (self.state, self.synced_offset, self.mark) = (state, None, None);
+        self.state = state;
+        self.synced_offset = None;
+        self.mark = None;
     }
 
     /// Records that `synced_bytes` have reached the disk. `offset` and `position` are the current ends of the stream and of the file.
@@ -534,7 +537,8 @@ impl Aof {
     /// The settings and the format of a new base.
     fn base_context(&self, below: &mut Below<'_>) -> (SnapshotContext, BaseForm) {
         let mut context = self.snapshot_context(below);
-        let (options, config) = (&mut context.options, below.config());
+        let options = &mut context.options;
+        let config = below.config();
         options.aof_base = true;
         options.checksum |= config.durability != Durability::Async;
         // A snapshot also keeps graphs, libraries that cannot be loaded here, and the offset that a member needs.

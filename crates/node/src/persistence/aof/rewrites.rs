@@ -52,7 +52,8 @@ impl Rewrites {
 
     /// Lets the next rewrite start without the delay for earlier failures.
     pub fn forget_failures(&mut self) {
-        (self.failures, self.retry_at) = (0, None);
+        self.failures = 0;
+        self.retry_at = None;
     }
 
     /// Starts a child that writes the current dataset as a base.

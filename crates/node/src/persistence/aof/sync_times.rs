@@ -31,13 +31,16 @@ impl SyncTimes {
             return;
         }
         let sync_ms = ended_at.ms_since(began_at);
-        (self.shortest_ms, self.synced_at) = (self.shortest_ms(began_at).min(Some(sync_ms)), ended_at);
+        self.shortest_ms = self.shortest_ms(began_at).min(Some(sync_ms));
+        self.synced_at = ended_at;
         // A slow disk is noticed one measurement after its last quick sync.
         self.running.take_if(|(.., shortest_ms)| *shortest_ms < sync_ms / 2);
         let (since, count, shortest_ms) = self.running.get_or_insert((began_at, 0, sync_ms));
-        (*count, *shortest_ms) = (count.saturating_add(1), sync_ms.min(*shortest_ms));
+        *count = count.saturating_add(1);
+        *shortest_ms = sync_ms.min(*shortest_ms);
         if *count >= SYNCS_MIN && ended_at.ms_since(*since) >= WINDOW_MS {
-            (self.shortest_ms, self.running) = (Some(*shortest_ms), None);
+            self.shortest_ms = Some(*shortest_ms);
+            self.running = None;
         }
     }
 }
@@ -48,7 +51,8 @@ mod tests {
 
     #[test]
     fn only_lasting_slowness_counts() {
-        let (mut times, mut now) = (SyncTimes::default(), Monotonic(0));
+        let mut times = SyncTimes::default();
+        let mut now = Monotonic(0);
         let results = [1, 5000, 1, 900, 900, 900, 900, 900, 2].map(|sync_ms| {
             let began_at = now;
             now = now.plus_ms(sync_ms);

@@ -625,7 +625,8 @@ fn a_reset_replica_stays_empty_after_a_restart() {
 
 #[test]
 fn the_change_log_reaches_the_file_at_the_next_flush() {
-    let (mut ground, mut aof) = (Ground::new("appendonly yes"), super::Aof::default());
+    let mut ground = Ground::new("appendonly yes");
+    let mut aof = super::Aof::default();
     aof.open(&mut ground.below()).unwrap();
     ground.base.changes_mut().add_own(0, ["DEL", "gone"]);
     let position = ground.base.changes().positions().1;

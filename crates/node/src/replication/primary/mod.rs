@@ -222,8 +222,9 @@ impl Primary {
         if !replica.is_snapshot_only {
             session.kind = ClientKind::Replica;
             stream.select_again();
-            (replica.position, replica.ack_at, replica.is_pre_psync) =
-                (stream.end(), below.now.monotonic, !is_psync);
+            replica.position = stream.end();
+            replica.ack_at = below.now.monotonic;
+            replica.is_pre_psync = !is_psync;
             self.replicas.set_stage(handle, Stage::Online);
             delay_small_packets(below, handle);
             self.replicas.count_good(below);

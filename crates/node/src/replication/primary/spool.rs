@@ -159,7 +159,8 @@ impl File {
         while !self.has_failed
             && self.operations.iter().filter(|order| order.reader.is_none()).count() < WRITES_MAX
         {
-            let (offset, count) = (self.ordered, self.piece_at(self.ordered, until));
+            let offset = self.ordered;
+            let count = self.piece_at(self.ordered, until);
             // Few large writes are cheaper, and the stream is only freed in blocks.
             if until.saturating_sub(offset) < self.piece_bytes {
                 return;
@@ -212,7 +213,9 @@ impl File {
                     }
                 }
                 (None, Err(reason)) => {
-                    (self.has_failed, self.ordered, failure) = (true, self.stored, Some(reason));
+                    self.has_failed = true;
+                    self.ordered = self.stored;
+                    failure = Some(reason);
                 }
                 // The replica has disconnected.
                 (Some(handle), _) if replicas.stream_position(handle) != Some(offset) => {}

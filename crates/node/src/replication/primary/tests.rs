@@ -6,11 +6,13 @@ use crate::testing::Ground;
 #[test]
 fn a_replica_continues_in_the_backlog_and_gets_new_changes() {
     let mut ground = Ground::new("");
-    let (below, handle) = (&mut ground.below(), Handle(0));
-    let (mut primary, mut persistence) =
-        (Primary::new(below.now.monotonic), Persistence::new(below, below.now));
+    let below = &mut ground.below();
+    let handle = Handle(0);
+    let mut primary = Primary::new(below.now.monotonic);
+    let mut persistence = Persistence::new(below, below.now);
     ensure_backlog(below);
-    let (id, mut session) = (below.stream().id().to_bytes(), Session::new(1, Default::default(), below.now));
+    let id = below.stream().id().to_bytes();
+    let mut session = Session::new(1, Default::default(), below.now);
     primary.synchronise(below, &mut persistence, handle, &mut session, Some((&id, 1)));
     session.output.clear();
     assert_eq!(below.core_mut().clients.insert(session), handle);

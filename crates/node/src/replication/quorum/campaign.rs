@@ -239,7 +239,8 @@ fn begin_fetch(
 ) -> Option<()> {
     let report = others.report(id)?;
     let (host, port) = address_of(below, &report.name)?;
-    let (epoch, offset) = (position.epoch.number, position.offset);
+    let epoch = position.epoch.number;
+    let offset = position.offset;
     below.notice(&format!(
         "The member {} has newer data (epoch {epoch}, offset {offset}). Copying them first.",
         report.name
@@ -269,7 +270,8 @@ fn begin_epoch(
     }
     let facts = facts_of(below, wiring.aof);
     let leader = own.with_disk(below, |voter, disk| Leader::begin(&victory, voter, facts, disk))?;
-    let (epoch, offset) = (victory.members.epoch.number, below.stream().offset());
+    let epoch = victory.members.epoch.number;
+    let offset = below.stream().offset();
     below.notice(&format!("The members have elected this node for epoch {epoch}, at offset {offset}."));
     if !victory.is_certain {
         below.warn("Most members are forgotten, or have restarted without proof of their data. The shard continues with the newest \

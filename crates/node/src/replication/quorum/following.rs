@@ -90,7 +90,8 @@ impl Following {
         let ack = followed.and_then(|(lead, _)| acknowledge(below, own, lead, facts));
         if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
             let granted = heard.and_then(|(lead, at)| own.voter.grant(lead, at));
-            let (name, process) = (announced_name(below), own.process);
+            let name = announced_name(below);
+            let process = own.process;
             let report = Report {
                 name,
                 process,
@@ -139,7 +140,8 @@ impl Following {
 
     /// Votes, and returns the server whose stream this node may ask for.
     fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, replica_link: &mut ReplicaLink) -> Permit {
-        let (now, notice) = (below.now.monotonic, self.link.heard().map(|(notice, _)| notice));
+        let now = below.now.monotonic;
+        let notice = self.link.heard().map(|(notice, _)| notice);
         self.replica_since = (notice == Some(&Notice::Replica)).then(|| self.replica_since.unwrap_or(now));
         let is_silent = notice.and_then(Notice::lead).is_some()
             && replica_link.connection.is_silent_for(now, BEAT_MS / 2);

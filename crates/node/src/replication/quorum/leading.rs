@@ -51,7 +51,8 @@ impl Leading {
             let safe = SafeSlots::parse(words.last()?)?;
             Some((safe, words.pop()?))
         });
-        let (held, revised) = (HeldReplies::default(), (0, now));
+        let held = HeldReplies::default();
+        let revised = (0, now);
         Self {
             leader,
             held,
@@ -182,7 +183,9 @@ impl Leading {
             }
         }
         let Some(members) = own.voter.members() else { return };
-        let (stream, resigned, process) = (below.stream().id(), self.leader.resigned(), own.process);
+        let stream = below.stream().id();
+        let resigned = self.leader.resigned();
+        let process = own.process;
         peers.notify(below, facts.now, is_revised, |target| {
             Notice::Leading(Box::new(Lead {
                 members: members.clone(),
@@ -249,8 +252,8 @@ impl Leading {
     }
 
     fn sort_output(&mut self, below: &mut Below<'_>, now: Monotonic, ran_at: Monotonic) {
-        let (confirmed, lease_until) =
-            (if self.has_slots { self.confirmed() } else { None }, self.replies_until);
+        let confirmed = if self.has_slots { self.confirmed() } else { None };
+        let lease_until = self.replies_until;
         let is_met =
             |need: Need| confirmed >= Some(need.offset) && (need.at < lease_until || !Rule::Lease.applies());
         self.held.release(below, is_met);

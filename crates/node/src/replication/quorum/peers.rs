@@ -93,7 +93,10 @@ impl Peers {
         }
         self.has_news = true;
         match self.index(handle) {
-            Some(index) => (self.reports[index], self.links[index].unanswered) = (report, 0),
+            Some(index) => {
+                self.reports[index] = report;
+                self.links[index].unanswered = 0;
+            }
             None => {
                 host_of(&session.identity.local_address).clone_into(&mut self.own_host);
                 self.reports.push(report);
@@ -107,7 +110,8 @@ impl Peers {
     pub fn record_ack(&mut self, handle: Handle, offset: u64) {
         if let Some(index) = self.index(handle) {
             let ack = &mut self.reports[index].ack;
-            (*ack, self.links[index].unanswered) = (ack.and(Some(offset)), 0);
+            *ack = ack.and(Some(offset));
+            self.links[index].unanswered = 0;
         }
     }
 
@@ -148,7 +152,8 @@ impl Peers {
     /// Makes the next call of [`Peers::notify`] send a notice, because this node has another role or epoch.
     pub fn restart(&mut self) {
         self.links.iter_mut().for_each(|link| link.target = None);
-        (self.has_news, self.has_newcomer) = (true, true);
+        self.has_news = true;
+        self.has_newcomer = true;
     }
 
     /// Sends a notice to all nodes if one is due, or if it `has_changed`. `notice` receives the target of a link.

@@ -52,9 +52,11 @@ impl Reads {
     /// Runs at the end of each turn, before output is sent. `news` is `None` while no primary feeds this replica. Returns true
     /// if replies were dropped.
     pub fn advance(&mut self, below: &mut Below<'_>, news: Option<Safe>) -> bool {
-        let (now, offset) = (below.now.monotonic, below.stream().offset());
+        let now = below.now.monotonic;
+        let offset = below.stream().offset();
         if let Some(safe) = news.filter(|safe| *safe != self.safe) {
-            (self.safe, self.waiting_since) = (safe, None);
+            self.safe = safe;
+            self.waiting_since = None;
         }
         let safe = self.safe;
         self.held.release(below, |need| safe.covers(need.offset));

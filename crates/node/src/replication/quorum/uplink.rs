@@ -43,7 +43,8 @@ pub(super) struct Uplink {
 
 impl Uplink {
     pub fn new() -> Self {
-        let (input, refusal) = (Vec::new(), String::new());
+        let input = Vec::new();
+        let refusal = String::new();
         Self { state: State::Closed, due_at: Monotonic(0), input, heard: None, is_report_due: false, refusal }
     }
 
@@ -68,8 +69,8 @@ impl Uplink {
                 return;
             }
             let ticket = below.new_ticket();
-            (self.state, self.due_at) =
-                (State::Connecting { ticket }, below.now.monotonic.plus_ms(SILENT_MS));
+            self.state = State::Connecting { ticket };
+            self.due_at = below.now.monotonic.plus_ms(SILENT_MS);
             below.ask(Action::ConnectMember { ticket, host: host.to_owned(), port });
         }
     }
@@ -78,20 +79,25 @@ impl Uplink {
         if let State::Open(handle) | State::Idle(handle) = self.state {
             below.core_mut().close(handle, Close::Now);
         }
-        (self.state, self.due_at) = (State::Closed, below.now.monotonic.plus_ms(RETRY_MS));
-        (self.input, self.heard, self.is_report_due) = (Vec::new(), None, false);
+        self.state = State::Closed;
+        self.due_at = below.now.monotonic.plus_ms(RETRY_MS);
+        self.input = Vec::new();
+        self.heard = None;
+        self.is_report_due = false;
     }
 
     /// Returns `None` if this attempt was given up.
     pub fn opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {
         (self.state == State::Connecting { ticket }).then_some(())?;
         let mut session = below.base.core_mut().new_session(below.now, identity);
-        (session.kind, session.no_evict) = (ClientKind::Server, true);
+        session.kind = ClientKind::Server;
+        session.no_evict = true;
         let handle = below.core_mut().clients.insert(session);
         if let Some(bytes) = login(below.config()).map(|words| encoded(&words)) {
             below.write_to(handle, &mut None, &bytes);
         }
-        (self.state, self.is_report_due) = (State::Open(handle), true);
+        self.state = State::Open(handle);
+        self.is_report_due = true;
         Some(handle)
     }
 
@@ -138,14 +144,16 @@ impl Uplink {
     fn read_line(&mut self, below: &mut Below<'_>, handle: Handle, line: &str) {
         let now = below.now.monotonic;
         if let Some(notice) = line.strip_prefix('+').and_then(Notice::parse) {
-            (self.heard, self.is_report_due, self.due_at) =
-                (Some((notice, now)), true, now.plus_ms(SILENT_MS));
+            self.heard = Some((notice, now));
+            self.is_report_due = true;
+            self.due_at = now.plus_ms(SILENT_MS);
         } else if let Some(offset) = line.strip_prefix(CONFIRMED).and_then(|text| text.parse().ok()) {
             if let Some((Notice::Leading(lead), _)) = &mut self.heard {
                 lead.confirmed = Some(offset);
             }
         } else if line.starts_with(NOT_UNDERSTOOD) {
-            (self.heard, self.state) = (Some((Notice::Async, now)), State::Idle(handle));
+            self.heard = Some((Notice::Async, now));
+            self.state = State::Idle(handle);
         } else if line.starts_with("-TRYAGAIN") {
             self.close(below);
         } else if line != "+OK" {

@@ -162,7 +162,8 @@ impl PrimaryConnection {
 
     /// Waits for the connection with this ticket.
     pub(super) fn begin_attempt(&mut self, now: Monotonic, ticket: u64) {
-        (self.link, self.last_io) = (Link::Connecting { ticket }, now);
+        self.link = Link::Connecting { ticket };
+        self.last_io = now;
     }
 
     /// Ends the attempt with this ticket. Returns false if the node does not wait for it any more.
@@ -302,7 +303,8 @@ impl PrimaryConnection {
 
     /// Returns a text for the log if the link has been silent for too long.
     pub(super) fn timeout(&self, below: &Below<'_>) -> Option<&'static str> {
-        let (now, timeout_ms) = (below.now.monotonic, below.repl_timeout_ms());
+        let now = below.now.monotonic;
+        let timeout_ms = below.repl_timeout_ms();
         // The silence of a connection that the node does not read is not a timeout.
         let last_io = self.held_input.is_none().then_some(self.last_io);
         let is_silent = match &self.link {
@@ -475,7 +477,8 @@ impl PrimaryConnection {
         if let Link::Dual(dual) = &mut self.link
             && let Some(Joined { mut loaded, kind, end, kept }) = dual.join()
         {
-            let (main, has_kept) = (dual.main(), !kept.is_empty());
+            let main = dual.main();
+            let has_kept = !kept.is_empty();
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
             keep_old_dataset(below, keeper, &loaded.facts(Some((end.id, end.offset))))
@@ -514,7 +517,8 @@ impl PrimaryConnection {
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // The connection has ended. The next one can continue the stream behind the snapshot.
             Link::Loading(receiver) => {
-                let (origin, began) = (receiver.origin, receiver.began.monotonic);
+                let origin = receiver.origin;
+                let began = receiver.began.monotonic;
                 let loaded = finish(below, *receiver).map_err(Fault::Snapshot)?;
                 install_dataset(below, loaded, origin, false);
                 self.record_lost_link(below, Some(began));
@@ -522,7 +526,9 @@ impl PrimaryConnection {
             }
             Link::Transfer(single) => {
                 let Single { handle, receiver, early } = *single;
-                let (origin, is_marked, kind) = (receiver.origin, receiver.is_marked(), receiver.kind());
+                let origin = receiver.origin;
+                let is_marked = receiver.is_marked();
+                let kind = receiver.kind();
                 let loaded = finish(below, receiver).map_err(|reason| {
                     below.core_mut().clients.remove(handle);
                     below.ask(Action::DisconnectPrimary);

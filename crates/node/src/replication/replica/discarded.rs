@@ -59,7 +59,8 @@ pub(super) fn save(below: &mut Below<'_>, from: u64) -> bool {
 fn read(stream: &Stream, from: u64, last_database: usize) -> Script {
     let mut has_select = false;
     each_command(stream, |_, words| has_select |= words[0].eq_ignore_ascii_case(b"SELECT"));
-    let (mut script, mut database) = (Script::default(), (!has_select).then_some(last_database as i64));
+    let mut script = Script::default();
+    let mut database = (!has_select).then_some(last_database as i64);
     each_command(stream, |offset, words| match &words[0].to_ascii_uppercase()[..] {
         b"SELECT" => database = words.get(1).and_then(|word| parse_i64(word)),
         b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" | b"CLUSTER" => {}
@@ -72,8 +73,9 @@ fn read(stream: &Stream, from: u64, last_database: usize) -> Script {
 /// Visits the commands of the backlog with their offsets.
 fn each_command(stream: &Stream, mut visit: impl FnMut(u64, &[&[u8]])) {
     let limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
-    let (mut reader, mut offset, mut fed_until) =
-        (RequestReader::new(), stream.kept_from(), stream.kept_from());
+    let mut reader = RequestReader::new();
+    let mut offset = stream.kept_from();
+    let mut fed_until = stream.kept_from();
     for block in stream.slices(offset, usize::MAX) {
         reader.feed(&block);
         fed_until += block.len() as u64;

@@ -192,7 +192,8 @@ impl DualChannel {
                 Output::SnapshotEnd(end) => {
                     let mut outputs = Vec::new();
                     self.stream = MainStream::Handshake(Box::new(MainChannel::new(end, &mut outputs)));
-                    (self.end, *main_io) = (Some(end), below.now.monotonic);
+                    self.end = Some(end);
+                    *main_io = below.now.monotonic;
                     converse(below, self.main, outputs);
                 }
                 Output::Snapshot { origin, framing } => {

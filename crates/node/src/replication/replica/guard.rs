@@ -105,7 +105,8 @@ impl Guard {
 
     /// Whether this node has keys. Keys that a replica has kept from another shard do not count.
     pub fn has_keys_of_shard(&self, base: &Base, standing: Option<Standing>) -> bool {
-        let (keys, config) = (base.keys(), base.config());
+        let keys = base.keys();
+        let config = base.config();
         let primary = base.view().and_then(|view| view.node(view.node(view.myself)?.primary?));
         let has_keys = |slot| keys.slot_len(slot) > 0;
         // A node without persistence can have loaded the snapshot of a full synchronisation of any age.
@@ -173,7 +174,8 @@ impl Guard {
         self.is_sent_by_sentinel = name.starts_with("sentinel-");
         let id = name.strip_prefix("sentinel-").and_then(|rest| rest.split_once("-for-"));
         if let Some(id) = id.and_then(|(_, id)| ReplicationId::parse(id.as_bytes())) {
-            (self.consent, self.sentinel_seen_at) = (Consent::History(id), Some(now));
+            self.consent = Consent::History(id);
+            self.sentinel_seen_at = Some(now);
         }
     }
 
@@ -223,7 +225,9 @@ impl Guard {
         }
         let common_end = own.common_end(other);
         self.has_saved_tail &= common_end == self.common_end;
-        (self.objection, self.was_primary, self.common_end) = (None, false, common_end);
+        self.objection = None;
+        self.was_primary = false;
+        self.common_end = common_end;
     }
 
     /// Returns whether the objection is new.

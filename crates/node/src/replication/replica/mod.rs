@@ -98,7 +98,9 @@ impl ReplicaLink {
 
     /// Connects to the same primary at its new address. The data of this replica are as recent as before.
     pub(super) fn move_to(&mut self, below: &mut Below<'_>, host: &str, port: u16, permit: Permit) {
-        (self.host, self.port, self.permit) = (host.to_owned(), port, permit);
+        self.host = host.to_owned();
+        self.port = port;
+        self.permit = permit;
         self.reconnect(below);
     }
 
@@ -123,7 +125,8 @@ impl ReplicaLink {
         is_failover: bool,
     ) -> Option<Handle> {
         let handle = self.connection.give_up(ticket).then(|| insert_primary(below, identity))?;
-        let (now, core) = (below.now.monotonic, below.core());
+        let now = below.now.monotonic;
+        let core = below.core();
         core.clients.iter().for_each(|(_, session)| guard.record_client(now, session));
         let own = guard.introduction(below, Some(self.connection.standing()));
         let mut expectation =

@@ -333,7 +333,8 @@ fn failed_from_socket(reason: String) -> String {
 /// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key. A negative value means keys per
 /// microsecond.
 fn delay_loading(host: &mut dyn Host, delay_us: i32, keys: usize) {
-    let (per_unit, keys) = (u64::from(delay_us.unsigned_abs()), keys as u64);
+    let per_unit = u64::from(delay_us.unsigned_abs());
+    let keys = keys as u64;
     match delay_us {
         0 => {}
         1.. => host.process().sleep_us(keys * per_unit, true),

@@ -41,7 +41,8 @@ pub(super) struct Incoming {
 impl Incoming {
     /// `kept` is the part of the stream that has arrived already.
     pub fn new(handle: Handle, is_pre_psync: bool, kept: VecDeque<Vec<u8>>) -> Self {
-        let (reader, unapplied) = (RequestReader::new(), Vec::new());
+        let reader = RequestReader::new();
+        let unapplied = Vec::new();
         Self {
             handle,
             reader,
@@ -94,7 +95,8 @@ impl Incoming {
 
     /// Returns whether the end of the buffered stream was in the reader.
     pub fn return_reader(&mut self, reader: RequestReader, is_held: bool) -> bool {
-        (self.reader, self.is_held) = (reader, is_held);
+        self.reader = reader;
+        self.is_held = is_held;
         std::mem::take(&mut self.is_catching_up)
     }
 

@@ -227,7 +227,8 @@ fn a_lost_end_of_the_file_keeps_the_offset_that_was_reached() {
     write(&["INCR n", "WAIT 1 0"]);
     let (stored, stored_bytes) = write(&["INCR n"]);
     let (lost, _) = write(&["WAIT 1 0", "MULTI", "INCR n", "INCR n", "EXEC"]);
-    let (files, name) = (net.node(0).host.aof.files.clone(), net.node(0).host.aof.open.clone().unwrap());
+    let files = net.node(0).host.aof.files.clone();
+    let name = net.node(0).host.aof.open.clone().unwrap();
     let exec_end = files[&name].windows(6).rposition(|bytes| bytes == b"EXEC\r\n").unwrap() + 6;
     for length in stored_bytes..files[&name].len() {
         net.node(0).host.aof.files = files.clone();

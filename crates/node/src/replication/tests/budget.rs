@@ -37,7 +37,8 @@ fn write(primary: &mut Fixture, count: usize) -> usize {
 
 #[track_caller]
 fn assert_equal_after(net: &mut Net, replicas: usize, full_syncs: usize) {
-    (net.are_wires_dead, net.are_snapshots_held) = (false, false);
+    net.are_wires_dead = false;
+    net.are_snapshots_held = false;
     net.pass_s(3);
     let digest = net.run(0, "DEBUG DIGEST");
     (1..=replicas).for_each(|replica| net.check(replica, "DEBUG DIGEST", &digest));

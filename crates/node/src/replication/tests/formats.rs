@@ -95,7 +95,8 @@ fn both_connections_of_a_replica_have_one_version() {
     let mut fixture = primary(&[("dual-channel-replication-enabled", "yes")]);
     fixture.run("HSET h f v");
     fixture.run("HEXPIRE h 1000 FIELDS 1 f");
-    let (main, channel) = (fixture.connect(), fixture.connect());
+    let main = fixture.connect();
+    let channel = fixture.connect();
     fixture.check_as(main, "REPLCONF listening-port 7001 capa dual-channel version 9.1.0", "+OK");
     fixture.check_as(channel, "REPLCONF capa eof rdb-only 1 rdb-channel 1 listening-port 7001", "+OK");
     fixture.send_as(channel, &["SYNC"]);

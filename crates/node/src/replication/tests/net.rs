@@ -153,7 +153,8 @@ impl Net {
         } else {
             node.flush_aof(host);
         }
-        let (clock, files) = (host.clock, std::mem::take(&mut host.aof.files));
+        let clock = host.clock;
+        let files = std::mem::take(&mut host.aof.files);
         for replica in 0..self.members.len() {
             self.cut(replica);
         }
@@ -417,8 +418,10 @@ impl Net {
             return self.end_if_closed(index);
         }
         let piece = self.piece();
-        let (replica, at_replica) = (self.wires[index].replica, self.wires[index].at_replica);
-        let (primary, at_primary) = (self.wires[index].primary, self.wires[index].at_primary);
+        let replica = self.wires[index].replica;
+        let at_replica = self.wires[index].at_replica;
+        let primary = self.wires[index].primary;
+        let at_primary = self.wires[index].at_primary;
         let to_primary = self.take_output(replica, at_replica, piece);
         let wants_input =
             self.members[replica].fixture.node.wants_link_input(NodeLink::Primary(0), at_replica);
@@ -452,8 +455,10 @@ impl Net {
 
     fn end_if_closed(&mut self, index: usize) -> bool {
         let Some(wire) = self.wires.get(index) else { return false };
-        let (replica, at_replica) = (wire.replica, wire.at_replica);
-        let (primary, at_primary) = (wire.primary, wire.at_primary);
+        let replica = wire.replica;
+        let at_replica = wire.at_replica;
+        let primary = wire.primary;
+        let at_primary = wire.at_primary;
         let is_closed = |member: &TestServer, handle| match member.fixture.node.base.core().close_of(handle) {
             Close::No => false,
             Close::Now => true,

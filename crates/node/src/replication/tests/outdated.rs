@@ -38,7 +38,8 @@ fn show_cluster(node: &mut Fixture, primary_of_old: Option<NodeKey>) {
     let mut owners = SlotOwners::none();
     (0..SLOT_COUNT).for_each(|slot| owners.set(slot, Some(NodeKey(0))));
     let mut view = cluster_view(2, owners);
-    (view.nodes[1].is_outdated, view.nodes[1].primary) = (true, primary_of_old);
+    view.nodes[1].is_outdated = true;
+    view.nodes[1].primary = primary_of_old;
     view.published_at = node.host.clock.monotonic;
     let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
     node.node.cluster_message(node.host.clock, &mut node.host, message);
@@ -93,7 +94,8 @@ fn an_old_replica_gets_no_new_command_from_the_backlog() {
         let first = connect_replica(&mut primary, "shoal-json");
         primary.disconnect(first);
         primary.end_snapshot(Err("cancelled".to_owned()));
-        let (id, replica) = (primary.node.base.stream().id().to_string(), primary.connect());
+        let id = primary.node.base.stream().id().to_string();
+        let replica = primary.connect();
         primary.check_all(&[("JSON.SET k $ 1", "+OK"), ("DEL k", ":1")]);
         primary.check_as(replica, &format!("REPLCONF capa eof capa {capability}"), "+OK");
         primary.send_as(replica, &["PSYNC", &id, "1"]);
@@ -104,8 +106,8 @@ fn an_old_replica_gets_no_new_command_from_the_backlog() {
 #[test]
 fn the_report_of_a_member_counts_before_it_asks_for_the_stream() {
     let mut primary = Fixture::new();
-    let (member, old_report) =
-        (primary.connect(), "5 host:7001 9 0.0 - false - - false false false false - false false");
+    let member = primary.connect();
+    let old_report = "5 host:7001 9 0.0 - false - - false false false false - false false";
     primary.send_as(member, &["REPLCONF", "member", old_report]);
     check_refused(&mut primary, "JSON.SET k $ 1");
     primary.send_as(member, &["REPLCONF", "member", &format!("{old_report} true")]);

@@ -165,7 +165,8 @@ fn writes_wait_and_then_everything_waits() {
     pair.source.run("SET {b}k v");
     pair.go_to_the_pause();
     assert_eq!(state(&mut pair.source), "failover-paused");
-    let (writer, reader) = (pair.source.connect(), pair.source.connect());
+    let writer = pair.source.connect();
+    let reader = pair.source.connect();
     pair.source.check_as(writer, "SET {a}k w", "");
     pair.source.check_all(&[("GET {a}k", "\"v\""), ("SET {b}k w", "+OK")]);
     pair.forth();
@@ -353,7 +354,8 @@ fn a_promoted_replica_keeps_the_keys_of_its_remaining_slots() {
     show(&mut fixture, replica, Vec::new());
     let client = fixture.connect();
     fixture.node.base.session_mut(client).unwrap().kind = shoal_server_core::ClientKind::Primary;
-    let (name, gone) = ("f".repeat(40), key_slot(b"b"));
+    let name = "f".repeat(40);
+    let gone = key_slot(b"b");
     let begin = format!("CLUSTER SYNCSLOTS ESTABLISH NAME {name} SLOTSRANGE {SLOT} {SLOT} {gone} {gone}");
     for line in [begin.as_str(), "SET {a}k v", "SET {b}k v"] {
         let words: Vec<&str> = line.split(' ').collect();
@@ -570,11 +572,13 @@ fn the_waiting_changes_of_an_export_evict_nothing() {
 
 #[test]
 fn an_export_over_the_budget_slows_its_writers_and_then_ends() {
-    let (mut pair, value) = (Pair::new(), "v".repeat(20_000));
+    let mut pair = Pair::new();
+    let value = "v".repeat(20_000);
     pair.source.configure(&["maxmemory-extra", "2mb"]);
     pair.begin();
     pair.run();
-    let (source, mut waits) = (&mut pair.source, 0);
+    let source = &mut pair.source;
+    let mut waits = 0;
     let other = source.connect();
     for _ in 0..200 {
         source.check_as(other, &format!("SET b {value}"), "+OK");

@@ -135,7 +135,8 @@ impl Pair {
     /// Carries bytes and advances the time until no bytes are left.
     pub fn run(&mut self) {
         for _ in 0..20 {
-            let (forth, back) = (self.forth(), self.back());
+            let forth = self.forth();
+            let back = self.back();
             self.source.advance_ms(1);
             self.target.advance_ms(1);
             if !forth && !back {
