@@ -3,7 +3,7 @@
 use shoal_index::{Budget, Exhausted};
 use shoal_store::{Database, Entry};
 
-/// The keys that a scan visits between two looks at its budget.
+/// The keys that a scan visits between two checks of its budget.
 const STEP_KEYS: usize = 8;
 const VISIT_NS: usize = 100;
 

@@ -25,7 +25,7 @@ pub struct SlotCommand {
     pub words: Words,
 }
 
-/// The effect of a full node on a command.
+/// How a command is treated if its node is out of memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Memory {
     /// The flags of the command decide.
@@ -109,7 +109,7 @@ pub enum Verb {
     Alive,
     /// Asks whether the watches of this connection hold, and whether its node has a branch.
     Watched,
-    /// Lets the connection wait for these keys, or keeps its turn if it waits already. Without keys, it ends that.
+    /// Lets the connection wait for these keys, or keeps its position in the queue if it waits already. Without keys, the message ends the wait.
     Observe {
         database: usize,
         wanted: Wanted,
@@ -140,13 +140,13 @@ pub enum Verb {
     Coordinate(Vec<SlotCommand>),
 }
 
-/// The wish for slots.
+/// A request to lock slots.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Claim {
     /// [`Need::Lock`], or [`Need::Share`] for a branch that only reads.
     pub need: Need,
     pub slots: SlotRanges,
-    /// The message waits until the slots are free. Otherwise it fails, also if other requests wait for them.
+    /// The message waits until the slots are free. Otherwise it fails, even if other requests wait for them.
     pub waits: bool,
 }
 

@@ -376,7 +376,7 @@ impl<W> Participant<W> {
 
 /// Locks.
 impl<W> Participant<W> {
-    /// Whether no request needs a look at the locks.
+    /// Whether no request needs to check the locks.
     #[inline]
     pub fn is_idle(&self) -> bool {
         self.branches.is_empty()
@@ -525,7 +525,7 @@ impl<W> Participant<W> {
         self.reservations.expire(now)
     }
 
-    /// The work for the records that no coordinator cares for.
+    /// The recoveries for the records whose coordinator is silent.
     pub fn orphans(&self) -> impl Iterator<Item = Recovery> {
         self.ledger.iter().filter(|record| self.slots_of(record.id()).is_none()).filter_map(Recovery::of)
     }

@@ -1,6 +1,6 @@
-//! The slots in which an element lies ready for a blocked client of another node.
+//! Reserves the slots that have an element for a blocked client of another node, until that client has taken it.
 //!
-//! Ordinary commands wait for such a slot, and a first attempt gives way. Locks that wait pass it, so it causes no circle.
+//! Ordinary commands wait for such a slot, and the first attempt of a span gives way. A lock that can wait ignores the reservation, so reservations cause no deadlock.
 
 use crate::participant::Connection;
 use shoal_state_machine::Monotonic;
@@ -34,7 +34,7 @@ impl Reservations {
         self.0.iter().map(|&(_, slot, _)| slot)
     }
 
-    /// Ends those whose time is over, and returns their connections.
+    /// Ends the reservations whose time is over, and returns their connections.
     pub fn expire(&mut self, now: Monotonic) -> Vec<Connection> {
         let late = self.0.extract_if(.., |(_, _, since)| now.ms_since(*since) >= RESERVED_MS);
         late.map(|(connection, ..)| connection).collect()

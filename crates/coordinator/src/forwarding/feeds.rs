@@ -32,7 +32,7 @@ pub(super) type Topic = (Channel, Vec<u8>);
 pub(super) struct Feeds {
     members: ClusterPeers,
     feeds: Vec<Feed>,
-    /// With the times from which clients no longer wait for them.
+    /// The topics, each with the time from which clients no longer wait for its confirmation.
     topics: BTreeMap<Topic, Monotonic>,
     /// The clients that wait for confirmations, with their deadlines. Each client appears once.
     waiting: VecDeque<(Expected, Monotonic)>,

@@ -35,7 +35,7 @@ impl HeldMessages {
         self.0.front().map(|message| message.survey)
     }
 
-    /// Returns the messages that can leave, with their surveys. Those whose replies were dropped are dropped too.
+    /// Returns the messages that can leave, with their surveys. A message is dropped if the reply of its script or transaction was dropped.
     pub fn release(&mut self, majority: &Majority<'_>) -> Vec<(u64, Question)> {
         for message in self.0.iter_mut().rev().take_while(|message| message.offset.is_none()) {
             message.offset = majority.offset;

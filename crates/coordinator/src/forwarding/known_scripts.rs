@@ -1,6 +1,6 @@
 //! The scripts that the other nodes are known to have.
 //!
-//! A node gives back the call of a script that it lacks. So the first call at each node lets the next request of its client wait.
+//! A node that lacks a script returns EVALSHA without running it. To keep the order, a client's later requests wait for its first call at each node.
 
 use shoal_script_store::{Digest, ScriptCache};
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ const KNOWN_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct KnownScripts {
-    /// Each with a server of the upstream.
+    /// Each script, with a server of the upstream that has it.
     known: BTreeSet<(Digest, Option<usize>)>,
     /// SCRIPT FLUSH reaches all nodes, and so also the cache of this one.
     flushes: u64,

@@ -1,6 +1,6 @@
-//! The blocking commands that may still find data at once, although further requests of their clients wait.
+//! Finds out whether a forwarded blocking command really blocks, while further requests of its client wait. Such a check is called a *look*.
 //!
-//! A client that closes its connection ends a blocked command, and drops the requests behind it. All must run if it does not block.
+//! If a client closes its connection, its blocked command ends and the requests behind it are dropped. But if the command finds data at once, all these requests must run.
 
 use super::surveys::Surveys;
 use crate::requests::encoded;

@@ -49,7 +49,7 @@ use shoal_upstream::{Event, LinkId, Relay, RelayContext, RelayDialect, Routes, U
 use spans::Spans;
 use surveys::Surveys;
 
-/// The time between two looks at clients that wait for a reply. It is shorter than any `timeout`.
+/// The time between two checks of the clients that wait for a reply. It is shorter than any `timeout`.
 const AWAKE_MS: u64 = 250;
 
 const DIALECT: RelayDialect = RelayDialect {

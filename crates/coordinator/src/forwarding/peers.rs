@@ -40,7 +40,7 @@ impl Peers {
         self.version == Some(view.version)
     }
 
-    /// Returns the owners of the slots if the upstream needs them. Unless `is_urgent`, a doubt waits for the next view, because a
+    /// Returns the owners of the slots if the upstream needs them. Unless `is_urgent`, slots that a redirection has changed stay until the next view, because a
     /// redirection is probably newer than the present one.
     #[inline]
     pub fn follow(&mut self, view: &ClusterView, config: &Config, is_urgent: bool) -> Option<View> {
@@ -156,7 +156,7 @@ pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
     login(config).map(needed).into_iter().chain([name, trials]).chain(checks.map(needed)).collect()
 }
 
-/// The address for nodes of the node that an address means. Redirections name the addresses for clients. No other server may
+/// Translates an address for clients, as redirections name it, into the address that nodes use. A server outside of the cluster must not
 /// get the password.
 pub(super) fn find(view: &ClusterView, config: &Config, address: &Address) -> Option<(String, u16)> {
     let Address::Tcp { host, port } = address else { return None };

@@ -1,4 +1,4 @@
-//! Keeps the requests of a pipeline in their order, also if they go to different shards.
+//! Keeps the requests of a pipeline in their order, even if they go to different shards.
 //!
 //! A request that could overtake an open one waits. If a client meets that often, its requests are collected instead. The
 //! coordinator then commits them together, which costs far fewer round trips. If that fails, nothing was applied, and they go
@@ -113,7 +113,7 @@ impl KeptRequest {
 }
 
 impl Pipelines {
-    /// Whether the writes of a client are collected, also those that could leave at once.
+    /// Whether the writes of a client are collected, even those that could leave at once.
     #[inline]
     pub fn collects(&self, client: Handle) -> bool {
         self.senders.get(client.0 as usize).is_some_and(|sender| sender.waits == WAITS_MAX)

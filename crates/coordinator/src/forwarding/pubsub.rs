@@ -89,7 +89,7 @@ impl Forwarding {
         !open.is_empty()
     }
 
-    /// Continues all that has waited for messages.
+    /// Continues the replies and jobs that have waited until other nodes have their messages.
     pub(super) fn end_confirmations(&mut self, below: &mut Below<'_, impl Base + ?Sized>) {
         while let Some(waiter) =
             self.confirmations.take_due(below.now.monotonic, *self.open_surveys().start())

@@ -1,4 +1,4 @@
-//! The way of a request on the forwarding port: its checks, and the choice between this node and the relay.
+//! Checks a request on the forwarding port, and decides whether it runs on this node or goes to the relay.
 
 use super::Forwarding;
 use super::pubsub::is_pubsub;
@@ -15,7 +15,7 @@ use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check
 use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
 
-/// The place where a request runs.
+/// Whether a request runs on this node.
 pub enum Placement {
     /// The caller runs it between [`Forwarding::begin_here`] and [`Forwarding::end_here`].
     Here(&'static Command),
@@ -337,7 +337,7 @@ impl Forwarding {
         status
     }
 
-    /// Whether the node of a slot could give EVALSHA back, because it does not know the script.
+    /// Whether the node of a slot could return EVALSHA without running it, because it does not know the script.
     fn may_lack_script(&mut self, base: &(impl Base + ?Sized), call: &Call<'_>, slot: Option<u16>) -> bool {
         let is_call = matches!(call.id(), Some(CommandId::Evalsha | CommandId::EvalshaRo));
         let digest = is_call.then(|| parse_digest(call.request.argument(1))).flatten();

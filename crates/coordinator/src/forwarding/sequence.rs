@@ -108,7 +108,7 @@ impl Forwarding {
     }
 }
 
-/// Whether a node can give a request back. Later requests of its client must not overtake it then.
+/// Whether a node can return a request without running it. Later requests of its client must then not overtake it.
 pub(super) fn can_return(base: &(impl Base + ?Sized), command: &Command, request: &Request<'_>) -> bool {
     let source = request.argument(1);
     let is_simple = match command.id {

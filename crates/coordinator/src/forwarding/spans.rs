@@ -30,7 +30,7 @@ use std::rc::Rc;
 /// The maximum number of scripts that run together.
 pub const SCRIPTS_MAX: usize = 64;
 
-/// The kind of work that an [`CrossShardOrder`] needs.
+/// The kind of work that a [`CrossShardOrder`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrderKind {
     Command,
@@ -321,7 +321,7 @@ impl Forwarding {
             .for_each(|orders| orders[0].lacks_script = verdict == MISSING_SCRIPT);
     }
 
-    /// Orders a request outside of a transaction, if it needs the coordinator.
+    /// Passes a request outside of a transaction to the coordinator, if it needs several shards.
     pub(super) fn order(
         &mut self,
         base: &mut (impl Base + ?Sized),
@@ -412,7 +412,7 @@ impl Forwarding {
         }
     }
 
-    /// A primary cannot give back a transaction after WATCH, because EXEC ends the watch. So its scripts get no trial.
+    /// After WATCH, a transaction that a primary has refused cannot be repeated as a span, because EXEC ends the watch. So its scripts get no trial.
     fn claim_watched_script(
         &mut self,
         base: &mut (impl Base + ?Sized),
@@ -479,7 +479,7 @@ pub(super) fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
     slots
 }
 
-/// The order for a command without keys, if it needs the coordinator. KEYS, DBSIZE and FLUSHALL so have one moment.
+/// The order for a command without keys, if it needs the coordinator. In this way, KEYS, DBSIZE and FLUSHALL act on all shards at the same moment.
 fn kind_for_all_shards(base: &(impl Base + ?Sized), command: &Command) -> Option<OrderKind> {
     match (command.id, command.targets) {
         (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),

@@ -42,7 +42,7 @@ const RETRY_MS: u64 = 250;
 pub(super) struct Surveys {
     members: ClusterPeers,
     connections: Vec<PeerConnection>,
-    /// By their numbers, which have the order of their deadlines. The limits of clients bound the list.
+    /// The surveys that lack answers, by their numbers. Their deadlines have the same order. The limits of clients bound the list.
     open: BTreeMap<u64, Survey>,
     last_number: u64,
 }
@@ -83,7 +83,7 @@ struct Survey {
 }
 
 impl Surveys {
-    /// Asks the other nodes. `output` is what the command has written on this node.
+    /// Asks the other nodes. `output` is the reply of the command on this node.
     pub fn begin(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,

@@ -10,7 +10,7 @@ use shoal_state_machine::Monotonic;
 /// The time for the reply to a query without a timeout.
 pub(super) const DAY_MS: u64 = 86_400_000;
 
-/// The means to reach other nodes for one database.
+/// The node, the connections and the database that the requests of one job use.
 pub(super) struct CallContext<'a, 'b> {
     pub below: &'a mut Below<'b>,
     pub links: &'a mut Links,
@@ -90,7 +90,7 @@ impl<T> Calls<T> {
         None
     }
 
-    /// The nodes then stop their work.
+    /// Closes the connections of all open requests, so that their nodes stop the work.
     pub fn cancel(&mut self, context: &mut CallContext<'_, '_>) {
         self.0.drain(..).for_each(|call| context.links.close(context.below, call.link));
     }

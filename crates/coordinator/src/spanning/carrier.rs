@@ -25,7 +25,7 @@ pub(super) struct Carrier {
     pub links: BTreeMap<Peer, LinkId>,
     owner: Owner,
     shares_links: bool,
-    /// The time of the span, if it stands still, and the participants that know it.
+    /// The fixed time at which all commands of the span run, if it has one, and the participants that know it.
     time: Option<(Now, Vec<Peer>)>,
     heard_at: Monotonic,
     alive_at: Monotonic,
@@ -81,7 +81,7 @@ impl Carrier {
         }
     }
 
-    /// Lets this node be silent for so long, because a script will not let it send. It must precede the first message.
+    /// Asks the participants to tolerate this much silence, because a slow script can keep this node from sending. Call it before the first message.
     pub fn allow_silence(&mut self, silence_ms: u64) {
         self.extension_ms = silence_ms;
     }
@@ -90,7 +90,7 @@ impl Carrier {
         self.extension_ms
     }
 
-    /// The time of the next look, unless a reply arrives.
+    /// The time at which `advance` must run again, unless a reply arrives earlier.
     pub fn wake_at(&self) -> Monotonic {
         self.inquiry.as_ref().map_or(self.alive_at, Inquiry::wake_at)
     }
@@ -234,7 +234,7 @@ pub(super) fn failover_ms(below: &Below<'_>) -> u64 {
     below.config().cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS)
 }
 
-/// The knowledge about the requests of a failed attempt. Without a decision, no participant can apply them later.
+/// Tells whether the requests of a failed attempt may have run. Without a decision, no participant can apply them later.
 pub(super) fn delivery_of(failure: &Failure) -> Delivery {
     match failure {
         Failure::Conflict | Failure::Reserved(_) | Failure::Temporary(_) | Failure::Refused(_) => {

@@ -101,7 +101,7 @@ impl Errand {
         Self::new(below.now.monotonic, owner, Kind::Yielding(link))
     }
 
-    /// The time of the next look, unless a reply arrives.
+    /// The time at which `advance` must run again, unless a reply arrives earlier.
     pub fn wake_at(&self) -> Monotonic {
         self.wake_at
     }

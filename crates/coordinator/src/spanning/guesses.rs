@@ -20,7 +20,7 @@ const UNSENT_MAX: usize = 1024;
 const UNSENT_MAX_BYTES: usize = 1024 * 1024;
 const REPLY_MAX_BYTES: usize = 32;
 
-/// A place in a script that calls a command. Two places can have the same one.
+/// A place in a script that calls a command. Two places in a script can share a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Site {
     script: u64,
@@ -34,7 +34,7 @@ pub(super) struct Habits(BTreeMap<Site, Habit>);
 
 struct Habit {
     reply: Vec<u8>,
-    /// How often it has come in a row, and how often it must.
+    /// How often this reply has come in a row, and how often it must come before it is guessed.
     count: u32,
     needed: u32,
 }
@@ -46,7 +46,7 @@ pub(super) struct Guesses {
     wrong: Vec<Site>,
     unsent: Vec<(Guess, Call)>,
     unsent_bytes: usize,
-    /// Those whose calls have left.
+    /// The guesses whose calls were sent.
     sent: Vec<Guess>,
 }
 
@@ -118,7 +118,7 @@ impl Guesses {
         self.unsent.push((Guess { site, reply }, call));
     }
 
-    /// The kept calls for the slots that are due, and then these calls. All are due if the room is used up.
+    /// Returns the postponed calls for the slots that are due, followed by the given calls. All postponed calls are due if they have reached their limit.
     pub fn before(&mut self, calls: Vec<Call>, is_due: impl Fn(u16) -> bool) -> Vec<Call> {
         let has_room = self.has_room();
         let (sent, mut due): (_, Vec<Call>) =

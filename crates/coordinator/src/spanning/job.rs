@@ -41,7 +41,7 @@ const CONFLICTS_MAX: u32 = 5;
 const YIELDS_MAX: u32 = 2;
 /// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
 const SHARING_MAX_BYTES: usize = 1024 * 1024;
-/// The time after which KEYS and DBSIZE do without their one moment, because slots keep moving.
+/// The time after which KEYS and DBSIZE no longer try to see all shards at the same moment, because slots keep moving.
 const WHOLE_READ_MS: u64 = 1000;
 pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
 
@@ -275,7 +275,7 @@ impl Job {
             self.orders.iter().flat_map(|order| &order.requests).map(|(_, words)| words.size_bytes()).sum();
         let shares_links = !waits && first.wait().is_none() && size_bytes <= SHARING_MAX_BYTES;
         if !waits && !order.is_transaction() && first.is_one_script() && programs.len() == 1 {
-            // Its locks do not wait anyway, so they can travel with its commands.
+            // This attempt does not wait for locks, so it can request them together with its commands.
             slots = SlotRanges::default();
         }
         let is_whole_read = !order.is_transaction()
@@ -343,7 +343,7 @@ impl Job {
         (state, continues)
     }
 
-    /// A blocking command keeps its connections, because they have its turn.
+    /// A blocking command keeps its connections, because they hold its position among the waiting clients.
     fn end_attempt(&mut self, below: &mut Below<'_>, tools: &mut Tools, run: &mut Run) {
         if run.wait.is_some() {
             self.observers.take_links(run.carrier.end_but_keep_links(below, &mut tools.links));
@@ -452,7 +452,7 @@ impl Job {
                 }
                 self.due_at(now)
             }
-            // A client that was woken has its own turn.
+            // A client that was woken already has its position among the waiting clients.
             Failure::Reserved(_) if self.orders[0].has_waited || lessons.yields >= YIELDS_MAX => {
                 return self.fail(node, tools, run, Failure::Conflict);
             }
@@ -469,7 +469,7 @@ impl Job {
                 self.due_at(now)
             }
             Failure::Temporary(text) => {
-                // Its turn would keep elements from the other clients.
+                // The position of this client in the queue would keep elements from the other clients.
                 self.observers.end(below, tools, owner);
                 self.retry(node, run.began_at, &text)
             }
@@ -485,7 +485,7 @@ impl Job {
         state
     }
 
-    /// The other scripts of a refused one run again. A script that lacks memory runs again too, and finds a full server.
+    /// If one script is refused, the other scripts of its attempt run again. A script that lacks memory runs again too, and finds a full server.
     fn take_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, text: &[u8]) -> State {
         let Some(index) = run.running_script() else {
             self.orders.iter().for_each(|order| refuse(node, order, text));

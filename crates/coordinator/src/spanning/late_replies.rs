@@ -9,7 +9,7 @@ use shoal_spanning::{Answer, Attempt, Message, Peer, SpanId, Verb};
 use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 
-/// The time between two looks at the owner of a slot.
+/// The time between two checks of the owner of a slot.
 const LOOK_MS: u64 = 50;
 /// The limits of the replies that a successor keeps.
 const KEPT_MS: u64 = 10_000;

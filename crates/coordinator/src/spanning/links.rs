@@ -253,7 +253,7 @@ impl Links {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.owners.clear();
         link.usage = Usage::Released(now);
-        // FORGET does not keep it from being used.
+        // An unsent FORGET does not prevent the reuse of the connection.
         if link.expected.len() <= usize::from(!link.unsent.is_empty()) && link.handle.is_some() {
             self.spare.entry(link.peer).or_default().push(id);
         }

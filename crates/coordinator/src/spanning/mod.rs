@@ -109,7 +109,7 @@ pub struct Spanning {
     kept_replies: KeptReplies,
     tools: Tools,
     probed_at: Monotonic,
-    /// The version of the view at the last look at the waiting jobs.
+    /// The version of the view at the last check of the waiting jobs.
     followed_view: u64,
     leads_since: Monotonic,
 }
@@ -228,7 +228,7 @@ impl Spanning {
         self.batches.work(node, &mut self.tools);
     }
 
-    /// Looks after the records that silent branches have left, and after connections and waiting jobs.
+    /// Does the periodic work: recovers the records of silent branches, and checks connections and waiting jobs.
     pub fn tick(&mut self, below: &mut Below<'_>) {
         let now = below.now.monotonic;
         if below.is_replica() {
@@ -286,7 +286,7 @@ impl Spanning {
         self.tools.links.ended(handle);
     }
 
-    /// Prompts the waiting jobs that could miss a change.
+    /// Wakes the blocked jobs that could miss a change, because a slot has moved or a node may have restarted.
     fn review_waits(&mut self, below: &mut Below<'_>) {
         let view = below.view().cloned();
         let version = view.as_ref().map_or(0, |view| view.version);
@@ -375,7 +375,7 @@ impl Spanning {
     }
 }
 
-/// Finds the command of a step. Plans and effects use the usual names, also if `rename-command` hides them from clients.
+/// Finds the command of a step. Plans and effects use the usual names, even if `rename-command` hides them from clients.
 pub fn find_command(core: &ClientCore, request: &Request<'_>) -> Option<&'static Command> {
     core.names.find(request).ok().or_else(|| {
         let command = Command::lookup(request.argument(0))?;

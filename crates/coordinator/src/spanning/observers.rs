@@ -1,4 +1,4 @@
-//! The connections on which a blocking command waits. They last from one attempt to the next, because they have its turn.
+//! The connections on which a blocking command waits. They last from one attempt to the next, because they hold the command's position among the waiting clients.
 
 use super::links::{LinkId, Links, Owner};
 use super::{Tools, owner_of};
@@ -55,7 +55,7 @@ impl Observers {
         self.links.keys().copied()
     }
 
-    /// Gives up the turn, and frees the connections.
+    /// Leaves the queues of waiting clients, and frees the connections.
     pub fn end(&mut self, below: &mut Below<'_>, tools: &mut Tools, owner: Owner) {
         for link in std::mem::take(&mut self.links).into_values() {
             let verb = Verb::Observe { database: 0, wanted: Wanted::Change, keys: Vec::new() };

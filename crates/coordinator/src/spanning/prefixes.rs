@@ -1,4 +1,4 @@
-//! Finds the prefix of keys for which a `{tag}` would pay: many scripts and transactions write to its keys, and to the same ones.
+//! Finds the prefix of keys that would gain most from a hash tag, because many scripts and transactions write to the same keys with that prefix.
 //!
 //! A prefix whose keys always differ, such as that of a cache, is not named. One slot would have to hold all its data.
 

@@ -29,7 +29,7 @@ use std::sync::Arc;
 /// From this size on, a value costs more to move than a further round trip. Tests lower it with `reply-slice-size`.
 const LARGE_OPERAND_BYTES: u64 = 16 * 1024;
 
-/// The next need of a program.
+/// The thing that a program needs before it can continue.
 pub(super) enum Want {
     /// With `is_last`, the program needs the replies only after the commit.
     Calls { calls: Vec<Call>, is_last: bool },
@@ -83,13 +83,13 @@ pub(super) struct Client {
     /// See [`plans::Surroundings::expects_partners`].
     pub expects_partners: bool,
     pub guesses: Guesses,
-    /// They replace those of this node.
+    /// Libraries that were fetched from a primary. They replace those of this node.
     pub libraries: Option<Codes>,
     /// The catalogue of this node when the present search command began.
     pub catalogue: Option<Arc<Catalogue>>,
 }
 
-/// The things that commands and scripts leave for the end.
+/// The results of commands and scripts that are used after the commit.
 #[derive(Default)]
 pub(super) struct Results {
     /// The PUBLISH commands of scripts, with the place of the script.

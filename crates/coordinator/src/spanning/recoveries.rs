@@ -1,4 +1,4 @@
-//! Carries the messages that end the records of this primary whose coordinator is silent.
+//! Recovers the spans whose coordinator is silent. Sends the messages that commit or abort their records on this primary.
 
 use super::links::{LinkId, Links, Owner};
 use super::{myself, owner_of};

@@ -27,7 +27,7 @@ pub(super) struct ReplicaWait {
 struct Shard {
     peer: Peer,
     link: LinkId,
-    /// Those to COVER, and to the command.
+    /// The replies to COVER and to the command.
     replies: Vec<Vec<u8>>,
 }
 

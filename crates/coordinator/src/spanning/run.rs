@@ -52,7 +52,7 @@ pub(super) struct Run {
     /// See [`Program::stops_time`]. It holds for scripts and transactions.
     pub stops_time: bool,
     pub began_at: Monotonic,
-    /// The time of the next look, unless a reply arrives.
+    /// The time at which `advance` must run again, unless a reply arrives earlier.
     pub wake_at: Monotonic,
     /// The longest time for which a script has kept this node from sending, in one function of Lua's library.
     pub stall_ms: u64,
@@ -88,7 +88,7 @@ impl Run {
         }
     }
 
-    /// With `waits`, the first locks wait until their slots are free.
+    /// With `waits`, the attempt waits for its first locks instead of failing with a conflict.
     pub fn begin(
         &mut self,
         node: &mut dyn Surroundings,

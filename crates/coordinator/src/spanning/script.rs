@@ -58,7 +58,7 @@ struct State {
     place: usize,
     database: usize,
     is_read_only: bool,
-    /// The effect of a full node on its commands. Without flags, its first write decides.
+    /// How the commands of the script are treated if a node is out of memory. Without flags, its first write decides.
     memory: Option<Memory>,
     /// The command for which the script waits.
     open: Option<Open>,
@@ -291,7 +291,7 @@ impl Compiler {
     }
 }
 
-/// The effect of a full node on a script that declares flags.
+/// How a script that declares flags is treated if a node is out of memory.
 fn memory_of(flags: ScriptFlags) -> Option<Memory> {
     let needs_none = flags.contains(ScriptFlags::ALLOW_OOM) || flags.contains(ScriptFlags::NO_WRITES);
     (!flags.contains(ScriptFlags::UNDECLARED)).then_some(if needs_none {

@@ -327,7 +327,7 @@ impl Below<'_> {
         }
     }
 
-    /// Disconnects the largest clients. Small clients stay, also if that frees less than the excess.
+    /// Disconnects the largest clients. Small clients stay, even if that frees less than the excess.
     fn evict_clients_for_budget(&mut self, excess_bytes: u64) {
         let sizes = self.core.client_sizes().filter_map(|(bytes, handle)| Some((bytes, handle?)));
         let mut largest: Vec<_> = sizes.collect();

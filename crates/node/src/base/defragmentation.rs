@@ -13,7 +13,7 @@ use shoal_state_machine::Monotonic;
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::mover::{DensePages, Mover};
 
-/// The interval between looks at the allocator while the waste is far from the limits.
+/// The interval between checks of the allocator while the waste is far from the limits.
 const CALM_INTERVAL_MS: u64 = 1000;
 /// The waste is far from `active-defrag-ignore-bytes` below this part of it.
 const CALM_SHARE: u64 = 8;
@@ -24,7 +24,7 @@ const REGROWTH_SHARE: u64 = 8;
 /// An overflow counts from this part of `maxmemory` (2.5 %), and from `OVERFLOW_MIN_BYTES`. It gets the most time at three times that.
 const OVERFLOW_SHARE: u64 = 40;
 const OVERFLOW_MIN_BYTES: u64 = 8 * 1024 * 1024;
-/// The interval between looks at the allocator while clients write to a server that is at least half full.
+/// The interval between checks of the allocator while clients write to a server that is at least half full.
 const WRITING_INTERVAL_US: u64 = 10_000;
 /// The longest slice while writers cause an overflow. A slice follows each turn of the clients, and a turn that evicts many keys
 /// takes several milliseconds. Shorter slices would not get their share then.
@@ -36,9 +36,9 @@ pub(crate) struct Defragmentation {
     next_look_at: Monotonic,
     /// The waste that the last run could not remove.
     stubborn_bytes: u64,
-    /// The time that slices can take until the next look.
+    /// The time that slices can take until the next check.
     budget_us: u64,
-    /// The time and the counter of changes at the last look for writers.
+    /// The time and the counter of changes at the last check for writers.
     watched: (Monotonic, u64),
     has_writers: bool,
 }

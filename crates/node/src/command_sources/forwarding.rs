@@ -1,4 +1,4 @@
-//! The requests on the forwarding port that the short paths have not served.
+//! The requests on the forwarding port that the fast paths have not served.
 
 use crate::base::Needs;
 use crate::cluster::{Knowledge, UNINFORMED};

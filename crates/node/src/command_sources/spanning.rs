@@ -104,7 +104,7 @@ impl Surroundings for Coordinating<'_> {
         let is_connected = order.session(&node.base).is_some();
         let clients = &mut node.base.core_mut().clients;
         let handle = if is_connected { order.client } else { NOBODY };
-        // The messages of a committed transaction go out also if its client has left.
+        // The messages of a committed transaction go out even if its client has left.
         let mut session =
             clients.take(handle).unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));
         let is_resp3 = std::mem::replace(&mut session.is_resp3, step.is_resp3);

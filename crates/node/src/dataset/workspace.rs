@@ -225,7 +225,7 @@ impl Workspace {
     }
 }
 
-/// Draws keys for as long as a look at all of them would take, and then looks at all.
+/// Draws random keys for as long as a scan of all keys would take, and then scans them.
 fn random_key(database: &Database, rng: &mut Rng, is_visible: impl Fn(&Entry) -> bool) -> Option<Vec<u8>> {
     let mut drawn = std::iter::from_fn(|| database.random(rng, false)).take(database.len());
     let mut found = drawn.find(|entry| is_visible(entry)).map(|entry| entry.key().to_vec());

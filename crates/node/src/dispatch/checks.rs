@@ -68,7 +68,7 @@ impl Node {
         if !limit_clients(base, now, host, handle, session, true) {
             return Ok(Admission::Closed);
         }
-        // A load has its own error.
+        // A node that loads its data replies with LOADING instead.
         if self.cluster.knowledge() != Knowledge::Informed
             && needs_shared_settings(session, needs)
             && !base.is_loading()
@@ -346,7 +346,7 @@ pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Se
     }
     let (observers, mut audience) = base.observers_with(Some((handle, session)));
     observers.tracking.apply_limit(&mut audience);
-    // A suppressed reply takes all output since the beginning of the command with it. Then the messages follow later.
+    // Suppressing a reply drops all output since the beginning of the command. In that case, the messages are sent later.
     let may_suppress_reply =
         session.reply_mode != ReplyMode::On || matches!(command.id, CommandId::ClientReply | CommandId::Exec);
     if !base.core().pushes_after_reply.is_empty() && !may_suppress_reply {

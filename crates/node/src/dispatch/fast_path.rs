@@ -1,4 +1,4 @@
-//! The short ways for key commands of ordinary clients.
+//! The fast paths for key commands of ordinary clients.
 //!
 //! | path | is used | adds |
 //! |---|---|---|
@@ -97,7 +97,7 @@ impl Node {
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
-        // Watches concern keys that it does not name.
+        // SWAPDB changes watched keys that it does not name.
         if command.id == CommandId::Swapdb {
             return false;
         }

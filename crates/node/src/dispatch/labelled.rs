@@ -1,4 +1,4 @@
-//! The commands that find their keys by labels. In a cluster, they answer for all shards, also on the ordinary port.
+//! The commands that find their keys by labels. In a cluster, they answer for all shards, even on the ordinary port.
 
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
@@ -12,7 +12,7 @@ const NESTED: ErrorReply = ErrorReply::new(
     "ERR A query across shards cannot be a part of a transaction or script on this port. The forwarding port allows it",
 );
 
-/// The place at which such a command runs.
+/// Whether such a command runs on this node alone.
 pub(super) enum Scope {
     Here,
     /// The client waits for the coordinator.

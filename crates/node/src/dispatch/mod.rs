@@ -64,7 +64,7 @@ impl Node {
     ) -> RequestStatus {
         let (command, refusal) = match self.find(&caller, &request) {
             Ok(command) => {
-                // ACL LOG shows the command also if it is refused.
+                // ACL LOG shows the command even if it is refused.
                 if matches!(caller.source, Source::Connection) {
                     caller.session.last_command = Some(command);
                 }

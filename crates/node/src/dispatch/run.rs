@@ -25,7 +25,7 @@ use shoal_store::commands::Handler;
 pub(super) enum Handled {
     Done,
     Failed,
-    /// It has no reply yet, and has changed nothing. Only the full path can begin the span.
+    /// The command has no reply yet, and has changed nothing. Only the full path can begin the span.
     NeedsSpan,
 }
 
@@ -164,7 +164,7 @@ impl Node {
         Handled::Failed
     }
 
-    /// Takes the rest of a reply from the effects. It reaches the logs at its end.
+    /// Continues a long reply after its first slice. The command reaches the slow log only when the reply is complete.
     #[cold]
     pub(super) fn begin_long_read(
         &mut self,

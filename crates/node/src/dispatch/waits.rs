@@ -18,7 +18,7 @@ pub(super) enum Wait {
     SharedSettings,
     /// A majority of the shard's members can confirm the reply.
     Majority,
-    /// This replica becomes the primary. Until then it would send the client back.
+    /// This replica becomes the primary. Until then, it would redirect the client to the old primary.
     Promotion,
     /// A pause ends, for example that of CLIENT PAUSE.
     Pause,
@@ -36,7 +36,7 @@ pub(super) enum Wait {
     Locks,
 }
 
-/// Returns the first reason to wait. The last ones come last because they do work or join a queue.
+/// Returns the first reason to wait. The checks that do work or join a queue come last.
 ///
 /// # Errors
 /// The documents of an index may not be deleted.

@@ -39,11 +39,11 @@ pub enum Action {
     ConnectMember { ticket: u64, host: String, port: u16 },
     /// Connect to a node for forwarded requests. The link is [`NodeLink::Peer`].
     ConnectPeer { link: LinkId, host: String, port: u16 },
-    /// Close such a connection, also if it is not open yet. The shell does not report its end.
+    /// Close such a connection, even if it is not open yet. The shell does not report its end.
     DisconnectPeer(LinkId),
     /// Connect to a node for transactions across shards. The link is [`NodeLink::Span`].
     ConnectSpan { ticket: u64, host: String, port: u16 },
-    /// Close that connection, also if it is not open yet.
+    /// Close that connection, even if it is not open yet.
     DisconnectSpan(u64),
     /// Let the system join small packets to a replica.
     DelaySmallPackets(Handle),

@@ -71,7 +71,7 @@ pub struct Pages {
     pub empty_bytes: u64,
 }
 
-/// What INFO shows about a certificate.
+/// The fields of INFO for a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
     /// `server`, `client` or `ca`.

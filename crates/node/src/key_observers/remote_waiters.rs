@@ -5,7 +5,7 @@
 //!                                                                                        └─ OBSERVE without keys: it ends
 //! ```
 //!
-//! They take nothing themselves. The node of a woken one takes the element in a transaction, and the next one is woken after that.
+//! Remote waiters take nothing themselves. The node of a woken waiter takes the element in a transaction, and the next one is woken after that.
 
 use super::Audience;
 use shoal_server_core::Handle;
@@ -22,7 +22,7 @@ struct RemoteWaiter {
     turn: u64,
     places: Vec<DatabaseKey>,
     wanted: Wanted,
-    /// The number of changes at its last look.
+    /// The number of changes when the waiter last checked its keys.
     looked_at: u64,
     /// The connection has asked for the change, and waits for its reply.
     is_awaited: bool,

@@ -30,7 +30,7 @@ pub(crate) struct Saves {
     last_try_at: Option<Monotonic>,
     /// BGSAVE has requested a snapshot that could not start immediately.
     is_scheduled: bool,
-    /// Whether the server was a closed destination at the last look.
+    /// Whether the server was a closed destination at the last check.
     was_closed: Option<bool>,
     /// The file was written for replicas only.
     is_file_for_replicas: bool,

@@ -10,11 +10,11 @@ use shoal_query::Kind;
 #[derive(Clone, Copy, Debug)]
 pub enum Role {
     Query(Kind),
-    /// It shows the catalogue.
+    /// The command shows the catalogue.
     List,
-    /// It changes the catalogue.
+    /// The command changes the catalogue.
     Change,
-    /// It runs at the node that has the cursor.
+    /// The command runs at the node that has the cursor.
     Cursor,
 }
 
@@ -44,7 +44,7 @@ impl Role {
         })
     }
 
-    /// Whether the reply is incomplete during a first scan.
+    /// Whether the reply is incomplete during the initial indexing.
     pub fn needs_all_documents(self) -> bool {
         matches!(self, Self::Query(kind) if !matches!(kind, Kind::Info | Kind::Explain | Kind::ExplainCli))
     }

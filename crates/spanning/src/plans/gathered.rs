@@ -89,7 +89,7 @@ fn fetch_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) 
     Ok(())
 }
 
-/// Copies only what a pattern of SORT can read: a string, or the named fields of a hash.
+/// Copies only the data that a pattern of SORT can read: a string, or the named fields of a hash.
 fn fetch_for_patterns(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
     if places.is_empty() {
         return Ok(());

@@ -40,7 +40,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>, calls: &[Call]) -> Result<Vec<
             known.answers.extend(known.questions.drain(..).zip(&mut answers));
         }
     }
-    // The command has run, so a full node must take its changes too.
+    // The command has run, so even a node that is out of memory must take its changes.
     let change = |request: &OwnedRequest| {
         let mut call = plan.write(&Vec::from_iter(request.as_request().iter()));
         call.step.memory = Memory::Ignored;

@@ -9,9 +9,9 @@ use shoal_protocol::encoded::is_null;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
 
-/// The time between two looks for idle entries, if none is known to become idle. XCLAIM can make one idle at any time.
+/// The time between two checks for idle entries, if none is known to become idle. XCLAIM can make one idle at any time.
 const LOOK_MS: u64 = 1000;
-/// The longest time without a look while entries are pending. A later entry can have an earlier delivery.
+/// The longest time without a check while entries are pending. A later entry can have an earlier delivery.
 const LOOK_MAX_MS: u64 = 10_000;
 
 pub(super) fn read(plan_run: &mut PlanRun<'_, '_>) -> Planned {

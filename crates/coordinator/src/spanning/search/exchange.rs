@@ -33,7 +33,7 @@ pub(super) struct Exchange {
     merger: Box<Merger<Primary>>,
     pub has_source: bool,
     pub lacks_shard: bool,
-    /// The error of a shard. A lasting one is preferred.
+    /// The error of a shard. A permanent error replaces a temporary one.
     pub refusal: Option<Vec<u8>>,
 }
 

@@ -16,7 +16,7 @@ use shoal_search::shard::{Asked, COMMAND};
 use shoal_spanning::Peer;
 use std::collections::BTreeMap;
 
-/// The answers to PURGE. After the second one, the request is repeated.
+/// The answers to PURGE. After [`UNFINISHED`], the request is repeated.
 pub const PURGED: &[u8] = b"$0\r\n\r\n";
 pub const UNFINISHED: &[u8] = b"+MORE\r\n";
 pub(super) const OTHER_DEFINITION: ErrorReply =

@@ -50,7 +50,7 @@ const JOINED_HERE_BYTES: usize = 64 * 1024;
 const JOINED_HERE_NS: usize = 1_000_000;
 /// The time by which an answer may be later than TIMEOUT.
 const TRAVEL_MS: u64 = 1000;
-/// A query that ends within this time needs no care for its client or its TEMPORARY index.
+/// After this time, a query keeps its TEMPORARY index alive, and checks whether its client has left.
 const SHORT_QUERY_MS: u64 = 200;
 
 /// The text is that of Redis.
@@ -268,7 +268,7 @@ impl Search {
         order: &CrossShardOrder,
     ) -> Result<Phase, ErrorReply> {
         Ok(match std::mem::replace(&mut self.phase, Phase::Pausing) {
-            // Only an exchange shows whether an error is final.
+            // The catalogue of this node can be outdated, so an error is final only after an exchange.
             Phase::New if !needs_exchange(self.role) => {
                 let catalogue = DatabaseIndexes::catalogue_of(context.below.keys().database(self.database));
                 self.read(context.below, order, &catalogue).unwrap_or(Phase::Pausing)
@@ -303,7 +303,7 @@ impl Search {
         })
     }
 
-    /// Begins a query, or answers a list.
+    /// Begins a query, or answers a command that only lists the catalogue.
     fn read(
         &mut self,
         below: &mut Below<'_>,
@@ -427,7 +427,7 @@ fn asker(below: &mut Below<'_>, now: Now, database: usize, is_resp3: bool) -> As
     }
 }
 
-/// The shards of a query check the definition, but no dictionary.
+/// Whether the catalogues must be exchanged first. During a query, the shards compare the definition of the index, but not the dictionaries.
 fn needs_exchange(role: Role) -> bool {
     matches!(
         role,

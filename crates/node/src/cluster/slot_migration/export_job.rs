@@ -34,7 +34,7 @@ const TARGET_IS_FULL: &str =
     "The slots do not fit into the maxmemory of the target node. Raise it, or move fewer slots";
 
 const SLOTS_ARE_LOCKED: &str = "A transaction across shards keeps the slots. It may wait for a failed node";
-/// The time between two looks at such transactions.
+/// The time between two checks of such transactions.
 const DRAIN_LOOK_MS: u64 = 2;
 
 const NO_EPOCH: &str = "The machine of the cluster does not say its epoch";
@@ -64,7 +64,7 @@ pub(super) struct ExportJob {
     slowed_until: Option<Monotonic>,
     /// The commands on these slots that must wait.
     hold: Option<Hold>,
-    /// The pause waits for transactions across shards: since when, and until the next look.
+    /// The pause waits for transactions across shards: since when, and until the next check.
     draining: Option<(Monotonic, Monotonic)>,
     /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this offset.
     wants_grant: Option<u64>,

@@ -26,7 +26,7 @@ const FETCH_START_MS: u64 = 3000;
 pub(super) enum Founding {
     /// Its data come from a time without a promise.
     AtOnce,
-    /// It has just started. It may be new, or may have lost its files.
+    /// The node has just started. It may be new, or may have lost its files.
     IfNew,
     /// Only if all nodes of its shard in the cluster have reported.
     #[default]

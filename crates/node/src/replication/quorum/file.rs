@@ -30,7 +30,7 @@ impl MembersFile {
         Self { name, is_presumed: false, receipt: Receipt::default(), error: None, written_at: Monotonic(0) }
     }
 
-    /// Reads the files of the last process, also if that had another port. The state is `None` without a file.
+    /// Reads the files of the last process, even if that had another port. The state is `None` without a file.
     pub fn open(below: &mut Below<'_>) -> Result<(Self, Option<Saved>), String> {
         let mut file = Self::new(below.config());
         if !below.is_cluster() {

@@ -119,7 +119,7 @@ impl Following {
         self.reads.advance(below, news);
     }
 
-    /// What the primary says about the data. `None` while this replica does not receive its stream.
+    /// The primary's statement about the safety of the data. `None` while this replica does not receive its stream.
     fn news_of_safety(&self, base: &Base, own: &Own, replica_link: &ReplicaLink) -> Option<Safe> {
         if !base.is_durable() {
             return Some(Safe::All);

@@ -169,7 +169,7 @@ impl Quorum {
     }
 
     pub fn standing(&self, config: &Config) -> Standing {
-        // One of two members confirms no write alone, also while a third one joins.
+        // One of two members confirms no write alone, even while a third one joins.
         let is_pair =
             self.members().is_some_and(|members| members.current.len() == 2 || members.previous.len() == 2);
         match (self.lacks_majority(), self.is_candidate() || !is_pair) {
@@ -356,7 +356,7 @@ impl Quorum {
         }
     }
 
-    /// Whether this node counts in its shard, also if only until a change of the members is complete.
+    /// Whether this node counts in its shard, even if only until a change of the members is complete.
     pub fn is_member(&self) -> bool {
         self.own
             .as_ref()

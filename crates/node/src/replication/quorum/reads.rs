@@ -7,7 +7,7 @@ use super::held::{HELD_MAX_BYTES, HeldReplies, Need};
 use crate::base::Below;
 use shoal_state_machine::Monotonic;
 
-/// What a replica knows about the safety of its data.
+/// A replica's knowledge about the safety of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Safe {
     /// All data may be shown.

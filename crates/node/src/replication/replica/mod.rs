@@ -272,7 +272,7 @@ impl ReplicaLink {
         self.connect(below, "Reconnecting");
     }
 
-    /// What this node tells the primary in the handshake.
+    /// The facts that this node tells the primary in the handshake.
     fn settings(&self, base: &Base) -> HandshakeSettings {
         let config = base.config();
         HandshakeSettings {

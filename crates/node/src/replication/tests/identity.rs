@@ -2,7 +2,7 @@
 
 use super::net::Net;
 
-/// A primary and its replica with the key `k`. Node 2 is a stranger.
+/// A primary and its replica with the key `k`. Node 2 is an unrelated server.
 fn pair(protection: &str) -> Net {
     let mut net = Net::new(3, &[("replica-protect-data", protection)], 1);
     net.follow(1, 0);
