@@ -1,4 +1,5 @@
-//! Access to sessions that also works for the client whose command is running. Its session is not in the table of clients.
+//! Access to sessions that also works for the client whose command is running.
+//! Its session is not in the table of clients.
 
 use shoal_server_core::{ClientCore, ClientKind, Handle, Session};
 
@@ -23,7 +24,8 @@ pub(crate) fn session_of<'a>(
     }
 }
 
-/// Whether the commands of a session have succeeded on another server or in an earlier process. They must succeed here too.
+/// Whether the commands of a session have succeeded on another server or in an earlier process.
+/// They must succeed here too.
 pub(crate) fn is_obeyed(session: &Session) -> bool {
     session.kind != ClientKind::Normal || session.is_internal
 }

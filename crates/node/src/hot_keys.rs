@@ -97,8 +97,8 @@ impl HotKeys {
     }
 }
 
-/// Finds the keys with the greatest sums in fixed memory. A key without a place takes credit from the weakest candidate of its
-/// group, and replaces it when none is left. The sums are never too high.
+/// Finds the keys with the greatest sums in fixed memory. A key without a place takes credit from the weakest
+/// candidate of its group, and replaces it when none is left. The sums are never too high.
 ///
 /// Source: Misra and Gries, "Finding repeated elements" (1982), with weights.
 #[derive(Debug)]

@@ -5,8 +5,8 @@
 //!        ◀───────────── Host: immediate calls ──────────      ── actions, performed later ──────────▶
 //! ```
 //!
-//! The node uses no socket, file or clock directly, so the simulator can run the same code. A module uses only those that
-//! `xtask/src/tidy/node_layers.rs` lists below it. ARCHITECTURE.md has the picture.
+//! The node uses no socket, file or clock directly, so the simulator can run the same code. A module uses
+//! only those that `xtask/src/tidy/node_layers.rs` lists below it. ARCHITECTURE.md has the picture.
 
 mod base;
 mod change_log;

@@ -1,14 +1,17 @@
-//! The replies that are still being written (`shoal_store::long_read`). Each fills a gap in the output of its client.
+//! The replies that are still being written (`shoal_store::long_read`).
+//! Each fills a gap in the output of its client.
 //!
 //! ```text
 //!  output:  [ earlier replies │ first slices │ gap │ later replies and messages │ gap │ … ]
 //!                                               ▲ the next slice, when little is left before it
 //! ```
 //!
-//! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets no further slices.
+//! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets
+//! no further slices.
 //!
-//! Changes leave old values to a read. If these exceed the limits of its client, the read hurries: it writes the whole rest, and
-//! frees them. So the limits disconnect a client only for the size of its replies, as in Redis.
+//! Changes leave old values to a read. If these exceed the limits of its client, the read hurries: it writes
+//! the whole rest, and frees them. So the limits disconnect a client only for the size of its replies, as in
+//! Redis.
 
 use crate::base::{Base, Below};
 use shoal_coordinator::search::ENDED_SEARCHERS_MAX;
@@ -41,7 +44,8 @@ pub(crate) struct Running {
 /// A client with unfinished replies.
 #[derive(Debug, Default)]
 struct Reader {
-    /// The reads in the order of their gaps. Each has cost a first slice or a request, so the limits of clients bound the list.
+    /// The reads in the order of their gaps. Each has cost a first slice or a request, so the limits of
+    /// clients bound the list.
     reads: VecDeque<Running>,
     /// The replies are written whether the client reads or not.
     is_hurried: bool,

@@ -1,5 +1,5 @@
-//! Prefetches the memory that the next requests will probably use, so that the CPU waits for several addresses at the same
-//! time.
+//! Prefetches the memory that the next requests will probably use, so that the CPU waits for several
+//! addresses at the same time.
 
 use crate::base::Base;
 use shoal_protocol::RequestReader;
@@ -70,7 +70,8 @@ fn look_ahead<'r, 'a>(
     reader: &'a RequestReader,
     requests: &'r mut [UpcomingWords<'a>],
 ) -> &'r [UpcomingWords<'a>] {
-    // After a script, the next request is probably a script too. Its first key follows the hash and the number of keys.
+    // After a script, the next request is probably a script too.
+    // Its first key follows the hash and the number of keys.
     let runs_scripts = session.last_command.is_some_and(|command| command.has(Properties::SCRIPT));
     let mut count = 0;
     reader.upcoming(requests.len(), |words| {

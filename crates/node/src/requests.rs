@@ -1,5 +1,5 @@
-//! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the failure of a
-//! command from the primary or a file.
+//! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the
+//! failure of a command from the primary or a file.
 
 use crate::change_log::FailedEffect;
 use crate::host::Host;
@@ -39,7 +39,8 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Starts the batch of a client, or ends the batch. The next request does not directly follow the previous one.
+    /// Starts the batch of a client, or ends the batch.
+    /// The next request does not directly follow the previous one.
     #[inline]
     pub fn set_batch(&mut self, client: Option<Handle>) {
         self.client = client;

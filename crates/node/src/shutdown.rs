@@ -7,7 +7,8 @@
 //!                    └── SHUTDOWN ABORT ─▶ the server continues to run
 //! ```
 //!
-//! A forwarding port first ends the commands of its waiting workers. Otherwise they would take jobs while this node saves.
+//! A forwarding port first ends the commands of its waiting workers.
+//! Otherwise they would take jobs while this node saves.
 
 use crate::base::{Base, Below, PauseKind, PauseReason};
 use crate::cluster::ClusterState;
@@ -70,8 +71,8 @@ impl Shutdown {
         self.asked.take()
     }
 
-    /// Starts a shutdown, or finishes a waiting one if this request does not want to wait. `client` is the client that sent
-    /// SHUTDOWN. The caller blocks it while the shutdown waits.
+    /// Starts a shutdown, or finishes a waiting one if this request does not want to wait.
+    /// `client` is the client that sent SHUTDOWN. The caller blocks it while the shutdown waits.
     pub fn start(
         &mut self,
         below: &mut Below<'_>,
@@ -120,7 +121,8 @@ impl Shutdown {
             below.notice(&format!("Waiting for {awaited} before shutting down."));
             below.now.monotonic.plus_ms(timeout_ms)
         };
-        // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
+        // The pause has no end of its own. So no client can write between the end of the wait and the last
+        // snapshot.
         below.begin_pause(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
         let clients = client.into_iter().collect();
         let aof_deadline = below.now.monotonic.plus_ms(timeout_ms);
@@ -168,7 +170,8 @@ impl Shutdown {
         if pending.is_handing_over && is_replica && !is_over {
             below.notice("A replica has taken over before the shutdown.");
             pending.is_handing_over = false;
-            // Clients with deferred writes are now redirected to the new primary. The next tick ends the server.
+            // Clients with deferred writes are now redirected to the new primary.
+            // The next tick ends the server.
             below.end_pause(PauseReason::Shutdown);
             return;
         }
@@ -179,7 +182,8 @@ impl Shutdown {
         if is_over || is_up_to_date {
             self.finish(below, persistence, replication, request);
         } else if !pending.is_handing_over {
-            // During a handover, this request could miss the new primary. This node would then need a full synchronisation.
+            // During a handover, this request could miss the new primary.
+            // This node would then need a full synchronisation.
             below.stream_mut().ask_replicas();
         }
     }
@@ -254,8 +258,8 @@ impl Shutdown {
         ShutdownProgress::Failed
     }
 
-    /// Lets the server continue after a cancelled or failed shutdown. Ends the pause of writes, and sends an error to the
-    /// clients that wait for SHUTDOWN.
+    /// Lets the server continue after a cancelled or failed shutdown.
+    /// Ends the pause of writes, and sends an error to the clients that wait for SHUTDOWN.
     fn resume(&mut self, below: &mut Below<'_>) {
         below.ask(Action::ShutdownAborted);
         let Some(pending) = self.pending.take() else { return };
@@ -272,8 +276,8 @@ impl Shutdown {
     }
 }
 
-/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise. A replica writes
-/// one after each full synchronisation, which can also follow a handover.
+/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise.
+/// A replica writes one after each full synchronisation, which can also follow a handover.
 fn awaits_aof(persistence: &Persistence, request: ShutdownRequest) -> bool {
     (request.hand_over || request.failover) && !request.force && persistence.aof.is_writing_first_base()
 }

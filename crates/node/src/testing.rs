@@ -1,5 +1,5 @@
-//! A node for tests. Its clients have no sockets, its clock moves only when the test moves it, and its host records all
-//! calls.
+//! A node for tests. Its clients have no sockets, its clock moves only when the test moves it, and its host
+//! records all calls.
 //!
 //! ```text
 //! let mut fixture = Fixture::new();
@@ -8,8 +8,9 @@
 //! fixture.check_as(other, "GET k", "\"v\"");
 //! ```
 //!
-//! Replies are shown on one line: `+status`, `-ERR …`, `:7`, `"bytes"`, `nil`, `[a, b]`, `{k: v}`, `~[a]` for a set, `>[a]`
-//! for a push message, `,1.5` for a double, `#t`, `(7` for a big number, `=txt:"text"` for a verbatim string.
+//! Replies are shown on one line: `+status`, `-ERR …`, `:7`, `"bytes"`, `nil`, `[a, b]`, `{k: v}`, `~[a]` for
+//! a set, `>[a]` for a push message, `,1.5` for a double, `#t`, `(7` for a big number, `=txt:"text"` for a
+//! verbatim string.
 
 mod aof;
 #[cfg(test)]
@@ -49,7 +50,8 @@ pub struct Fixture {
     pub host: TestHost,
     /// The actions of the node, without those that resume deferred clients.
     pub actions: Vec<Action>,
-    /// The memory of the process without the keys. If it is set, the used memory is this value plus the size of all keys.
+    /// The memory of the process without the keys.
+    /// If it is set, the used memory is this value plus the size of all keys.
     pub base_memory_bytes: Option<u64>,
     clients: BTreeMap<Handle, TestClient>,
     /// The clients that the node has disconnected, with their unread output.
@@ -58,7 +60,8 @@ pub struct Fixture {
 }
 
 impl Node {
-    /// The replies to INFO, CLUSTER INFO and CLUSTER NODES, without a client. The last two are empty outside a cluster.
+    /// The replies to INFO, CLUSTER INFO and CLUSTER NODES, without a client.
+    /// The last two are empty outside a cluster.
     pub fn status_replies(&mut self, now: shoal_state_machine::Now, host: &mut TestHost) -> [String; 3] {
         let caller = shoal_server_core::Session::new(0, Identity::default(), now);
         let info = crate::commands::info(self, now, host, &caller, &[]);
@@ -264,8 +267,9 @@ impl Fixture {
         self.settle();
     }
 
-    /// Sends requests as the first client, all in one batch. A waiting client receives the rest later. Without `is_batch`, the
-    /// node does not know that the requests belong together, so no command uses the fast path. Returns whether the first one can.
+    /// Sends requests as the first client, all in one batch. A waiting client receives the rest later.
+    /// Without `is_batch`, the node does not know that the requests belong together, so no command uses the
+    /// fast path. Returns whether the first one can.
     pub fn send_batch(&mut self, requests: &[OwnedRequest], is_batch: bool) -> bool {
         let client = self.first;
         if is_batch {

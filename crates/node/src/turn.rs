@@ -1,4 +1,5 @@
-//! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
+//! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster
+//! messages.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking};
 use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
@@ -188,8 +189,8 @@ impl ClientService for Node {
         self.check_fast_path(handle);
     }
 
-    /// Commands on the fast path raise no events. Their garbage and their changes wait for [`Service::work`], except for the limits
-    /// of replicas.
+    /// Commands on the fast path raise no events.
+    /// Their garbage and their changes wait for [`Service::work`], except for the limits of replicas.
     #[inline]
     fn requests_end(&mut self, host: &mut Self::Host) {
         if let Some(handle) = self.requests.batch() {
@@ -263,7 +264,8 @@ impl ClientService for Node {
         });
     }
 
-    /// The client still gets the replies that wait for another node or for a majority, and those that are not complete.
+    /// The client still gets the replies that wait for another node or for a majority, and those that are not
+    /// complete.
     fn input_ended(&mut self, handle: Handle) -> bool {
         if self.cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.input_ended(handle)) {
             return true;
@@ -449,12 +451,14 @@ impl Node {
         })
     }
 
-    /// Gives the buffer of the append-only file to the shell. Returns when the data is as safe as `appendfsync` requires.
+    /// Gives the buffer of the append-only file to the shell.
+    /// Returns when the data is as safe as `appendfsync` requires.
     pub fn flush_aof(&mut self, host: &mut dyn Host) {
         self.with_parts(host.now(), host, |parts| parts.persistence.aof.flush(&mut parts.below));
     }
 
-    /// Whether the node can take more bytes of the snapshot. Returns false while a receiver has too much waiting output.
+    /// Whether the node can take more bytes of the snapshot.
+    /// Returns false while a receiver has too much waiting output.
     pub fn wants_snapshot_bytes(&self) -> bool {
         self.cluster.migrations.exports.wants_snapshot_bytes(&self.base)
             && self.replication.primary.wants_snapshot_bytes(&self.base)
@@ -487,7 +491,8 @@ impl Node {
         });
     }
 
-    /// The number of waiting bytes in a client's own output, without the stream. `None` if the client does not exist.
+    /// The number of waiting bytes in a client's own output, without the stream.
+    /// `None` if the client does not exist.
     pub fn output_waiting_bytes(&self, handle: Handle) -> Option<usize> {
         self.base.waiting_bytes(handle)
     }
@@ -497,12 +502,14 @@ impl Node {
         self.base.write_to(handle, &mut None, bytes);
     }
 
-    /// Handles the end of the snapshot file. [`Node::file_chunk`] has received the whole file, or the file could not be read.
+    /// Handles the end of the snapshot file. [`Node::file_chunk`] has received the whole file, or the file
+    /// could not be read.
     pub fn file_sent(&mut self, now: Now, host: &mut dyn Host, handle: Handle, result: Result<(), String>) {
         self.replication.primary.file_sent(&mut self.base.below(now, host), handle, result);
     }
 
-    /// Handles the waiting messages of the cluster state machine. They change the data, so they wait for the end of a slow script.
+    /// Handles the waiting messages of the cluster state machine.
+    /// They change the data, so they wait for the end of a slow script.
     pub fn take_cluster_messages(&mut self, host: &mut dyn Host) {
         while !self.base.is_script_running()
             && let Some(message) = host.cluster_bus().next_message()
@@ -523,8 +530,8 @@ impl Node {
         self.base.resume_deferred();
     }
 
-    /// Requests a shutdown after a signal. The shutdown starts with the next tick. If the dataset cannot be saved, the server
-    /// continues to run, unless `request.force` is set.
+    /// Requests a shutdown after a signal. The shutdown starts with the next tick.
+    /// If the dataset cannot be saved, the server continues to run, unless `request.force` is set.
     pub fn begin_shutdown(&mut self, request: ShutdownRequest) {
         self.shutdown.ask(request);
     }
@@ -582,8 +589,8 @@ impl Node {
         self.next_deadline().map_or(regular, |deadline| deadline.min(regular))
     }
 
-    /// Decides which output may leave. No output must follow in this turn, because it would not be held. So its events wait
-    /// for the next turn.
+    /// Decides which output may leave. No output must follow in this turn, because it would not be held.
+    /// So its events wait for the next turn.
     #[inline(never)]
     fn advance_quorum(&mut self, host: &mut dyn Host) {
         let (observers, mut audience) = self.base.observers_with(None);

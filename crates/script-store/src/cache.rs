@@ -1,5 +1,5 @@
-//! The script cache, with the hash of a script as the key. Scripts from SCRIPT LOAD stay. Scripts that only EVAL has sent
-//! are evicted when there are too many.
+//! The script cache, with the hash of a script as the key. Scripts from SCRIPT LOAD stay.
+//! Scripts that only EVAL has sent are evicted when there are too many.
 
 use super::flags::{ScriptFlags, Shebang};
 use super::{names_all_keys, new_interpreter};
@@ -105,7 +105,8 @@ impl ScriptCache {
         self.interpreter.as_ref().map_or(0, |interpreter| interpreter.held_bytes())
     }
 
-    /// Starts a script with this much memory, and marks it as used. The caller returns the interpreter with [`ScriptCache::put_back`].
+    /// Starts a script with this much memory, and marks it as used.
+    /// The caller returns the interpreter with [`ScriptCache::put_back`].
     pub fn begin<'w, K, A>(
         &mut self,
         digest: &Digest,
@@ -177,8 +178,8 @@ impl ScriptCache {
         Ok(())
     }
 
-    /// Evicts the oldest scripts that only EVAL has sent, but not the newest one. A script that was used meanwhile counts as
-    /// new.
+    /// Evicts the oldest scripts that only EVAL has sent, but not the newest one.
+    /// A script that was used meanwhile counts as new.
     fn make_room(&mut self) {
         let newest = self.sent.back().copied();
         while self.sent.len() > SENT_SCRIPTS_MAX

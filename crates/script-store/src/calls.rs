@@ -103,8 +103,8 @@ pub fn unknown_call(is_known: bool) -> ErrorReply {
     })
 }
 
-/// Whether a command can reach the replicas, so that a pause of writes defers it. For a script, `flags` include
-/// those that it declares (see [`crate::ScriptFlags::of_command`]).
+/// Whether a command can reach the replicas, so that a pause of writes defers it.
+/// For a script, `flags` include those that it declares (see [`crate::ScriptFlags::of_command`]).
 #[inline]
 pub fn may_write(command: &Command, flags: Flags) -> bool {
     flags.contains(Flags::WRITE)

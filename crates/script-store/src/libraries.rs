@@ -95,7 +95,8 @@ impl Libraries {
         self.functions.get(&name.to_ascii_lowercase())
     }
 
-    /// Starts a function with this much memory. The caller returns the interpreter with [`Libraries::put_back`].
+    /// Starts a function with this much memory. The caller returns the interpreter with
+    /// [`Libraries::put_back`].
     pub fn begin<'w, K, A>(
         &mut self,
         name: &[u8],
@@ -238,8 +239,8 @@ impl Libraries {
         self.join(loaded, joining)
     }
 
-    /// Adds the libraries of a snapshot. If `joins` is false, they replace all existing libraries. Code that cannot run here is
-    /// kept.
+    /// Adds the libraries of a snapshot. If `joins` is false, they replace all existing libraries.
+    /// Code that cannot run here is kept.
     pub fn take_from_snapshot(&mut self, host: &mut dyn CoreHost, codes: &[Vec<u8>], joins: bool) {
         if !joins {
             self.flush();
@@ -329,7 +330,8 @@ fn register(
     })
 }
 
-/// Serves the code of a library while it loads. The code can do little more than call `redis.register_function`.
+/// Serves the code of a library while it loads. The code can do little more than call
+/// `redis.register_function`.
 struct Registry<'a> {
     host: &'a mut dyn CoreHost,
     deadline_us: u64,
@@ -370,8 +372,8 @@ pub fn log_of_script(host: &mut dyn CoreHost, level: u8, text: &[u8]) {
     host.log(level, &String::from_utf8_lossy(text));
 }
 
-/// Reads the first line of a library, such as `#!lua name=mylib`. Returns the name of the library and the length of the
-/// line.
+/// Reads the first line of a library, such as `#!lua name=mylib`.
+/// Returns the name of the library and the length of the line.
 fn read_first_line(code: &[u8]) -> Result<(Vec<u8>, usize), ErrorReply> {
     if !code.starts_with(b"#!") {
         return Err(ErrorReply::new("ERR Missing library metadata"));

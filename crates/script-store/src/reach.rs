@@ -1,6 +1,8 @@
-//! Recognises simple scripts that use only their declared keys. They never need another shard, so they need no trial.
+//! Recognises simple scripts that use only their declared keys.
+//! They never need another shard, so they need no trial.
 //!
-//! The check reads words, and knows no grammar. Comments and strings count as code, which can only cause a simple script to be rejected.
+//! The check reads words, and knows no grammar. Comments and strings count as code, which can only cause a
+//! simple script to be rejected.
 
 use shoal_protocol::Command;
 use shoal_protocol::command::{Flags, Properties};

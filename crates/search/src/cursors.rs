@@ -86,7 +86,8 @@ fn find(context: &KeyContext<'_, '_>) -> (Cursors, Arc<Catalogue>) {
     (cursors.unwrap_or_default(), DatabaseIndexes::catalogue_of(context.database()))
 }
 
-/// The index and the id. A node can have a cursor before it knows its index, and an alias can have moved to another one.
+/// The index and the id. A node can have a cursor before it knows its index, and an alias can have moved to
+/// another one.
 fn take_name(
     cursors: &Cursors,
     catalogue: &Catalogue,

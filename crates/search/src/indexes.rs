@@ -22,7 +22,8 @@ use std::sync::Arc;
 const FLUSH_MS: u64 = 5000;
 /// The copies of a piece of a graph on its way into a snapshot.
 const SAVING_BYTES: usize = 256 << 10;
-/// The upkeep that a command does at once. So a small database has a complete index even inside a transaction.
+/// The upkeep that a command does at once. So a small database has a complete index even inside a
+/// transaction.
 pub(crate) const SLICE_NS: usize = 1_000_000;
 
 #[derive(Debug, Default)]
@@ -34,7 +35,8 @@ pub struct DatabaseIndexes {
     /// The versions that a flush has removed, and the time until which other shards cannot bring them back.
     flushed: BTreeMap<u64, Option<Monotonic>>,
     last_stamp: u64,
-    /// Only the leading node learns about each use of a TEMPORARY index. So idle times begin again when it takes over.
+    /// Only the leading node learns about each use of a TEMPORARY index.
+    /// So idle times begin again when it takes over.
     leads_since: Monotonic,
     /// The indexes whose scan, removals or graph may be unfinished. A slice visits no others.
     busy: BTreeSet<Vec<u8>>,
@@ -111,7 +113,8 @@ impl DatabaseIndexes {
         self.flushed.contains_key(&record.version)
     }
 
-    /// Applies records, and keeps only those in the list that were news. Returns the memory of dropped indexes.
+    /// Applies records, and keeps only those in the list that were news.
+    /// Returns the memory of dropped indexes.
     pub(crate) fn merge(
         &mut self,
         indexing: &mut Indexing,
@@ -180,8 +183,8 @@ impl DatabaseIndexes {
         self.catch_up_within(indexing, keys, now, SLICE_NS);
     }
 
-    /// After this much work for removals, it only retires deleted keys. Each other change removes a retired document, so
-    /// these cannot pile up.
+    /// After this much work for removals, it only retires deleted keys.
+    /// Each other change removes a retired document, so these cannot pile up.
     pub(crate) fn catch_up_within(
         &mut self,
         indexing: &mut Indexing,
@@ -246,8 +249,8 @@ impl DatabaseIndexes {
         });
     }
 
-    /// The most advanced scan ends first, while newer indexes gather at one position. But the smallest index gets each
-    /// other millisecond, so that it need not wait for a large one.
+    /// The most advanced scan ends first, while newer indexes gather at one position.
+    /// But the smallest index gets each other millisecond, so that it need not wait for a large one.
     fn next_scan(&self, now: Now) -> Option<Position> {
         let busy = self.busy.iter().filter_map(|name| self.live.get(name));
         let scans = busy.filter_map(|live| Some((live.scan_position()?, live.index())));

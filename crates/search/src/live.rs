@@ -239,7 +239,8 @@ impl LiveIndex {
         self.end_finished_build();
     }
 
-    /// Whether a query could miss documents. After FT.ALTER, `reads_fields_from` gets the position of the first new field.
+    /// Whether a query could miss documents. After FT.ALTER, `reads_fields_from` gets the position of the
+    /// first new field.
     pub fn is_incomplete_for(&self, reads_fields_from: impl FnOnce(usize) -> bool) -> bool {
         self.scan.is_some_and(|scan| scan.complete_fields.is_none_or(reads_fields_from))
     }

@@ -7,7 +7,8 @@ use shoal_protocol::{ErrorReply, Outcome, OwnedRequest};
 use shoal_state_machine::Now;
 use shoal_store::{Change, Database, KeyContext};
 
-/// The keys of the first slice. Each [`SLICES_PER_KEY`] slices add one, so that no writer can prevent the end.
+/// The keys of the first slice. Each [`SLICES_PER_KEY`] slices add one, so that no writer can prevent the
+/// end.
 const SLICE_KEYS: usize = 256;
 const SLICES_PER_KEY: usize = 16;
 

@@ -6,7 +6,8 @@ use crate::indexes::Age;
 const SMALL_SHARE: u64 = 64;
 /// A new index leaves this part of the limit (1/16) to the writers.
 const RESERVE_SHARE: u64 = 16;
-/// An index that has fitted before may exceed the limit by this part (1/8). Its size depends on the order of the keys.
+/// An index that has fitted before may exceed the limit by this part (1/8).
+/// Its size depends on the order of the keys.
 const EXCESS_SHARE: u64 = 8;
 
 #[derive(Clone, Copy, Debug)]

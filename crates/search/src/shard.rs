@@ -1,4 +1,5 @@
-//! `FT._SHARD`: the requests of other nodes. The node chooses the slots for ASK and PURGE, and begins their replies.
+//! `FT._SHARD`: the requests of other nodes. The node chooses the slots for ASK and PURGE, and begins their
+//! replies.
 
 use crate::catalogue::{Catalogue, Decision, Page};
 use crate::commands::apply;
@@ -126,7 +127,8 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-/// The reply has that of the command, and then the records. The digest of the emptied index follows `FT.DROPINDEX … DD`.
+/// The reply has that of the command, and then the records.
+/// The digest of the emptied index follows `FT.DROPINDEX … DD`.
 pub(crate) fn change(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut arguments = arguments;
     let command = Command::lookup(arguments.take()?).ok_or(errors::SYNTAX)?;

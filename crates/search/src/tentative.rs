@@ -1,4 +1,5 @@
-//! The indexes as a transaction across shards sees them before its commit. Its changes go to a private copy of the index.
+//! The indexes as a transaction across shards sees them before its commit.
+//! Its changes go to a private copy of the index.
 
 use crate::catalogue::Catalogue;
 use crate::indexes::{Age, DatabaseIndexes};

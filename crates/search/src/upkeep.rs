@@ -83,7 +83,8 @@ pub fn catch_up(keys: &mut Keys<'_>, now: Now, frees_at_once: bool) {
     });
 }
 
-/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true. Returns the indexes whose builds now pause for lack of memory.
+/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true.
+/// Returns the indexes whose builds now pause for lack of memory.
 pub fn work(
     keys: &mut Keys<'_>,
     now: Now,
@@ -92,7 +93,8 @@ pub fn work(
 ) -> Vec<Vec<u8>> {
     let mut budget = Budget::renewed_by(may_continue);
     let mut paused = Vec::new();
-    // The databases take turns in being the first. Each has two milliseconds, because its indexes take turns too.
+    // The databases take turns in being the first.
+    // Each has two milliseconds, because its indexes take turns too.
     let count = keys.indexed().len();
     for place in (0..count).map(|step| (now.monotonic.as_ms() as usize / 2 + step) % count) {
         keys.with_indexes(keys.indexed()[place], |indexes: &mut DatabaseIndexes, _, database| {
@@ -154,7 +156,8 @@ pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
     for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }
 
-/// Empties a catalogue that does not belong to the cluster of its node. It would change the indexes there when the node gets slots.
+/// Empties a catalogue that does not belong to the cluster of its node.
+/// It would change the indexes there when the node gets slots.
 pub fn forget(context: &mut KeyContext<'_, '_>, database: usize) {
     let old: DatabaseIndexes =
         context.keyspace.with_indexes(database, |indexes, _, _| std::mem::take(indexes));

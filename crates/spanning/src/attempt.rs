@@ -5,7 +5,8 @@
 //!               └─ commit ─▶ preparing ─▶ deciding ─▶ committing ─▶ committed
 //! ```
 //!
-//! Each phase sends messages, and waits for all their answers. A failure before `deciding` aborts all branches.
+//! Each phase sends messages, and waits for all their answers.
+//! A failure before `deciding` aborts all branches.
 
 use crate::message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
@@ -180,8 +181,8 @@ impl Attempt {
         self.id
     }
 
-    /// Adds calls. Their slots must be among those of [`Attempt::new`], unless the attempt is ready. With `is_last`, no
-    /// further calls follow, and the replies can wait for the commit.
+    /// Adds calls. Their slots must be among those of [`Attempt::new`], unless the attempt is ready.
+    /// With `is_last`, no further calls follow, and the replies can wait for the commit.
     pub fn call(&mut self, owners: Owners<'_>, calls: Vec<Call>, is_last: bool) {
         self.has_all_calls = is_last;
         if calls.iter().map(|call| call.step.size_bytes()).sum::<usize>() > CHANGES_MAX_BYTES {
@@ -232,9 +233,9 @@ impl Attempt {
         }
     }
 
-    /// Chooses the first locks. They are shared if the attempt has all its calls, and none can write. An attempt that never
-    /// `waits` needs no order and blocks no connection, but can end with [`Failure::Conflict`]. It must precede
-    /// [`Attempt::proceed`].
+    /// Chooses the first locks. They are shared if the attempt has all its calls, and none can write. An
+    /// attempt that never `waits` needs no order and blocks no connection, but can end with
+    /// [`Failure::Conflict`]. It must precede [`Attempt::proceed`].
     pub fn choose_locks(&mut self, waits: bool) {
         if self.has_all_calls && !self.branches.iter().any(|branch| branch.unsent.may_write) {
             self.need = Need::Share;
@@ -247,8 +248,8 @@ impl Attempt {
         self.need = Need::Share;
     }
 
-    /// Keeps all locks until the owner sends LEAVE. The attempt must be ready, and is ready again when no participant
-    /// has an unconfirmed message.
+    /// Keeps all locks until the owner sends LEAVE.
+    /// The attempt must be ready, and is ready again when no participant has an unconfirmed message.
     pub fn hold(&mut self) {
         self.holds = true;
         for index in 0..self.branches.len() {
@@ -399,8 +400,8 @@ impl Attempt {
         !is_hasty && self.branches.iter().any(|branch| !branch.awaited.is_empty())
     }
 
-    /// Locks that wait go to one node after another. Others go to all at once, but the home must have its branch before
-    /// another one prepares. Otherwise it could answer ASK, and then still decide.
+    /// Locks that wait go to one node after another. Others go to all at once, but the home must have its
+    /// branch before another one prepares. Otherwise it could answer ASK, and then still decide.
     fn lock_next(&mut self) {
         let is_new = |index: &usize| self.branches[*index].stage == Stage::New;
         let mut chosen: Vec<usize> = (0..self.branches.len()).filter(is_new).collect();

@@ -16,7 +16,8 @@ const TIME_STEP: &[u8] = b"PING";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Changes {
     pub steps: Vec<SlotCommand>,
-    /// The steps are the commands of the client. Otherwise they are effects, which must not see that keys have expired since.
+    /// The steps are the commands of the client. Otherwise they are effects, which must not see that keys
+    /// have expired since.
     pub is_queued: bool,
     /// The Unix time at which queued steps run, also at another node and much later.
     pub time_us: Option<u64>,
@@ -142,7 +143,8 @@ impl Ledger {
         })
     }
 
-    /// The value for a snapshot: the encoded records as an array of strings. It has no bytes if there are none.
+    /// The value for a snapshot: the encoded records as an array of strings.
+    /// It has no bytes if there are none.
     pub fn encode(&self) -> Vec<u8> {
         let mut output = OutputBuffer::new();
         if !self.is_empty() {

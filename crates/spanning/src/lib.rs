@@ -1,4 +1,5 @@
-//! Transactions across shards: two-phase commit with ordered locks. `docs/development/spanning.md` has the protocol.
+//! Transactions across shards: two-phase commit with ordered locks.
+//! `docs/development/spanning.md` has the protocol.
 //!
 //! ```text
 //!  command ─▶ Plan ─▶ calls ─▶ Attempt ── Message ──▶ Participant ── Record ──▶ the shard's stream

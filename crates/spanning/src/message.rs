@@ -41,13 +41,15 @@ pub enum Memory {
 pub enum StepKind {
     #[default]
     Usual,
-    /// A request of a pipeline, or a command of a script that follows another one. Waiting clients must be served before the next request uses its key.
+    /// A request of a pipeline, or a command of a script that follows another one.
+    /// Waiting clients must be served before the next request uses its key.
     Pipelined,
-    /// The command runs on keys that last only for its message. These begin as copies of the locked keys, and can
-    /// have any slots.
+    /// The command runs on keys that last only for its message.
+    /// These begin as copies of the locked keys, and can have any slots.
     Scratch,
-    /// The last word is an [`Exchange`](shoal_protocol::partners::Exchange). The reply has that of the command, and
-    /// the handler's part of the exchange. With EXISTS, the last word is a question, and the reply is the key's answer.
+    /// The last word is an [`Exchange`](shoal_protocol::partners::Exchange). The reply has that of the
+    /// command, and the handler's part of the exchange. With EXISTS, the last word is a question, and the
+    /// reply is the key's answer.
     Linked,
 }
 
@@ -109,7 +111,8 @@ pub enum Verb {
     Alive,
     /// Asks whether the watches of this connection hold, and whether its node has a branch.
     Watched,
-    /// Lets the connection wait for these keys, or keeps its position in the queue if it waits already. Without keys, the message ends the wait.
+    /// Lets the connection wait for these keys, or keeps its position in the queue if it waits already.
+    /// Without keys, the message ends the wait.
     Observe {
         database: usize,
         wanted: Wanted,
@@ -128,15 +131,16 @@ pub enum Verb {
     Extend {
         silence_ms: u64,
     },
-    /// Keeps the locks beyond the end of the branch, until LEAVE. The reply follows when the other nodes have the
-    /// messages that this node has published so far.
+    /// Keeps the locks beyond the end of the branch, until LEAVE.
+    /// The reply follows when the other nodes have the messages that this node has published so far.
     Hold,
-    /// Lets the next WAIT of the connection cover all writes so far. It fails if this node has begun to lead its
-    /// shard within this time.
+    /// Lets the next WAIT of the connection cover all writes so far.
+    /// It fails if this node has begun to lead its shard within this time.
     Cover {
         age_ms: u64,
     },
-    /// Lets this node coordinate scripts, in their order. The reply has theirs, and then the slots that show the written shards.
+    /// Lets this node coordinate scripts, in their order.
+    /// The reply has theirs, and then the slots that show the written shards.
     Coordinate(Vec<SlotCommand>),
 }
 

@@ -6,7 +6,8 @@
 //!                   └─ ABORT, ASK, LEAVE, silence ───────────▶ ended
 //! ```
 //!
-//! A method that returns a [`Record`] has applied it. The caller must write it to the shard's stream before it replies.
+//! A method that returns a [`Record`] has applied it.
+//! The caller must write it to the shard's stream before it replies.
 
 use crate::ledger::{Changes, Ledger, Record};
 use crate::message::{Claim, SlotCommand, SpanId};
@@ -317,7 +318,8 @@ impl<W> Participant<W> {
         Some(Record::Ended(id))
     }
 
-    /// Returns whether the span is committed. Otherwise it never will be. The caller must own the slot of the home.
+    /// Returns whether the span is committed. Otherwise it never will be.
+    /// The caller must own the slot of the home.
     pub fn ask(&mut self, id: SpanId) -> bool {
         let is_committed = matches!(self.ledger.find(id), Some(Record::Decided { .. }));
         if !is_committed && Rule::AskAborts.applies() {
@@ -391,7 +393,8 @@ impl<W> Participant<W> {
         self.locks(true).next().is_some() || !self.reservations.is_empty()
     }
 
-    /// Whether an ordinary command on a key of this slot must wait. `conflicts` tells that from the data of a working branch.
+    /// Whether an ordinary command on a key of this slot must wait.
+    /// `conflicts` tells that from the data of a working branch.
     ///
     /// No node shows the changes of such a branch. So a command without a conflict can come before it.
     pub fn stops(&self, slot: u16, conflicts: impl Fn(&W) -> bool) -> bool {
@@ -512,8 +515,8 @@ impl<W> Participant<W> {
         self.has_room = true;
     }
 
-    /// Ends the branches of silent coordinators. Call it at least once a second. Returns the connections whose
-    /// reservations have ended.
+    /// Ends the branches of silent coordinators. Call it at least once a second.
+    /// Returns the connections whose reservations have ended.
     pub fn tick(&mut self, now: Monotonic) -> Vec<Connection> {
         if self.ticked_at.replace(now).is_some_and(|at| now.ms_since(at) > STALL_MS) {
             self.branches.values_mut().for_each(|branch| branch.heard_at = now);

@@ -1,4 +1,5 @@
-//! Ends a record whose coordinator is silent. It sends one message after another. After a failure, its owner begins again.
+//! Ends a record whose coordinator is silent. It sends one message after another.
+//! After a failure, its owner begins again.
 
 use crate::ledger::Record;
 use crate::message::{Answer, Message, SpanId, Verb};

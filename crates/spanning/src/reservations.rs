@@ -1,6 +1,8 @@
-//! Reserves the slots that have an element for a blocked client of another node, until that client has taken it.
+//! Reserves the slots that have an element for a blocked client of another node, until that client has taken
+//! it.
 //!
-//! Ordinary commands wait for such a slot, and the first attempt of a span gives way. A lock that can wait ignores the reservation, so reservations cause no deadlock.
+//! Ordinary commands wait for such a slot, and the first attempt of a span gives way.
+//! A lock that can wait ignores the reservation, so reservations cause no deadlock.
 
 use crate::participant::Connection;
 use shoal_state_machine::Monotonic;

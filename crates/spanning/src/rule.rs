@@ -9,7 +9,8 @@ pub enum Rule {
     KeepLocks,
     /// A home that is asked and has no decision drops its branch.
     AskAborts,
-    /// A home that ends a span itself first asks for its own decision, because only a reply waits for the majority.
+    /// A home that ends a span itself first asks for its own decision, because only a reply waits for the
+    /// majority.
     ConfirmFirst,
     /// A decision is forgotten only after all participants have answered COMMIT.
     CommitFirst,

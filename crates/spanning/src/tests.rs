@@ -1,4 +1,5 @@
-//! Tests of the protocol, with participants that have no keys. `testing/model` explores all orders of its events.
+//! Tests of the protocol, with participants that have no keys.
+//! `testing/model` explores all orders of its events.
 
 use crate::*;
 use shoal_protocol::{OwnedRequest, RequestReader, SlotRanges};

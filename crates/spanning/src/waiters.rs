@@ -83,7 +83,8 @@ impl Waiters {
         self.0.retain(|waiter| waiter.connection != connection);
     }
 
-    /// The connections that can try again. Ordinary commands come first, because a lock would make them wait again.
+    /// The connections that can try again. Ordinary commands come first, because a lock would make them wait
+    /// again.
     pub fn wake(
         &mut self,
         is_held: impl Fn(Need, &SlotRanges) -> bool,
@@ -109,15 +110,16 @@ impl Waiters {
         waiting.map(|waiter| waiter.connection).collect()
     }
 
-    /// Removes the requests that were woken and have not returned. They were refused, or were sent to another node.
+    /// Removes the requests that were woken and have not returned.
+    /// They were refused, or were sent to another node.
     pub fn drop_absent(&mut self) {
         self.0.retain(|waiter| waiter.state != State::Late);
         let woken = self.0.iter_mut().filter(|waiter| waiter.state == State::Woken);
         woken.for_each(|waiter| waiter.state = State::Late);
     }
 
-    /// Whether a lock must let one of the requests before this place go first. A command that waits for a reserved
-    /// slot cannot, because the blocked client needs a lock.
+    /// Whether a lock must let one of the requests before this place go first.
+    /// A command that waits for a reserved slot cannot, because the blocked client needs a lock.
     pub fn is_behind(&self, place: usize, need: Need, slots: &SlotRanges, reserved: &Reservations) -> bool {
         let conflicts = |earlier: &Waiter| {
             !(need.only_reads() && earlier.need.only_reads())

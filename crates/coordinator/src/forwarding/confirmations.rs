@@ -1,6 +1,7 @@
 //! The replies and transactions that wait until the other nodes have their messages.
 //!
-//! A client that has such a reply may publish the next message at any node. So no subscriber can get that one first.
+//! A client that has such a reply may publish the next message at any node.
+//! So no subscriber can get that one first.
 
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
@@ -32,7 +33,8 @@ impl Confirmations {
         self.waiting.front().map(|&(.., deadline)| deadline)
     }
 
-    /// The next one whose wait has ended. `first_open` is the number of the oldest survey that lacks an answer.
+    /// The next one whose wait has ended. `first_open` is the number of the oldest survey that lacks an
+    /// answer.
     pub fn take_due(&mut self, now: Monotonic, first_open: u64) -> Option<Waiter> {
         let due = self.waiting.pop_front_if(|(_, last, deadline)| *last < first_open || *deadline <= now);
         due.map(|(waiter, ..)| waiter)

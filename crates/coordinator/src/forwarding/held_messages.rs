@@ -1,4 +1,5 @@
-//! The messages of scripts and transactions that wait for the majority of this node's shard. A failover could still undo their writes.
+//! The messages of scripts and transactions that wait for the majority of this node's shard.
+//! A failover could still undo their writes.
 
 use super::questions::Question;
 use std::collections::VecDeque;
@@ -35,7 +36,8 @@ impl HeldMessages {
         self.0.front().map(|message| message.survey)
     }
 
-    /// Returns the messages that can leave, with their surveys. A message is dropped if the reply of its script or transaction was dropped.
+    /// Returns the messages that can leave, with their surveys.
+    /// A message is dropped if the reply of its script or transaction was dropped.
     pub fn release(&mut self, majority: &Majority<'_>) -> Vec<(u64, Question)> {
         for message in self.0.iter_mut().rev().take_while(|message| message.offset.is_none()) {
             message.offset = majority.offset;

@@ -1,6 +1,7 @@
 //! The scripts that the other nodes are known to have.
 //!
-//! A node that lacks a script returns EVALSHA without running it. To keep the order, a client's later requests wait for its first call at each node.
+//! A node that lacks a script returns EVALSHA without running it.
+//! To keep the order, a client's later requests wait for its first call at each node.
 
 use shoal_script_store::{Digest, ScriptCache};
 use std::collections::BTreeSet;

@@ -1,6 +1,8 @@
-//! Finds out whether a forwarded blocking command really blocks, while further requests of its client wait. Such a check is called a *look*.
+//! Finds out whether a forwarded blocking command really blocks, while further requests of its client wait.
+//! Such a check is called a *look*.
 //!
-//! If a client closes its connection, its blocked command ends and the requests behind it are dropped. But if the command finds data at once, all these requests must run.
+//! If a client closes its connection, its blocked command ends and the requests behind it are dropped.
+//! But if the command finds data at once, all these requests must run.
 
 use super::surveys::Surveys;
 use crate::requests::encoded;
@@ -13,7 +15,8 @@ use std::collections::VecDeque;
 /// The time between two stages.
 const STAGE_MS: u64 = 80;
 
-/// A primary does not report that a forwarded command blocks. So it counts as blocked after all primaries have answered a later PING.
+/// A primary does not report that a forwarded command blocks.
+/// So it counts as blocked after all primaries have answered a later PING.
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     Sent,

@@ -5,8 +5,9 @@
 //!         └▶ otherwise ─▶ Relay ─▶ Upstream ─▶ the ordinary port of the slot's primary ─┴▶ queue ─▶ output ─▶ hold
 //! ```
 //!
-//! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and its waiting commands
-//! move with their slots like all others. The ordinary port never forwards, so no request is forwarded twice.
+//! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and
+//! its waiting commands move with their slots like all others. The ordinary port never forwards, so no
+//! request is forwarded twice.
 
 mod confirmations;
 mod feeds;
@@ -254,7 +255,8 @@ impl Forwarding {
         self.context(base.core_mut()).protocol_error(client, error);
     }
 
-    /// Whether a request of a client waits for forwarded ones. It runs even if the client sends no more input.
+    /// Whether a request of a client waits for forwarded ones.
+    /// It runs even if the client sends no more input.
     pub fn has_deferred_request(&self, base: &(impl Base + ?Sized), client: Handle) -> bool {
         base.session(client).is_some_and(|session| session.identity.is_forwarding)
             && self.upstream.clients().has_deferred_request(base.core(), client)
@@ -346,7 +348,8 @@ impl Forwarding {
     }
 }
 
-/// Whether [`shoal_upstream::PauseCause::Client`] lasts. The client has many open requests, or a reply that must not leave yet.
+/// Whether [`shoal_upstream::PauseCause::Client`] lasts.
+/// The client has many open requests, or a reply that must not leave yet.
 fn is_busy(core: &ClientCore, upstream: &Upstream, client: Handle, is_holding: bool) -> bool {
     let is_held =
         |session: &Session| session.output.has_withheld() || is_holding && !session.output.is_approved();

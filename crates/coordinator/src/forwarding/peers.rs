@@ -23,8 +23,9 @@ pub(super) struct Peers {
     owners: Option<Arc<SlotOwners>>,
     /// Those of the nodes with slots.
     addresses: BTreeMap<NodeKey, (String, u16)>,
-    /// The first and the last slot of ranges whose owner has become a replica, with its new primary. The news of a failover can
-    /// come from the old primary first, and the slots have no owner until the new one is heard.
+    /// The first and the last slot of ranges whose owner has become a replica, with its new primary. The news
+    /// of a failover can come from the old primary first, and the slots have no owner until the new one is
+    /// heard.
     inherited: Vec<(u16, u16, NodeKey)>,
     /// Redirections may have changed the slots of the upstream.
     is_in_doubt: bool,
@@ -40,8 +41,9 @@ impl Peers {
         self.version == Some(view.version)
     }
 
-    /// Returns the owners of the slots if the upstream needs them. Unless `is_urgent`, slots that a redirection has changed stay until the next view, because a
-    /// redirection is probably newer than the present one.
+    /// Returns the owners of the slots if the upstream needs them. Unless `is_urgent`, slots that a
+    /// redirection has changed stay until the next view, because a redirection is probably newer than the
+    /// present one.
     #[inline]
     pub fn follow(&mut self, view: &ClusterView, config: &Config, is_urgent: bool) -> Option<View> {
         let is_new = self.version.replace(view.version) != Some(view.version);
@@ -145,8 +147,8 @@ pub(super) fn settings(config: &Config) -> Settings {
     }
 }
 
-/// The first requests on a connection. A forwarding port refuses READWRITE, so wrong addresses cannot cause a circle. If MULTI
-/// were refused later, a script would run without its restriction.
+/// The first requests on a connection. A forwarding port refuses READWRITE, so wrong addresses cannot cause a
+/// circle. If MULTI were refused later, a script would run without its restriction.
 pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
     let checks = ["READWRITE", "MULTI", "DISCARD"].map(|name| vec![name.as_bytes()]);
     let needed = |words: Vec<&[u8]>| (encoded(&words), Task::Usual);
@@ -156,8 +158,8 @@ pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
     login(config).map(needed).into_iter().chain([name, trials]).chain(checks.map(needed)).collect()
 }
 
-/// Translates an address for clients, as redirections name it, into the address that nodes use. A server outside of the cluster must not
-/// get the password.
+/// Translates an address for clients, as redirections name it, into the address that nodes use.
+/// A server outside of the cluster must not get the password.
 pub(super) fn find(view: &ClusterView, config: &Config, address: &Address) -> Option<(String, u16)> {
     let Address::Tcp { host, port } = address else { return None };
     let is_shown = |node: &NodeFacts| {
@@ -182,8 +184,8 @@ pub(crate) fn address_of(view: &ClusterView, config: &Config, node: &NodeFacts) 
     (host.to_owned(), node.client_port(false))
 }
 
-/// The address or hostname by which clients reach a node. If it is empty, the client uses the address that it is already
-/// connected to.
+/// The address or hostname by which clients reach a node.
+/// If it is empty, the client uses the address that it is already connected to.
 pub fn endpoint<'a>(node: &'a NodeFacts, view: &ClusterView, client_network: ClientNetwork) -> &'a str {
     match view.config.preferred_endpoint {
         EndpointKind::Ip => node.host_for(client_network),

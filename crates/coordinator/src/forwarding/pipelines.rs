@@ -1,8 +1,8 @@
 //! Keeps the requests of a pipeline in their order, even if they go to different shards.
 //!
-//! A request that could overtake an open one waits. If a client meets that often, its requests are collected instead. The
-//! coordinator then commits them together, which costs far fewer round trips. If that fails, nothing was applied, and they go
-//! to one shard after another.
+//! A request that could overtake an open one waits. If a client meets that often, its requests are collected
+//! instead. The coordinator then commits them together, which costs far fewer round trips. If that fails,
+//! nothing was applied, and they go to one shard after another.
 
 use shoal_protocol::command::Flags;
 use shoal_protocol::request::{ListedRequest, RequestList};
@@ -23,7 +23,8 @@ const CHANGES_MAX: usize = 2;
 const USUAL_REQUESTS: usize = 16;
 /// The limit of one pipeline. Further requests begin the next one.
 const REQUESTS_MAX: usize = 1024;
-/// The limit of all pipelines of a client. Its further requests stay in the socket, where they take no memory from keys.
+/// The limit of all pipelines of a client. Its further requests stay in the socket, where they take no memory
+/// from keys.
 const CLIENT_MAX_BYTES: usize = 1024 * 1024;
 /// A larger request is not collected, because its commit would copy it.
 pub(super) const REQUEST_MAX_BYTES: usize = 32 * 1024;

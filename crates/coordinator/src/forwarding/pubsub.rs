@@ -50,7 +50,8 @@ impl Forwarding {
         self.end_confirmations(below);
     }
 
-    /// Must follow each script and transaction. Its reply, from `mark` on, waits until the other nodes have its messages.
+    /// Must follow each script and transaction. Its reply, from `mark` on, waits until the other nodes have
+    /// its messages.
     #[inline]
     pub fn withhold_behind_own_messages(
         &mut self,

@@ -1,4 +1,5 @@
-//! The requests that the other nodes get for a command whose row has the targets `nodes`. `surveys.rs` carries the questions.
+//! The requests that the other nodes get for a command whose row has the targets `nodes`.
+//! `surveys.rs` carries the questions.
 
 use super::peers::ClusterPeer;
 use super::spans::all_keep_order;

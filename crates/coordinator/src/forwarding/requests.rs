@@ -79,8 +79,8 @@ impl Forwarding {
         }
     }
 
-    /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in `slot`.
-    /// Returns `None` if the request needs [`Forwarding::take_request`].
+    /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in
+    /// `slot`. Returns `None` if the request needs [`Forwarding::take_request`].
     #[inline]
     pub fn send_plain(
         &mut self,
@@ -139,7 +139,8 @@ impl Forwarding {
         self.upstream.clients().owes_replies(client)
     }
 
-    /// Puts the reply of a request into the queue, if [`Forwarding::begin_here`] has returned the earlier output.
+    /// Puts the reply of a request into the queue, if [`Forwarding::begin_here`] has returned the earlier
+    /// output.
     pub fn end_here(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -164,7 +165,8 @@ impl Forwarding {
         self.settle(below);
     }
 
-    /// Counts the transaction of a client for the limit of all clients. Returns false if this client is disconnected.
+    /// Counts the transaction of a client for the limit of all clients.
+    /// Returns false if this client is disconnected.
     fn limit_transaction(&self, below: &mut Below<'_, impl Base + ?Sized>, client: Handle) -> bool {
         let core = below.base.core_mut();
         let bytes = self.relay.queued_bytes(client);
@@ -280,8 +282,9 @@ impl Forwarding {
         Placement::Elsewhere(status)
     }
 
-    /// The relay sends SCRIPT LOAD and SCRIPT FLUSH only to the owners of slots. But other nodes keep the scripts that they have
-    /// coordinated, and a loaded script must last as long as the connection of its client.
+    /// The relay sends SCRIPT LOAD and SCRIPT FLUSH only to the owners of slots. But other nodes keep the
+    /// scripts that they have coordinated, and a loaded script must last as long as the connection of its
+    /// client.
     fn follow_script_command(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -337,7 +340,8 @@ impl Forwarding {
         status
     }
 
-    /// Whether the node of a slot could return EVALSHA without running it, because it does not know the script.
+    /// Whether the node of a slot could return EVALSHA without running it, because it does not know the
+    /// script.
     fn may_lack_script(&mut self, base: &(impl Base + ?Sized), call: &Call<'_>, slot: Option<u16>) -> bool {
         let is_call = matches!(call.id(), Some(CommandId::Evalsha | CommandId::EvalshaRo));
         let digest = is_call.then(|| parse_digest(call.request.argument(1))).flatten();
@@ -390,7 +394,8 @@ impl Forwarding {
             return false;
         }
         let Some(session) = below.session(client) else { return false };
-        // A reply in the queue would escape the hold if this node lost its lead meanwhile. A script can be suspended.
+        // A reply in the queue would escape the hold if this node lost its lead meanwhile.
+        // A script can be suspended.
         let can_be_queued =
             !is_holding && !below.is_durable() && shoal_commands::handler(command.id).is_some();
         (can_be_queued || !self.upstream.clients().owes_replies(client))
@@ -412,7 +417,8 @@ fn unavailable(command: &Command) -> ErrorReply {
     format!("ERR unsupported command '{}'. Send it to the ordinary port of a node", command.name).into()
 }
 
-/// The request that limits scripts on another node to the rights of a client. Empty if the client has all rights.
+/// The request that limits scripts on another node to the rights of a client.
+/// Empty if the client has all rights.
 fn restriction_of(core: &ClientCore, session: &Session) -> Vec<u8> {
     let mut bytes = Vec::new();
     if !core.is_unrestricted(session) {
@@ -423,7 +429,8 @@ fn restriction_of(core: &ClientCore, session: &Session) -> Vec<u8> {
     bytes
 }
 
-/// Keeps the script of a forwarded EVAL. Its client may send only EVALSHA while its connection lasts, also after a failover.
+/// Keeps the script of a forwarded EVAL. Its client may send only EVALSHA while its connection lasts, also
+/// after a failover.
 fn keep_script(base: &mut (impl Base + ?Sized), text: &[u8]) {
     if !base.is_script_running() {
         // The primary reports the errors of a text.

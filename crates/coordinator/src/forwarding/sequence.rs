@@ -49,7 +49,8 @@ impl Forwarding {
         (self.owes_replies(call.client) && may_publish()).then_some(PauseCause::Replies)
     }
 
-    /// Collects a request for a commit, or lets it wait, if it could overtake an earlier one. `slot` is that of all its keys.
+    /// Collects a request for a commit, or lets it wait, if it could overtake an earlier one.
+    /// `slot` is that of all its keys.
     #[inline]
     pub(super) fn keep_order(
         &mut self,
@@ -108,7 +109,8 @@ impl Forwarding {
     }
 }
 
-/// Whether a node can return a request without running it. Later requests of its client must then not overtake it.
+/// Whether a node can return a request without running it.
+/// Later requests of its client must then not overtake it.
 pub(super) fn can_return(base: &(impl Base + ?Sized), command: &Command, request: &Request<'_>) -> bool {
     let source = request.argument(1);
     let is_simple = match command.id {

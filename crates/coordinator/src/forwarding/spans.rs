@@ -1,7 +1,8 @@
-//! The requests on the forwarding port that have keys of several slots. The node's coordinator takes them from here.
+//! The requests on the forwarding port that have keys of several slots.
+//! The node's coordinator takes them from here.
 //!
-//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it. Only
-//! further scripts on the same keys can join it.
+//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait
+//! for it. Only further scripts on the same keys can join it.
 
 use super::sequence::can_return;
 use super::{Forwarding, Pipeline, looks};
@@ -219,14 +220,15 @@ impl Forwarding {
         }
     }
 
-    /// A slot of each shard that WAIT must ask, and the time of the first write on which no WAIT has reported. `None` if a
-    /// failover may have lost a write.
+    /// A slot of each shard that WAIT must ask, and the time of the first write on which no WAIT has
+    /// reported. `None` if a failover may have lost a write.
     pub(crate) fn unconfirmed(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         client: Handle,
     ) -> Option<(Vec<u16>, Option<Monotonic>)> {
-        // Requests for own keys do not pass the upstream. Without a reader of the changes, they leave no trace.
+        // Requests for own keys do not pass the upstream.
+        // Without a reader of the changes, they leave no trace.
         let has_written_here = below.session(client).is_some_and(|session| session.last_write.offset > 0);
         let own = below.view().and_then(|view| view.my_facts()?.slots.iter().next());
         match own {
@@ -275,7 +277,8 @@ impl Forwarding {
         self.context(below.core_mut()).check_watch(now, client, request)
     }
 
-    /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache them.
+    /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache
+    /// them.
     pub(crate) fn end_order(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -412,7 +415,8 @@ impl Forwarding {
         }
     }
 
-    /// After WATCH, a transaction that a primary has refused cannot be repeated as a span, because EXEC ends the watch. So its scripts get no trial.
+    /// After WATCH, a transaction that a primary has refused cannot be repeated as a span, because EXEC ends
+    /// the watch. So its scripts get no trial.
     fn claim_watched_script(
         &mut self,
         base: &mut (impl Base + ?Sized),
@@ -479,7 +483,8 @@ pub(super) fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
     slots
 }
 
-/// The order for a command without keys, if it needs the coordinator. In this way, KEYS, DBSIZE and FLUSHALL act on all shards at the same moment.
+/// The order for a command without keys, if it needs the coordinator.
+/// In this way, KEYS, DBSIZE and FLUSHALL act on all shards at the same moment.
 fn kind_for_all_shards(base: &(impl Base + ?Sized), command: &Command) -> Option<OrderKind> {
     match (command.id, command.targets) {
         (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),

@@ -42,7 +42,8 @@ const RETRY_MS: u64 = 250;
 pub(super) struct Surveys {
     members: ClusterPeers,
     connections: Vec<PeerConnection>,
-    /// The surveys that lack answers, by their numbers. Their deadlines have the same order. The limits of clients bound the list.
+    /// The surveys that lack answers, by their numbers. Their deadlines have the same order.
+    /// The limits of clients bound the list.
     open: BTreeMap<u64, Survey>,
     last_number: u64,
 }
@@ -159,7 +160,8 @@ impl Surveys {
         }
     }
 
-    /// Sends the other nodes with slots, or those without, a request whose answers no client waits for. Returns its number.
+    /// Sends the other nodes with slots, or those without, a request whose answers no client waits for.
+    /// Returns its number.
     pub fn tell(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -302,7 +304,8 @@ impl Surveys {
 }
 
 impl PeerConnection {
-    /// A message for a late node follows the earlier ones on their connection. On the bus, it could overtake them.
+    /// A message for a late node follows the earlier ones on their connection.
+    /// On the bus, it could overtake them.
     fn send_late(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,

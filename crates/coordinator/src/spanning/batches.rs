@@ -1,6 +1,8 @@
-//! Commits the pipelines of all clients that are due, as one span. Those that arrive meanwhile form the next one.
+//! Commits the pipelines of all clients that are due, as one span.
+//! Those that arrive meanwhile form the next one.
 //!
-//! A batch is only an optimisation. If it fails before its decision, the pipelines go to one shard after another.
+//! A batch is only an optimisation. If it fails before its decision, the pipelines go to one shard after
+//! another.
 
 use super::carrier::{Carrier, delivery_of};
 use super::links::Owner;
@@ -17,11 +19,13 @@ use std::ops::Range;
 /// A batch takes no further pipeline after this number of requests, or of bytes.
 const REQUESTS_MAX: usize = 4096;
 const BATCH_MAX_BYTES: usize = 1024 * 1024;
-/// The time after which the next batch does not wait for a running one, because that one may need a failed node.
+/// The time after which the next batch does not wait for a running one, because that one may need a failed
+/// node.
 const TURN_MS: u64 = 20;
 /// The time after which a batch gives up, or answers the pipelines that do not need a silent node.
 const WAIT_MS: u64 = 250;
-/// The time for which batches wait for their locks after a conflict, and for which no batch begins after such a wait has failed.
+/// The time for which batches wait for their locks after a conflict, and for which no batch begins after such
+/// a wait has failed.
 const LESSON_MS: u64 = 1000;
 
 #[derive(Default)]

@@ -25,7 +25,8 @@ pub(super) struct Carrier {
     pub links: BTreeMap<Peer, LinkId>,
     owner: Owner,
     shares_links: bool,
-    /// The fixed time at which all commands of the span run, if it has one, and the participants that know it.
+    /// The fixed time at which all commands of the span run, if it has one, and the participants that know
+    /// it.
     time: Option<(Now, Vec<Peer>)>,
     heard_at: Monotonic,
     alive_at: Monotonic,
@@ -81,7 +82,8 @@ impl Carrier {
         }
     }
 
-    /// Asks the participants to tolerate this much silence, because a slow script can keep this node from sending. Call it before the first message.
+    /// Asks the participants to tolerate this much silence, because a slow script can keep this node from
+    /// sending. Call it before the first message.
     pub fn allow_silence(&mut self, silence_ms: u64) {
         self.extension_ms = silence_ms;
     }
@@ -167,7 +169,8 @@ impl Carrier {
         std::mem::take(&mut self.links)
     }
 
-    /// Waits for the replies that a successor can still send. The other participants need not keep anything meanwhile.
+    /// Waits for the replies that a successor can still send.
+    /// The other participants need not keep anything meanwhile.
     fn inquire(&mut self, below: &mut Below<'_>, links: &mut Links) -> Progress {
         if self.inquiry.is_none() {
             self.leave_branches(below, links);
@@ -207,7 +210,8 @@ impl Carrier {
         }
         let limit_ms = failover_ms(below) + self.extension_ms;
         let view = below.view().map(AsRef::as_ref);
-        // A node that this one does not hear may still receive ALIVE. It would keep its locks for an attempt that cannot end.
+        // A node that this one does not hear may still receive ALIVE.
+        // It would keep its locks for an attempt that cannot end.
         if silent_ms >= ALIVE_MS / 2 && self.attempt.participants().any(|(peer, _)| is_suspected(view, peer))
         {
             record_situation("a coordinator does not hear a participant", || true);
@@ -234,7 +238,8 @@ pub(super) fn failover_ms(below: &Below<'_>) -> u64 {
     below.config().cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS)
 }
 
-/// Tells whether the requests of a failed attempt may have run. Without a decision, no participant can apply them later.
+/// Tells whether the requests of a failed attempt may have run.
+/// Without a decision, no participant can apply them later.
 pub(super) fn delivery_of(failure: &Failure) -> Delivery {
     match failure {
         Failure::Conflict | Failure::Reserved(_) | Failure::Temporary(_) | Failure::Refused(_) => {

@@ -1,4 +1,5 @@
-//! The waits of a job outside of its attempts. Each sends requests to other nodes, and ends with their replies.
+//! The waits of a job outside of its attempts. Each sends requests to other nodes, and ends with their
+//! replies.
 
 use super::finding::{Finding, missing_scripts};
 use super::libraries::{self, Codes};
@@ -52,7 +53,8 @@ pub(super) enum Ending {
 }
 
 impl Errand {
-    /// Begins the errand that precedes or replaces the first attempt, if there is one. `site` should coordinate the scripts.
+    /// Begins the errand that precedes or replaces the first attempt, if there is one.
+    /// `site` should coordinate the scripts.
     pub fn first(
         node: &mut dyn Surroundings,
         tools: &mut Tools,

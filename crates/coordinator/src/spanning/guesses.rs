@@ -1,8 +1,8 @@
 //! Lets a script continue without waiting for each reply.
 //!
-//! A script needs no reply that it drops, and gets a guess for one that has been the same many times. The call then leaves later,
-//! with others. If the real reply is an error or differs, the attempt is repeated without guesses for this site. Nothing was
-//! committed until then.
+//! A script needs no reply that it drops, and gets a guess for one that has been the same many times. The
+//! call then leaves later, with others. If the real reply is an error or differs, the attempt is repeated
+//! without guesses for this site. Nothing was committed until then.
 
 use shoal_protocol::{CommandId, Request};
 use shoal_script_store::ScriptName;
@@ -118,7 +118,8 @@ impl Guesses {
         self.unsent.push((Guess { site, reply }, call));
     }
 
-    /// Returns the postponed calls for the slots that are due, followed by the given calls. All postponed calls are due if they have reached their limit.
+    /// Returns the postponed calls for the slots that are due, followed by the given calls.
+    /// All postponed calls are due if they have reached their limit.
     pub fn before(&mut self, calls: Vec<Call>, is_due: impl Fn(u16) -> bool) -> Vec<Call> {
         let has_room = self.has_room();
         let (sent, mut due): (_, Vec<Call>) =

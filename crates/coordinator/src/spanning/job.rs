@@ -1,4 +1,5 @@
-//! Runs requests across shards until they have their replies. It retries after conflicts, and waits for data if a command blocks.
+//! Runs requests across shards until they have their replies.
+//! It retries after conflicts, and waits for data if a command blocks.
 //!
 //! ```text
 //!  an errand ─▶ due ─▶ running ─┬─▶ publishing ─▶ the reply ─▶ the scripts that have waited
@@ -7,7 +8,8 @@
 //!                └─────────────────────────────────────────────────┘
 //! ```
 //!
-//! A job has one order, or several scripts with common slots. These run one after another under the same locks.
+//! A job has one order, or several scripts with common slots.
+//! These run one after another under the same locks.
 
 use super::carrier::{Carrier, delivery_of, failover_ms};
 use super::errands::{Ending, Errand};
@@ -35,13 +37,15 @@ use std::ops::RangeInclusive;
 
 /// The time between two attempts after a temporary failure. It grows with the duration of the failures.
 const RETRY_MS: RangeInclusive<u64> = 2..=100;
-/// The number of conflicts after which a job locks all slots. The first attempt waits for no lock, so it often has one.
+/// The number of conflicts after which a job locks all slots.
+/// The first attempt waits for no lock, so it often has one.
 const CONFLICTS_MAX: u32 = 5;
 /// How often a job lets blocked clients go first.
 const YIELDS_MAX: u32 = 2;
 /// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
 const SHARING_MAX_BYTES: usize = 1024 * 1024;
-/// The time after which KEYS and DBSIZE no longer try to see all shards at the same moment, because slots keep moving.
+/// The time after which KEYS and DBSIZE no longer try to see all shards at the same moment, because slots
+/// keep moving.
 const WHOLE_READ_MS: u64 = 1000;
 pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
 
@@ -53,7 +57,8 @@ enum State {
     Away(Errand),
     Due,
     Running(Box<Run>),
-    /// The committed attempt keeps its locks until the other nodes have its messages. Then the orders get these replies.
+    /// The committed attempt keeps its locks until the other nodes have its messages.
+    /// Then the orders get these replies.
     Publishing(Box<Run>, Vec<Vec<u8>>),
     Awaiting,
     Ended,
@@ -142,7 +147,8 @@ impl Job {
         matches!(self.state, State::Awaiting).then_some(&self.observers)
     }
 
-    /// Returns false at the end of the job. With `is_prompted`, the job stops waiting for data or for its messages.
+    /// Returns false at the end of the job. With `is_prompted`, the job stops waiting for data or for its
+    /// messages.
     pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut is_prompted: bool) -> bool {
         loop {
             let now = node.below().now.monotonic;
@@ -485,7 +491,8 @@ impl Job {
         state
     }
 
-    /// If one script is refused, the other scripts of its attempt run again. A script that lacks memory runs again too, and finds a full server.
+    /// If one script is refused, the other scripts of its attempt run again.
+    /// A script that lacks memory runs again too, and finds a full server.
     fn take_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, text: &[u8]) -> State {
         let Some(index) = run.running_script() else {
             self.orders.iter().for_each(|order| refuse(node, order, text));

@@ -1,6 +1,7 @@
 //! Gets the replies of a committed span from the successors of failed participants.
 //!
-//! A successor commits the prepared branch by itself, perhaps before the coordinator asks. So it keeps the replies for some time.
+//! A successor commits the prepared branch by itself, perhaps before the coordinator asks.
+//! So it keeps the replies for some time.
 
 use super::links::{LinkId, Links, Owner};
 use super::owner_of;
@@ -24,7 +25,8 @@ pub(super) struct Inquiry {
     ends_at: Monotonic,
 }
 
-/// The side of a successor: the encoded replies of the branches that it has committed without their connections.
+/// The side of a successor: the encoded replies of the branches that it has committed without their
+/// connections.
 #[derive(Default)]
 pub struct KeptReplies {
     replies: VecDeque<(SpanId, Monotonic, Vec<u8>)>,

@@ -1,5 +1,6 @@
-//! The connections of the coordinator. One for each node is shared by the spans that never wait, so their messages leave together.
-//! Each other one belongs to one job, watch or recovery at a time, and is then used again.
+//! The connections of the coordinator. One for each node is shared by the spans that never wait, so their
+//! messages leave together. Each other one belongs to one job, watch or recovery at a time, and is then used
+//! again.
 
 use super::myself;
 use super::own_links::OwnLinks;
@@ -153,7 +154,8 @@ impl Links {
         })
     }
 
-    /// Drops the replies of an owner, also those that will follow. Its next attempt can join the connection again.
+    /// Drops the replies of an owner, also those that will follow.
+    /// Its next attempt can join the connection again.
     pub fn leave(&mut self, id: LinkId, owner: Owner) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.owners.remove(&owner);

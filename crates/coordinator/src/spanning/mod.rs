@@ -228,7 +228,8 @@ impl Spanning {
         self.batches.work(node, &mut self.tools);
     }
 
-    /// Does the periodic work: recovers the records of silent branches, and checks connections and waiting jobs.
+    /// Does the periodic work: recovers the records of silent branches, and checks connections and waiting
+    /// jobs.
     pub fn tick(&mut self, below: &mut Below<'_>) {
         let now = below.now.monotonic;
         if below.is_replica() {
@@ -286,7 +287,8 @@ impl Spanning {
         self.tools.links.ended(handle);
     }
 
-    /// Wakes the blocked jobs that could miss a change, because a slot has moved or a node may have restarted.
+    /// Wakes the blocked jobs that could miss a change, because a slot has moved or a node may have
+    /// restarted.
     fn review_waits(&mut self, below: &mut Below<'_>) {
         let view = below.view().cloned();
         let version = view.as_ref().map_or(0, |view| view.version);
@@ -306,7 +308,8 @@ impl Spanning {
         }
     }
 
-    /// Scripts join a job whose first one has declared one of their slots. They would have to wait for that job anyway.
+    /// Scripts join a job whose first one has declared one of their slots.
+    /// They would have to wait for that job anyway.
     fn take_orders(&mut self, below: &Below<'_>, orders: Vec<CrossShardOrder>) -> u64 {
         let mut site = None;
         let mut slots = None;
@@ -375,7 +378,8 @@ impl Spanning {
     }
 }
 
-/// Finds the command of a step. Plans and effects use the usual names, even if `rename-command` hides them from clients.
+/// Finds the command of a step. Plans and effects use the usual names, even if `rename-command` hides them
+/// from clients.
 pub fn find_command(core: &ClientCore, request: &Request<'_>) -> Option<&'static Command> {
     core.names.find(request).ok().or_else(|| {
         let command = Command::lookup(request.argument(0))?;

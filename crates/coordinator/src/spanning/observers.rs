@@ -1,4 +1,5 @@
-//! The connections on which a blocking command waits. They last from one attempt to the next, because they hold the command's position among the waiting clients.
+//! The connections on which a blocking command waits. They last from one attempt to the next, because they
+//! hold the command's position among the waiting clients.
 
 use super::links::{LinkId, Links, Owner};
 use super::{Tools, owner_of};
@@ -46,7 +47,8 @@ impl Observers {
         received.map(|reply| reply.is_ok_and(|reply| reply == b"+OK\r\n")).min()
     }
 
-    /// Whether a change could go unnoticed, because a slot has another owner or one of these nodes may have restarted.
+    /// Whether a change could go unnoticed, because a slot has another owner or one of these nodes may have
+    /// restarted.
     pub fn is_outdated(&self, view: Option<&ClusterView>, doubted: &BTreeSet<Peer>) -> bool {
         self.slots.iter().any(|&(peer, slot)| doubted.contains(&peer) || owner_of(view, slot) != Some(peer))
     }

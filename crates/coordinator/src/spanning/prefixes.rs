@@ -1,6 +1,8 @@
-//! Finds the prefix of keys that would gain most from a hash tag, because many scripts and transactions write to the same keys with that prefix.
+//! Finds the prefix of keys that would gain most from a hash tag, because many scripts and transactions write
+//! to the same keys with that prefix.
 //!
-//! A prefix whose keys always differ, such as that of a cache, is not named. One slot would have to hold all its data.
+//! A prefix whose keys always differ, such as that of a cache, is not named.
+//! One slot would have to hold all its data.
 
 use shoal_spanning::{Call, Words};
 use shoal_state_machine::Monotonic;

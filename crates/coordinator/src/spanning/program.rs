@@ -1,7 +1,7 @@
 //! The commands of one attempt, and their replies.
 //!
-//! Commands that do not need the replies of earlier ones go to the participants in the same round. Those without keys run on this
-//! node after the commit, so an attempt that fails leaves no trace.
+//! Commands that do not need the replies of earlier ones go to the participants in the same round.
+//! Those without keys run on this node after the commit, so an attempt that fails leaves no trace.
 
 use super::guesses::{Guesses, Site};
 use super::libraries::Codes;
@@ -26,7 +26,8 @@ use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
 use std::sync::Arc;
 
-/// From this size on, a value costs more to move than a further round trip. Tests lower it with `reply-slice-size`.
+/// From this size on, a value costs more to move than a further round trip.
+/// Tests lower it with `reply-slice-size`.
 const LARGE_OPERAND_BYTES: u64 = 16 * 1024;
 
 /// The thing that a program needs before it can continue.
@@ -71,8 +72,9 @@ pub(super) struct Program {
 pub(super) struct Client {
     /// A copy, for the checks of rights.
     pub session: Box<Session>,
-    /// The view by which the attempt has chosen its participants. A command for all shards must follow this view, because a
-    /// newer one can name two slots that the attempt has locked at the same node, and none of another node.
+    /// The view by which the attempt has chosen its participants. A command for all shards must follow this
+    /// view, because a newer one can name two slots that the attempt has locked at the same node, and none of
+    /// another node.
     pub first_view: Option<Arc<ClusterView>>,
     /// The time for all its commands, on all nodes.
     pub now: Now,
@@ -183,7 +185,8 @@ impl Program {
             || self.items.iter().skip(self.next).any(|item| matches!(item, Item::Script(..)))
     }
 
-    /// Whether a client could notice that its shards have different times. It must precede [`Program::advance`].
+    /// Whether a client could notice that its shards have different times.
+    /// It must precede [`Program::advance`].
     pub fn stops_time(&self) -> bool {
         !matches!(self.items.as_slice(), [Item::Data(plan)] if !plan.sets_expiries())
     }
@@ -278,7 +281,8 @@ impl Program {
         Want::Calls { calls: batch, is_last: true }
     }
 
-    /// Runs the commands without keys, after the commit. Returns the reply for the client, unless a part of it was lost.
+    /// Runs the commands without keys, after the commit.
+    /// Returns the reply for the client, unless a part of it was lost.
     pub fn finish(&mut self, node: &mut dyn Surroundings, order: &CrossShardOrder) -> Option<Vec<u8>> {
         let mut messages = std::mem::take(&mut self.results.messages).into_iter().peekable();
         let mut replies = Vec::new();
@@ -349,7 +353,8 @@ impl Program {
     }
 }
 
-/// The shards do not know the user of a transaction, so a query by labels needs the right to read all keys there.
+/// The shards do not know the user of a transaction, so a query by labels needs the right to read all keys
+/// there.
 pub(super) fn check_labelled(
     base: &dyn Base,
     session: &Session,

@@ -1,12 +1,12 @@
-//! Asks all shards for the series with some labels, and joins their replies. The query takes no locks, so each
-//! shard shows its own moment.
+//! Asks all shards for the series with some labels, and joins their replies.
+//! The query takes no locks, so each shard shows its own moment.
 //!
-//! A primary replies with all its matching series, its slots and the number of its open slots. Slots that it no
-//! longer has are asked again at their next owner.
+//! A primary replies with all its matching series, its slots and the number of its open slots.
+//! Slots that it no longer has are asked again at their next owner.
 //!
-//! While a slot moves key by key, a series can leave its source before the source replies, and reach its target
-//! after the target has replied. The source does not name the target. So after a reply with open slots, all
-//! primaries are asked for such *arrivals*. The join removes the duplicates.
+//! While a slot moves key by key, a series can leave its source before the source replies, and reach its
+//! target after the target has replied. The source does not name the target. So after a reply with open
+//! slots, all primaries are asked for such *arrivals*. The join removes the duplicates.
 
 use super::calls::{CallContext, DAY_MS, is_failing, is_passing};
 use super::error_reply;

@@ -1,4 +1,5 @@
-//! Recovers the spans whose coordinator is silent. Sends the messages that commit or abort their records on this primary.
+//! Recovers the spans whose coordinator is silent.
+//! Sends the messages that commit or abort their records on this primary.
 
 use super::links::{LinkId, Links, Owner};
 use super::{myself, owner_of};

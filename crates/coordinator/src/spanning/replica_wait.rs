@@ -1,5 +1,5 @@
-//! WAIT and WAITAOF on a forwarding port. Each primary to which the client has written waits for its own replicas, and the
-//! lowest numbers are the reply.
+//! WAIT and WAITAOF on a forwarding port. Each primary to which the client has written waits for its own
+//! replicas, and the lowest numbers are the reply.
 
 use super::links::{LinkId, Links, Owner};
 use super::{Surroundings, Tools, error_reply, owner_of};

@@ -1,4 +1,5 @@
-//! One attempt of a job: runs the [`Program`] of each of its orders under the same locks, and commits them together.
+//! One attempt of a job: runs the [`Program`] of each of its orders under the same locks, and commits them
+//! together.
 
 use super::carrier::{Carrier, LOCK_WAIT_MS};
 use super::links::{LinkId, Links, Owner};
@@ -248,8 +249,8 @@ impl Run {
         }
     }
 
-    /// Asks for the watches of a transaction. Its locks keep their keys from changing afterwards. A span with messages also
-    /// keeps its locks until the other nodes have these.
+    /// Asks for the watches of a transaction. Its locks keep their keys from changing afterwards.
+    /// A span with messages also keeps its locks until the other nodes have these.
     fn check_watches(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, order: &CrossShardOrder) {
         if self.has_messages() && all_keep_order(node.below().base) {
             self.carrier.attempt.hold();

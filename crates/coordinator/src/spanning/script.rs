@@ -1,4 +1,5 @@
-//! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter of its own.
+//! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter
+//! of its own.
 
 use super::guesses::{Habits, Site};
 use super::libraries::Codes;
@@ -58,7 +59,8 @@ struct State {
     place: usize,
     database: usize,
     is_read_only: bool,
-    /// How the commands of the script are treated if a node is out of memory. Without flags, its first write decides.
+    /// How the commands of the script are treated if a node is out of memory.
+    /// Without flags, its first write decides.
     memory: Option<Memory>,
     /// The command for which the script waits.
     open: Option<Open>,

@@ -1,5 +1,5 @@
-//! Sends a script to the primary with most of its declared keys. Commands on these keys then need no round trip, and the scripts
-//! of one queue meet at one coordinator.
+//! Sends a script to the primary with most of its declared keys.
+//! Commands on these keys then need no round trip, and the scripts of one queue meet at one coordinator.
 
 use super::carrier::failover_ms;
 use super::links::{LinkId, Links, Owner};
@@ -39,11 +39,13 @@ pub(super) fn better_site(below: &Below<'_>, orders: &[CrossShardOrder]) -> Opti
         owners.extend(owner_of(below.view().map(AsRef::as_ref), key_slot(key)));
     });
     owners.iter().for_each(|&peer| *counts.entry(peer).or_default() += 1);
-    // The scripts of one queue usually begin with the same key. Its weight lets them agree if the others are spread evenly.
+    // The scripts of one queue usually begin with the same key.
+    // Its weight lets them agree if the others are spread evenly.
     *counts.entry(*owners.first()?).or_default() += owners.len().saturating_sub(1) / 2;
     let myself = myself(below.base);
     let (site, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
-    // Only this node knows the user and the cache of the client. PUBLISH in a script counts the subscribers of its coordinator.
+    // Only this node knows the user and the cache of the client.
+    // PUBLISH in a script counts the subscribers of its coordinator.
     let is_bound = order.is_tracking
         || order.session(below.base).is_none_or(|session| !below.core().is_unrestricted(session))
         || below.core().has_subscribers()

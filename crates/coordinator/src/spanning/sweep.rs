@@ -1,7 +1,8 @@
 //! Carries a question to the owners of slots, for searches and for queries by labels.
 //!
-//! A [`Gather`] decides when to ask again and when to give up. This module divides the slots among their owners
-//! in the newest view, and reads the connections. The caller words the requests, and interprets the replies.
+//! A [`Gather`] decides when to ask again and when to give up. This module divides the slots among their
+//! owners in the newest view, and reads the connections. The caller words the requests, and interprets the
+//! replies.
 
 use super::calls::{CallContext, Calls, is_failing};
 use super::carrier::failover_ms;

@@ -1,4 +1,5 @@
-//! The keys that clients watch in other slots than that of the relay's connection. Each node has a usual WATCH for them.
+//! The keys that clients watch in other slots than that of the relay's connection.
+//! Each node has a usual WATCH for them.
 
 use super::links::{LinkId, Links, Owner};
 use super::owner_of;

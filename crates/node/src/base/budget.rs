@@ -1,7 +1,8 @@
 //! The budget for all memory that does not count for `maxmemory`. It never causes an eviction.
 //!
-//! Some of that memory is a *backlog* of writes: old values for a snapshot, and changes that wait for a replica, a moving slot
-//! or the append-only file. The other users, such as clients and scripts, reduce the *room* for backlogs.
+//! Some of that memory is a *backlog* of writes: old values for a snapshot, and changes that wait for a
+//! replica, a moving slot or the append-only file. The other users, such as clients and scripts, reduce the
+//! *room* for backlogs.
 //!
 //! ```text
 //!  backlogs   0 ─────────── 1/2 ──── 5/8 ─────────── the room ──────────── still growing, or not shrinking
@@ -17,21 +18,26 @@ use shoal_config::{Config, MemoryLimit};
 use shoal_state_machine::Monotonic;
 use shoal_store::context::MemoryGauge;
 
-/// The program, its stacks and the gaps in its pages need this size, and this part of the available memory (1/24).
+/// The program, its stacks and the gaps in its pages need this size, and this part of the available memory
+/// (1/24).
 const RESERVE_BYTES: u64 = 32 << 20;
 const RESERVE_SHARE: u64 = 24;
-/// A derived budget has at least this size, and this part of the data (1/32). Otherwise a full machine could not work.
+/// A derived budget has at least this size, and this part of the data (1/32).
+/// Otherwise a full machine could not work.
 const LEAST_BYTES: u64 = 8 << 20;
 const LEAST_SHARE: u64 = 32;
-/// A holder with less than this part of the budget (1/4) is never given up. Backlogs always have this much room.
+/// A holder with less than this part of the budget (1/4) is never given up.
+/// Backlogs always have this much room.
 const HOLDER_SHARE: u64 = 4;
-/// The writers of a backlog with less than this part of the room (1/8) are not slowed, and it stays in memory.
+/// The writers of a backlog with less than this part of the room (1/8) are not slowed, and it stays in
+/// memory.
 const CAUSE_SHARE: u64 = 8;
 /// The highest cost of one command while the budget is short.
 const SHORT_WAIT_MAX_US: u64 = 1_000_000;
 
-/// Even if memory is plentiful, writers are slowed when old values reach this part of the data (1/40) and this size. The
-/// range of prices ends at twice that. So a snapshot for a disk adds at most about 5 % to the memory.
+/// Even if memory is plentiful, writers are slowed when old values reach this part of the data (1/40) and
+/// this size. The range of prices ends at twice that. So a snapshot for a disk adds at most about 5 % to the
+/// memory.
 const OLD_VALUES_SHARE: u64 = 40;
 const OLD_VALUES_MIN_BYTES: u64 = 16 << 20;
 /// The highest cost of one command then. It does not apply if the disk has taken no bytes for [`PAUSED_MS`].
@@ -45,7 +51,8 @@ const GROWTH_SHARE: u64 = 8;
 /// A snapshot that has made no progress for this time will not free its memory.
 const STUCK_MS: u64 = 5000;
 
-/// Clients are measured after this time, and after the used memory has grown by this part of the budget (1/16).
+/// Clients are measured after this time, and after the used memory has grown by this part of the budget
+/// (1/16).
 const CLIENTS_MS: u64 = 1000;
 const CLIENTS_SHARE: u64 = 16;
 /// That time while the budget is exceeded.
@@ -138,7 +145,8 @@ impl Budget {
         self.is_short && self.causes.stream
     }
 
-    /// Returns whether the excess grows, and whether it has lasted too long. Both are false within the budget.
+    /// Returns whether the excess grows, and whether it has lasted too long.
+    /// Both are false within the budget.
     fn watch_excess(&mut self, now: Monotonic, limit_bytes: u64) -> (bool, bool) {
         let bytes = self.used_bytes;
         let earlier = self.excess.filter(|excess| excess.bytes <= bytes);
@@ -150,7 +158,8 @@ impl Budget {
 }
 
 impl Base {
-    /// A count that grows with the backlogs for which writers are slowed. Only its growth during a command has a meaning.
+    /// A count that grows with the backlogs for which writers are slowed.
+    /// Only its growth during a command has a meaning.
     pub fn backlog_growth_bytes(&self) -> u64 {
         let Causes { snapshot, stream, export, aof } = self.budget.causes;
         let counts = [
@@ -162,8 +171,8 @@ impl Base {
         counts.into_iter().flatten().fold(0, u64::saturating_add)
     }
 
-    /// The part of the replication backlog that the user has chosen beyond its share of the budget. It never shrinks, so
-    /// clients and replicas would pay for it without end if it counted.
+    /// The part of the replication backlog that the user has chosen beyond its share of the budget.
+    /// It never shrinks, so clients and replicas would pay for it without end if it counted.
     fn backlog_beyond_budget_bytes(&self) -> u64 {
         let held_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
         held_bytes.saturating_sub(self.budget.buffer_max_bytes())
@@ -181,7 +190,8 @@ impl Below<'_> {
             && self.host.used_memory_bytes() < process_bytes
     }
 
-    /// Compares the memory with the budget, and takes the steps of the base. Returns a holder that the caller must give up.
+    /// Compares the memory with the budget, and takes the steps of the base.
+    /// Returns a holder that the caller must give up.
     pub fn keep_budget(&mut self, housekeeping: &Housekeeping, backlogs: Backlogs) -> Option<Holder> {
         let now = self.now.monotonic;
         let process_bytes = self.host.used_memory_bytes();

@@ -160,7 +160,8 @@ impl shoal_coordinator::Base for Base {
     }
 }
 
-// Rust cannot turn one trait object into an unrelated one. So the reference implements the coordinator's trait.
+// Rust cannot turn one trait object into an unrelated one.
+// So the reference implements the coordinator's trait.
 impl shoal_coordinator::Host for &mut (dyn Host + '_) {
     fn notify(&mut self, message: NodeMessage) {
         self.cluster_bus().notify(message);

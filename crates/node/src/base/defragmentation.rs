@@ -1,10 +1,12 @@
 //! Decides when memory is defragmented, and how much time that gets.
 //!
-//! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the directives. It goes
-//! through all keys, again and again while that helps. Between two slices of a pass, clients are served.
+//! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the
+//! directives. It goes through all keys, again and again while that helps. Between two slices of a pass,
+//! clients are served.
 //!
-//! Eviction frees blocks, not pages. So a cache whose values change their size would need far more than `maxmemory`. Pages beyond
-//! that limit are the overflow. It begins a run early, and takes time from the writers that cause it.
+//! Eviction frees blocks, not pages. So a cache whose values change their size would need far more than
+//! `maxmemory`. Pages beyond that limit are the overflow. It begins a run early, and takes time from the
+//! writers that cause it.
 
 use super::Below;
 use crate::host::Pages;
@@ -17,17 +19,18 @@ use shoal_store::mover::{DensePages, Mover};
 const CALM_INTERVAL_MS: u64 = 1000;
 /// The waste is far from `active-defrag-ignore-bytes` below this part of it.
 const CALM_SHARE: u64 = 8;
-/// A pass is useless if it moves fewer bytes than this part of the waste. The waste must then grow by `REGROWTH_SHARE` before the
-/// next run.
+/// A pass is useless if it moves fewer bytes than this part of the waste.
+/// The waste must then grow by `REGROWTH_SHARE` before the next run.
 const USEFUL_SHARE: u64 = 32;
 const REGROWTH_SHARE: u64 = 8;
-/// An overflow counts from this part of `maxmemory` (2.5 %), and from `OVERFLOW_MIN_BYTES`. It gets the most time at three times that.
+/// An overflow counts from this part of `maxmemory` (2.5 %), and from `OVERFLOW_MIN_BYTES`.
+/// It gets the most time at three times that.
 const OVERFLOW_SHARE: u64 = 40;
 const OVERFLOW_MIN_BYTES: u64 = 8 * 1024 * 1024;
 /// The interval between checks of the allocator while clients write to a server that is at least half full.
 const WRITING_INTERVAL_US: u64 = 10_000;
-/// The longest slice while writers cause an overflow. A slice follows each turn of the clients, and a turn that evicts many keys
-/// takes several milliseconds. Shorter slices would not get their share then.
+/// The longest slice while writers cause an overflow. A slice follows each turn of the clients, and a turn
+/// that evicts many keys takes several milliseconds. Shorter slices would not get their share then.
 const OVERFLOW_SLICE_US: u64 = 25_000;
 
 #[derive(Debug, Default)]
@@ -62,7 +65,8 @@ impl Defragmentation {
         self.budget_us > 0
     }
 
-    /// The share of the CPU time in percent, and the duration of the current run in microseconds. Both are 0 without a run.
+    /// The share of the CPU time in percent, and the duration of the current run in microseconds.
+    /// Both are 0 without a run.
     pub fn state(&self, now: Monotonic) -> (u64, u64) {
         self.run.as_ref().map_or((0, 0), |run| {
             (run.percent.max(run.overflow_percent), now.0.saturating_sub(run.began_at.0))
@@ -200,7 +204,8 @@ impl Run {
     }
 }
 
-/// The share of the CPU time for this waste, or `None` below the lower threshold. It grows evenly up to the upper threshold.
+/// The share of the CPU time for this waste, or `None` below the lower threshold.
+/// It grows evenly up to the upper threshold.
 fn effort_percent(config: &Config, used_bytes: u64, waste_bytes: u64) -> Option<u64> {
     let [lower, upper] =
         [config.active_defrag_threshold_lower, config.active_defrag_threshold_upper].map(u64::from);

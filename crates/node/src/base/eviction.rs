@@ -1,4 +1,5 @@
-//! The limit `maxmemory`: deletes keys before a command runs. If this takes too long, the rest is deleted between commands.
+//! The limit `maxmemory`: deletes keys before a command runs.
+//! If this takes too long, the rest is deleted between commands.
 //!
 //! ```text
 //!  command ──▶ used memory over the limit? ──▶ delete keys, one by one ──┬─ enough memory ──▶ Fine: run the command
@@ -23,8 +24,8 @@ use shoal_store::eviction::{EvictionPolicy, EvictionPool, Ranking, Victim};
 /// The node checks the time and the used memory after this number of keys.
 const KEYS_PER_LOOK: usize = 16;
 
-/// The node frees this part of `maxmemory` more than it must, but at most [`AHEAD_MAX_BYTES`]. Then most commands on a full
-/// cache need no eviction, and several keys share the cost of one.
+/// The node frees this part of `maxmemory` more than it must, but at most [`AHEAD_MAX_BYTES`].
+/// Then most commands on a full cache need no eviction, and several keys share the cost of one.
 const AHEAD_SHARE: u64 = 4096;
 const AHEAD_MAX_BYTES: u64 = 4096;
 
@@ -316,8 +317,8 @@ fn policy_of(policy: MaxmemoryPolicy) -> Option<EvictionPolicy> {
     Some(EvictionPolicy { ranking, volatile_only })
 }
 
-/// The maximum time for eviction before a command. Each point up to 10 adds 50 µs. Each further point adds 15 %. At 100
-/// no limit is set.
+/// The maximum time for eviction before a command. Each point up to 10 adds 50 µs.
+/// Each further point adds 15 %. At 100 no limit is set.
 fn time_limit_us(tenacity: u32) -> u64 {
     match tenacity {
         0..=10 => 50 * u64::from(tenacity),

@@ -8,11 +8,12 @@ use shoal_protocol::OwnedRequest;
 use shoal_store::Change;
 use shoal_store::context::EventClass;
 
-/// Values with more allocations are always freed on another thread, even if their memory is needed immediately.
+/// Values with more allocations are always freed on another thread, even if their memory is needed
+/// immediately.
 const FREED_AT_ONCE_MAX: usize = 10_000;
 
-/// The share of time that the search for expired keys may take, in percent. Each further level of `active-expire-effort` adds
-/// [`PERCENT_PER_EFFORT`], as in Redis.
+/// The share of time that the search for expired keys may take, in percent.
+/// Each further level of `active-expire-effort` adds [`PERCENT_PER_EFFORT`], as in Redis.
 const PERCENT_MIN: u64 = 25;
 
 const PERCENT_PER_EFFORT: u64 = 2;
@@ -20,8 +21,8 @@ const PERCENT_PER_EFFORT: u64 = 2;
 /// The number of segments that one step checks. With this number, a step takes much less than a millisecond.
 const SEGMENTS_PER_STEP: usize = 64;
 
-/// The number of hashes with expired fields that one step processes. The next constant is the number of fields that it
-/// deletes from each of them.
+/// The number of hashes with expired fields that one step processes.
+/// The next constant is the number of fields that it deletes from each of them.
 const HASHES_PER_STEP: usize = 16;
 
 const FIELDS_PER_HASH: usize = 64;
@@ -89,7 +90,8 @@ impl Expiry {
         }
     }
 
-    /// Runs one short step of the search for expired keys. Returns true if all work until the next tick is done.
+    /// Runs one short step of the search for expired keys.
+    /// Returns true if all work until the next tick is done.
     fn step(&self, below: &mut Below<'_>) -> bool {
         if self.is_off || below.pauses.holds_data() || below.dataset.is_loading() {
             return true;
@@ -113,8 +115,8 @@ impl Expiry {
     }
 }
 
-/// Deletes a key on behalf of the server, not of a client. `own` is the client whose command is about to run. Call
-/// `begin_nested` first.
+/// Deletes a key on behalf of the server, not of a client. `own` is the client whose command is about to run.
+/// Call `begin_nested` first.
 pub(super) fn delete_by_server(
     below: &mut Below<'_>,
     database: usize,

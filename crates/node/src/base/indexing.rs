@@ -11,9 +11,11 @@ use std::collections::BTreeMap;
 
 /// The pause after which a deletion counts as given up.
 const PURGE_IDLE_MS: u64 = 60_000;
-/// A tick that is this late follows a stall. The node has then not read the uses of TEMPORARY indexes at other nodes.
+/// A tick that is this late follows a stall. The node has then not read the uses of TEMPORARY indexes at
+/// other nodes.
 const STALL_MS: u64 = 500;
-/// A slice is as long as the other work since the last one, within these limits. So busy clients cannot starve a scan.
+/// A slice is as long as the other work since the last one, within these limits.
+/// So busy clients cannot starve a scan.
 const SLICE_MIN_US: u64 = 500;
 const SLICE_MAX_US: u64 = 10_000;
 /// The least time that counts for an instalment. It bounds a slice whose clock stands still.
@@ -21,9 +23,11 @@ const INSTALMENT_MIN_US: u64 = 31;
 
 #[derive(Debug, Default)]
 pub(crate) struct Indexer {
-    /// The ids of the clients whose query is deferred, with the beginning of the wait. The list ends with the last scan.
+    /// The ids of the clients whose query is deferred, with the beginning of the wait.
+    /// The list ends with the last scan.
     waiting: BTreeMap<u64, Monotonic>,
-    /// The ids of the clients that delete documents, with the digest of the index and the time of the last slice.
+    /// The ids of the clients that delete documents, with the digest of the index and the time of the last
+    /// slice.
     purging: BTreeMap<u64, (u64, Monotonic)>,
     /// A deferred command continues its work in the next turn.
     must_resume: bool,
@@ -109,7 +113,8 @@ impl Indexer {
         }
     }
 
-    /// Whether one of these queries must wait for its index. After `search-timeout`, it runs and reports an unfinished scan.
+    /// Whether one of these queries must wait for its index.
+    /// After `search-timeout`, it runs and reports an unfinished scan.
     pub fn must_wait(
         &mut self,
         base: &mut Base,
@@ -136,7 +141,8 @@ impl Indexer {
             && (self.waiting.contains_key(&session.id) || self.purging.contains_key(&session.id))
     }
 
-    /// Deletes a slice of the documents of an index. Returns true if the command must wait for further slices.
+    /// Deletes a slice of the documents of an index.
+    /// Returns true if the command must wait for further slices.
     ///
     /// # Errors
     /// The name has another meaning than at the last slice, or the index does not own its documents.

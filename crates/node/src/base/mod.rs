@@ -1,7 +1,8 @@
-//! The parts that all subsystems of a node use: clients, data, the change log, the observers of keys, and pauses.
+//! The parts that all subsystems of a node use: clients, data, the change log, the observers of keys, and
+//! pauses.
 //!
-//! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem above itself. It
-//! raises an [`Event`] instead, or the other one reads the change log.
+//! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem
+//! above itself. It raises an [`Event`] instead, or the other one reads the change log.
 
 mod access;
 mod budget;
@@ -62,7 +63,8 @@ pub(crate) enum Event {
     Acknowledged,
     /// The replicas of this node cannot continue its stream, or must learn its new ID.
     HistoryChanged,
-    /// A snapshot begins to arrive. The cluster must know it at once, because the node sends no reports while it loads.
+    /// A snapshot begins to arrive. The cluster must know it at once, because the node sends no reports while
+    /// it loads.
     SynchronisationBegan,
     /// This primary has begun or ceased to write to its stream, because of `durability`.
     LeadChanged,
@@ -241,7 +243,8 @@ impl Base {
         self.core.config.import_mode || self.dataset.destination.is_closed()
     }
 
-    /// Whether the data change only through the stream of another node. This includes a primary before its election.
+    /// Whether the data change only through the stream of another node.
+    /// This includes a primary before its election.
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.changes.stream.is_following()
@@ -359,12 +362,14 @@ impl Base {
         }
     }
 
-    /// The number of waiting bytes in a client's own output, without the stream. `None` if the client does not exist.
+    /// The number of waiting bytes in a client's own output, without the stream.
+    /// `None` if the client does not exist.
     pub fn waiting_bytes(&self, handle: Handle) -> Option<usize> {
         self.core.clients.session(handle).map(|session| session.output.len())
     }
 
-    /// The size of the stream that is kept without a reader. The budget cuts only the default size for a backup.
+    /// The size of the stream that is kept without a reader.
+    /// The budget cuts only the default size for a backup.
     pub fn backlog_bytes(&self) -> u64 {
         self.chosen_backlog_bytes().max(self.backup_backlog_bytes().min(self.budget.buffer_max_bytes()))
     }

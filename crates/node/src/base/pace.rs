@@ -1,8 +1,9 @@
 //! Slows the clients whose writes make the memory beside `maxmemory` grow.
 //!
-//! Each byte that a command adds costs its client some time, and the client's next write waits until this time has passed. The
-//! price doubles with each small step of the memory. So the writers together settle at the speed of the disk or the receiver.
-//! A client that writes less than the others does not wait, and neither do reads.
+//! Each byte that a command adds costs its client some time, and the client's next write waits until this
+//! time has passed. The price doubles with each small step of the memory. So the writers together settle at
+//! the speed of the disk or the receiver. A client that writes less than the others does not wait, and
+//! neither do reads.
 
 use super::Base;
 use crate::host::Action;
@@ -12,8 +13,8 @@ use std::collections::BTreeSet;
 
 /// The price of a byte at the start of a range. It allows a client 2 GB per second.
 const LEAST_PICOSECONDS: u64 = 500;
-/// The number of times that the price doubles within a range. At its end, a client gets 120 kB per second. Thousands of
-/// clients need more, so the price rises further for half a range.
+/// The number of times that the price doubles within a range. At its end, a client gets 120 kB per second.
+/// Thousands of clients need more, so the price rises further for half a range.
 const DOUBLINGS: u64 = 14;
 /// A client can be this far ahead of its time. The timers of the event loop are not finer.
 const AHEAD_US: u64 = 1000;
@@ -47,11 +48,13 @@ impl Price {
 pub(crate) struct Pace {
     /// The price that protects the budget.
     pub(super) of_budget: Option<Price>,
-    /// The price that keeps a snapshot small although memory is plentiful. The stream of a primary does not pay it.
+    /// The price that keeps a snapshot small although memory is plentiful.
+    /// The stream of a primary does not pay it.
     pub(super) of_snapshot: Option<Price>,
     /// The clients whose write is deferred, with the end of their wait. A client has at most one entry.
     waiting: BTreeSet<(Monotonic, Handle)>,
-    /// The link to the primary while its stream waits, and the end of that wait. The link is not read meanwhile.
+    /// The link to the primary while its stream waits, and the end of that wait.
+    /// The link is not read meanwhile.
     stream: Option<(Handle, Monotonic)>,
 }
 
@@ -118,7 +121,8 @@ impl Base {
         }
     }
 
-    /// Lets the shell read the link to the primary again, if possible. `is_delayed` tells whether received commands still wait.
+    /// Lets the shell read the link to the primary again, if possible.
+    /// `is_delayed` tells whether received commands still wait.
     pub fn release_stream(&mut self, is_delayed: bool) {
         let is_over = !is_delayed || !self.budget.pace.is_slowing();
         if let Some((link, _)) = self.budget.pace.stream.take_if(|_| is_over) {

@@ -1,4 +1,5 @@
-//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots, slow scripts and a missing majority.
+//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots, slow scripts and a
+//! missing majority.
 
 use super::Base;
 use crate::clients::{Own, session_of};
@@ -66,7 +67,8 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// Starts or extends a pause. The new pause cannot shorten or narrow an existing pause with the same reason.
+    /// Starts or extends a pause. The new pause cannot shorten or narrow an existing pause with the same
+    /// reason.
     fn begin(&mut self, reason: PauseReason, kind: PauseKind, until: Monotonic) {
         let entry = &mut self.entries[reason as usize];
         let (kind, until) =
@@ -218,7 +220,8 @@ impl Base {
         }
     }
 
-    /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
+    /// Resumes the clients whose command was deferred.
+    /// If another pause still applies, their commands are deferred again.
     pub fn resume_deferred(&mut self) {
         std::mem::take(&mut self.pauses.deferred).into_iter().for_each(|handle| self.resume(handle));
     }

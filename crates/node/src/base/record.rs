@@ -1,4 +1,5 @@
-//! The one place that records changes of keys: in the counters, for the observers of keys, and in the change log.
+//! The one place that records changes of keys: in the counters, for the observers of keys, and in the change
+//! log.
 
 use super::{Base, Withheld};
 use crate::clients::{Own, reborrow};
@@ -61,8 +62,8 @@ impl Base {
         }
     }
 
-    /// Changes keys on behalf of the server, and records it. `change` notes the changed keys and the events in the context. It puts
-    /// the commands for the change log into `expired_deletions`.
+    /// Changes keys on behalf of the server, and records it. `change` notes the changed keys and the events
+    /// in the context. It puts the commands for the change log into `expired_deletions`.
     pub fn change<R>(
         &mut self,
         now: Now,
@@ -173,8 +174,8 @@ impl Base {
         observers.tracking.invalidate_all(&mut audience);
     }
 
-    /// Stores the effects of the running command while nested commands run: those of EXEC, a script or a function.
-    /// [`Base::end_nested`] restores the effects.
+    /// Stores the effects of the running command while nested commands run: those of EXEC, a script or a
+    /// function. [`Base::end_nested`] restores the effects.
     pub fn begin_nested(&mut self) -> Effects {
         let mut inner = self.spare_effects.pop().unwrap_or_default();
         inner.track_events = self.effects.track_events;
@@ -189,7 +190,8 @@ impl Base {
         self.spare_effects.push(inner);
     }
 
-    /// Must follow each new subscription. Commands record no events from the first one without a subscriber on.
+    /// Must follow each new subscription. Commands record no events from the first one without a subscriber
+    /// on.
     pub fn expect_subscribers(&mut self) {
         self.effects.track_events = self.core.config.notify_keyspace_events.0 != 0;
     }

@@ -1,5 +1,5 @@
-//! A script or transaction that runs here, although it may turn out to need other shards or a locked key. Until its end, all
-//! that it does can be undone.
+//! A script or transaction that runs here, although it may turn out to need other shards or a locked key.
+//! Until its end, all that it does can be undone.
 
 use super::Base;
 use crate::dataset::Dataset;

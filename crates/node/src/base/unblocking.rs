@@ -17,8 +17,8 @@ pub(crate) const ROLE_CHANGED: ErrorReply = ErrorReply::new(
 pub(crate) const UNBLOCKED_BY_CLIENT: ErrorReply =
     ErrorReply::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 
-/// Unblocks a client that waits for a key. Without an error, it receives the reply for a timeout. Returns false if the client
-/// does not wait for a key.
+/// Unblocks a client that waits for a key. Without an error, it receives the reply for a timeout.
+/// Returns false if the client does not wait for a key.
 pub(crate) fn end_blocking(below: &mut Below<'_>, handle: Handle, error: Option<ErrorReply>) -> bool {
     let Below { base, host, now } = below;
     let Some(Waiter { command, request, spent_us, on_timeout, .. }) = base.observers.blocking.remove(handle)

@@ -16,7 +16,8 @@ pub(crate) struct AofBuffer {
     /// A file is open and receives the effects.
     is_open: bool,
     buffer: Vec<u8>,
-    /// The length of the timestamp at the start of the buffer. Tools cut a file there, so it stays outside of the block.
+    /// The length of the timestamp at the start of the buffer.
+    /// Tools cut a file there, so it stays outside of the block.
     timestamp_bytes: usize,
     /// The size of the previous file of commands, until the open one states it.
     previous_size: Option<u64>,
@@ -28,7 +29,8 @@ pub(crate) struct AofBuffer {
     queue_memory_bytes: u64,
     /// The last database that a `SELECT` in the file has selected.
     selected_database: Option<usize>,
-    /// The time for the timestamp of the next command, in seconds since 1970. `None` if `aof-timestamp-enabled` is off.
+    /// The time for the timestamp of the next command, in seconds since 1970.
+    /// `None` if `aof-timestamp-enabled` is off.
     now_s: Option<u64>,
     /// The last timestamp in the file, in seconds since 1970.
     noted_s: u64,
@@ -148,8 +150,9 @@ impl AofBuffer {
         }
     }
 
-    /// Notes the position in the replication stream, unless a reader of the file can compute it. After a restart, replication can
-    /// then continue from there. Call it only between commands: all effects in the buffer must also be in the stream.
+    /// Notes the position in the replication stream, unless a reader of the file can compute it. After a
+    /// restart, replication can then continue from there. Call it only between commands: all effects in the
+    /// buffer must also be in the stream.
     pub(super) fn note_place(&mut self, place: Option<ReplicationPlace>) {
         if !self.is_open {
             return;
@@ -162,7 +165,8 @@ impl AofBuffer {
         }
         let is_replaced = self.buffer.is_empty() && place.is_some();
         if (computed.is_some() || had_old_place) && !is_replaced {
-            // The old position ends before the commands in the buffer, because a crash can cut the file after any of them.
+            // The old position ends before the commands in the buffer, because a crash can cut the file after
+            // any of them.
             self.insert(ReplicationPlace::END);
         }
         if let Some(place) = place {

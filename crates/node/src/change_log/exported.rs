@@ -1,4 +1,5 @@
-//! The changes of slots that are moving to other nodes. Their migrations take them after each input of the node.
+//! The changes of slots that are moving to other nodes.
+//! Their migrations take them after each input of the node.
 
 use shoal_cluster::SlotSet;
 use shoal_protocol::slot::key_slot;
@@ -45,10 +46,12 @@ impl ExportedChanges {
         std::mem::take(&mut self.changes)
     }
 
-    /// Keeps a command if its slot moves. `bytes` is the request, encoded. Commands without keys, such as MULTI and EXEC, are left
-    /// out. The target does not need them, because it hides the slots until all data has arrived.
+    /// Keeps a command if its slot moves. `bytes` is the request, encoded. Commands without keys, such as
+    /// MULTI and EXEC, are left out. The target does not need them, because it hides the slots until all data
+    /// has arrived.
     ///
-    /// A client may have used another name (`rename-command`), so its `command` is given. The server's own requests have none.
+    /// A client may have used another name (`rename-command`), so its `command` is given.
+    /// The server's own requests have none.
     pub(super) fn append(
         &mut self,
         database: usize,

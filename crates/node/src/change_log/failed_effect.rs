@@ -1,5 +1,5 @@
-//! Detects commands from the primary, or from an append-only file, that fail here. They succeeded on the server that wrote
-//! them, so the datasets differ after such a failure.
+//! Detects commands from the primary, or from an append-only file, that fail here.
+//! They succeeded on the server that wrote them, so the datasets differ after such a failure.
 
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
@@ -19,8 +19,9 @@ pub(crate) struct FailedEffect {
 }
 
 impl FailedEffect {
-    /// Describes a command. `command` is `None` if the command is unknown. Returns `None` for commands that may fail: those that
-    /// do not change data, and scripts, which fail here at the same point as on the other server.
+    /// Describes a command. `command` is `None` if the command is unknown. Returns `None` for commands that
+    /// may fail: those that do not change data, and scripts, which fail here at the same point as on the
+    /// other server.
     pub fn of(command: Option<&Command>, request: &Request<'_>, error: &ErrorReply) -> Option<Self> {
         let matters = command.is_none_or(|command| {
             let changes_data = command.flags.contains(Flags::WRITE) || command.id == CommandId::Select;
@@ -33,7 +34,8 @@ impl FailedEffect {
         })
     }
 
-    /// Whether this server did not understand the command. Errors with their own code, such as `WRONGTYPE`, depend on the data.
+    /// Whether this server did not understand the command.
+    /// Errors with their own code, such as `WRONGTYPE`, depend on the data.
     pub fn is_unknown(&self) -> bool {
         self.error.code() == "ERR"
     }
@@ -46,7 +48,8 @@ impl FailedEffect {
             || (is("move") || is("copy")) && self.error.to_string().ends_with("in cluster mode")
     }
 
-    /// Whether the failure can have its cause in a server's own data, which clients of a writable replica change.
+    /// Whether the failure can have its cause in a server's own data, which clients of a writable replica
+    /// change.
     pub fn can_depend_on_data(&self) -> bool {
         self.is_known && self.error != errors::SYNTAX
     }

@@ -1,6 +1,8 @@
-//! Decides when the stream gets a mark with its time and slots. It has marks only for some time after a backup has asked for them.
+//! Decides when the stream gets a mark with its time and slots.
+//! It has marks only for some time after a backup has asked for them.
 //!
-//! The first change of each step of the clock gets a mark before it. So a crash cannot leave changes without a time.
+//! The first change of each step of the clock gets a mark before it.
+//! So a crash cannot leave changes without a time.
 
 use shoal_cluster::{ClusterView, SlotRanges};
 use shoal_formats::mark::{STEP_MS, StreamTimestamp};
@@ -82,7 +84,8 @@ impl Marks {
         self.are_on() && self.now_us >= self.due_us + (idle_ms - STEP_MS) * 1000
     }
 
-    /// Lets the next mark end the present step and the one after it, so that a backup can restore all changes up to now.
+    /// Lets the next mark end the present step and the one after it, so that a backup can restore all changes
+    /// up to now.
     pub(super) fn end_step(&mut self, now: Now) {
         self.now_us = self.now_us.max(now.unix_us) + 2 * STEP_MS * 1000;
     }

@@ -1,4 +1,5 @@
-//! The log of all changes. Replication, the append-only file and slot migrations read it; it calls none of them.
+//! The log of all changes. Replication, the append-only file and slot migrations read it; it calls none of
+//! them.
 //!
 //! ```text
 //!                                            ┌─▶ StreamLog ───────▶ replicas
@@ -108,7 +109,8 @@ impl ChangeLog {
         !self.collected.is_empty()
     }
 
-    /// Collects effects until [`ChangeLog::close_transaction`]. Returns false if an outer transaction does so already.
+    /// Collects effects until [`ChangeLog::close_transaction`].
+    /// Returns false if an outer transaction does so already.
     pub fn open_transaction(&mut self) -> bool {
         !std::mem::replace(&mut self.is_collecting, true)
     }
@@ -146,7 +148,8 @@ impl ChangeLog {
         }
         let recipients = self.recipients;
         let mut collected = std::mem::take(&mut self.collected);
-        // All receivers get the deletion of expired keys, even if a script excludes receivers for its own effects.
+        // All receivers get the deletion of expired keys, even if a script excludes receivers for its own
+        // effects.
         let expired = effects.expired_deletions.drain(..);
         collected.extend(expired.map(|(database, request)| Collected {
             database,
@@ -165,7 +168,8 @@ impl ChangeLog {
         if !self.is_collecting
             && matches!(command.id, CommandId::Scan | CommandId::Clusterscan | CommandId::Randomkey)
         {
-            // The expired keys that SCAN and RANDOMKEY find are independent of each other. So they need no transaction.
+            // The expired keys that SCAN and RANDOMKEY find are independent of each other.
+            // So they need no transaction.
             for effect in &collected {
                 self.feed(effect.database, effect.command, &effect.request.as_request(), effect.recipients);
             }

@@ -1,8 +1,9 @@
 //! The replication stream and its history.
 //!
-//! A node has one stream with one replication ID. A primary appends the effects of its clients' commands. A replica appends
-//! the bytes of its primary's stream, unchanged, after it has applied them. So the end of the stream is both the offset that
-//! the replica acknowledges and the offset that a partial synchronisation requests. Sub-replicas receive the same stream.
+//! A node has one stream with one replication ID. A primary appends the effects of its clients' commands. A
+//! replica appends the bytes of its primary's stream, unchanged, after it has applied them. So the end of the
+//! stream is both the offset that the replica acknowledges and the offset that a partial synchronisation
+//! requests. Sub-replicas receive the same stream.
 //!
 //! These events change the replication IDs:
 //!
@@ -54,7 +55,8 @@ pub(crate) struct StreamLog {
     has_known_offset: bool,
     /// The offset after the last change of data that this node has written. PING and messages do not count.
     changed_until: u64,
-    /// The same for the changes that this node has got from a primary or a file. It can be later than the last change.
+    /// The same for the changes that this node has got from a primary or a file.
+    /// It can be later than the last change.
     received_until: u64,
     /// This replica was a primary, and the stream still ends with its own writes.
     has_own_tail: bool,
@@ -112,7 +114,8 @@ impl StreamLog {
         self.has_known_offset = false;
     }
 
-    /// Declares the data to be the result of the stream, whatever their origin. Records the stream from now on.
+    /// Declares the data to be the result of the stream, whatever their origin.
+    /// Records the stream from now on.
     pub fn take_as_own(&mut self, rng: &mut Rng) {
         if !self.has_backlog {
             self.begin_history(rng);
@@ -148,7 +151,8 @@ impl StreamLog {
         }
     }
 
-    /// Notes that clients add no further change. The node may soon follow another shard, and lose this stream.
+    /// Notes that clients add no further change. The node may soon follow another shard, and lose this
+    /// stream.
     pub fn end_service(&mut self) {
         self.served_until = self.takes_effects().then_some((self.id, self.changed_until));
     }
@@ -293,7 +297,8 @@ impl StreamLog {
         self.second_id = None;
     }
 
-    /// Continues the primary's history. Another ID becomes the first one, and the old one stays valid up to now.
+    /// Continues the primary's history. Another ID becomes the first one, and the old one stays valid up to
+    /// now.
     pub fn continue_as(&mut self, id: ReplicationId) {
         if id != self.id {
             self.rename(id);
@@ -302,7 +307,8 @@ impl StreamLog {
         self.has_own_tail = false;
     }
 
-    /// Ends the history, because new data belongs to another one. Neither a replica nor this node can continue it.
+    /// Ends the history, because new data belongs to another one.
+    /// Neither a replica nor this node can continue it.
     pub fn leave_history(&mut self) {
         self.can_resume = false;
         self.has_backlog = false;
@@ -319,8 +325,8 @@ impl StreamLog {
         self.received_until = offset;
     }
 
-    /// Restores the position from a file at the start. A replica continues from there. The replicas of a primary can continue
-    /// if they have exactly this offset.
+    /// Restores the position from a file at the start. A replica continues from there.
+    /// The replicas of a primary can continue if they have exactly this offset.
     pub fn restore(&mut self, id: ReplicationId, offset: u64, database: usize) {
         let own = self.id.descending_from(id);
         self.adopt(id, offset, database);
@@ -331,22 +337,24 @@ impl StreamLog {
         }
     }
 
-    /// Makes a primary a replica. Its data may be an earlier state of the new primary's data, so it can try to resume.
+    /// Makes a primary a replica. Its data may be an earlier state of the new primary's data, so it can try
+    /// to resume.
     pub fn demote(&mut self, has_replicas: bool) {
         self.is_following = true;
         self.can_resume = true;
         self.has_own_tail = true;
         // Without a backlog, writes do not change the end of the stream.
         match self.second_id.filter(|(_, end)| self.has_backlog && *end == self.end() && !has_replicas) {
-            // Nothing was written since the promotion, and more nodes know the previous ID. The new primary is in the middle of
-            // that stream, so the database stays selected.
+            // Nothing was written since the promotion, and more nodes know the previous ID.
+            // The new primary is in the middle of that stream, so the database stays selected.
             Some((old, _)) => self.set_id(old),
             // If the new primary continues from here, its stream begins with SELECT.
             None => self.followed_database = 0,
         }
     }
 
-    /// Makes a replica a primary. The old ID stays valid up to now, so other replicas of the old primary can continue here.
+    /// Makes a replica a primary. The old ID stays valid up to now, so other replicas of the old primary can
+    /// continue here.
     pub fn promote(&mut self, rng: &mut Rng) {
         self.is_following = false;
         self.can_resume = false;
@@ -357,7 +365,8 @@ impl StreamLog {
 
     fn begin_own_stream(&mut self, id: ReplicationId) {
         self.rename(id);
-        // No stream has the writes that clients have made at a writable replica, so all readers need a new snapshot.
+        // No stream has the writes that clients have made at a writable replica, so all readers need a new
+        // snapshot.
         if self.lineage.has_own_writes() {
             self.lineage.set_own_writes(false);
             self.second_id = None;

@@ -1,4 +1,5 @@
-//! Users and their rights: in single commands, transactions and scripts, and for clients that wait or subscribe.
+//! Users and their rights: in single commands, transactions and scripts, and for clients that wait or
+//! subscribe.
 
 use crate::testing::Fixture;
 use shoal_server_core::Handle;

@@ -1,8 +1,10 @@
-//! With `durability`, a primary serves a slot only after a majority of the primaries has saved that it is the owner.
+//! With `durability`, a primary serves a slot only after a majority of the primaries has saved that it is the
+//! owner.
 //!
-//! Before that, a replica of the previous owner could be elected with this slot and a greater epoch. The cluster would then drop
-//! the writes that this node has confirmed. A new leader asks for all slots that are not among the
-//! [safe slots](shoal_cluster::safe_slots) of its shard. This module also keeps these up to date.
+//! Before that, a replica of the previous owner could be elected with this slot and a greater epoch. The
+//! cluster would then drop the writes that this node has confirmed. A new leader asks for all slots that are
+//! not among the [safe slots](shoal_cluster::safe_slots) of its shard. This module also keeps these up to
+//! date.
 
 use super::slot_migration::Migrations;
 use crate::base::Below;
@@ -143,8 +145,8 @@ pub(super) fn reserve_epoch(view: &ClusterView, leading: &mut Leading) {
     leading.set_safe_slots(safe);
 }
 
-/// Whether no later leader of this shard can take these slots for safe, or lack a change up to this offset. The target has
-/// such changes, and each can be a part of a transaction with other slots.
+/// Whether no later leader of this shard can take these slots for safe, or lack a change up to this offset.
+/// The target has such changes, and each can be a part of a transaction with other slots.
 pub(super) fn may_grant(quorum: &Quorum, slots: &SlotSet, offset: u64) -> bool {
     if quorum.has_confirmed(offset) == Some(false) {
         record_situation("a grant waits for unconfirmed changes", || true);

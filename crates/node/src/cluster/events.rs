@@ -1,5 +1,5 @@
-//! The recent changes of the cluster, for `CLUSTER EVENTS`. The events are the differences between two successive views of
-//! this node, with their causes, and the steps towards a goal.
+//! The recent changes of the cluster, for `CLUSTER EVENTS`. The events are the differences between two
+//! successive views of this node, with their causes, and the steps towards a goal.
 
 mod causes;
 
@@ -17,7 +17,8 @@ pub(crate) struct ClusterEvent {
     pub id: u64,
     /// Milliseconds since 1970.
     pub at_ms: u64,
-    /// `joined`, `left`, `suspected`, `failed`, `recovered`, `role`, `address`, `slots`, `epoch`, `state` or `step`.
+    /// `joined`, `left`, `suspected`, `failed`, `recovered`, `role`, `address`, `slots`, `epoch`, `state` or
+    /// `step`.
     pub kind: &'static str,
     pub node: NodeId,
     /// A description of the change.

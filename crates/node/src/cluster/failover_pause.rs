@@ -1,13 +1,15 @@
 //! Begins the write pause of a planned failover, after the spans that publish messages have ended.
 //!
-//! Such a span holds its locks until all nodes have its messages, so that the next script on these keys cannot publish first.
-//! The new primary would not know these locks. So the old one accepts no new holds, and lets the present ones end.
+//! Such a span holds its locks until all nodes have its messages, so that the next script on these keys
+//! cannot publish first. The new primary would not know these locks. So the old one accepts no new holds, and
+//! lets the present ones end.
 
 use crate::base::{Below, PauseKind, PauseReason};
 use shoal_cluster::NodeMessage;
 use shoal_state_machine::{Monotonic, record_situation};
 
-/// The longest wait for holds. Only a fault makes one last longer, and then messages have no guaranteed order.
+/// The longest wait for holds. Only a fault makes one last longer, and then messages have no guaranteed
+/// order.
 const WAIT_MAX_MS: u64 = 1000;
 
 #[derive(Debug, Default)]

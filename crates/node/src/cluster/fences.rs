@@ -1,8 +1,9 @@
 //! Keeps the late keys of an abandoned MIGRATE from replacing newer values.
 //!
-//! The system still delivers what a source has sent before its timeout or its crash. By then, a second attempt may have moved the
-//! key, and clients may have changed it. A source gets a reply on each new connection before it sends keys. So the ids of the
-//! clients have the order of the attempts, and the target refuses a connection that a later one has overtaken.
+//! The system still delivers what a source has sent before its timeout or its crash. By then, a second
+//! attempt may have moved the key, and clients may have changed it. A source gets a reply on each new
+//! connection before it sends keys. So the ids of the clients have the order of the attempts, and the target
+//! refuses a connection that a later one has overtaken.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,8 @@
 //!                 the slot arrives in another way ──▶ record "assigned"
 //! ```
 //!
-//! The message can get lost. The earlier history of the slot is then unknown, so backups and copies set their data aside.
+//! The message can get lost. The earlier history of the slot is then unknown, so backups and copies set their
+//! data aside.
 
 use super::slot_migration::Migrations;
 use crate::base::Below;
@@ -22,7 +23,8 @@ const EARLY_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
-    /// The slots whose import key by key this primary has seen from its beginning. A restart can have lost keys of the others.
+    /// The slots whose import key by key this primary has seen from its beginning.
+    /// A restart can have lost keys of the others.
     whole_imports: SlotRanges,
     /// The imported slots whose lineage has not arrived.
     awaited: SlotRanges,
@@ -115,7 +117,8 @@ impl Handovers {
     }
 }
 
-/// Sends the lineage of the slots that have left after a migration. Slots that were only taken away have no handover.
+/// Sends the lineage of the slots that have left after a migration.
+/// Slots that were only taken away have no handover.
 fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
     let mut slots_by_owner = BTreeMap::<NodeId, SlotRanges>::new();
     for slot in own_slots(old).minus(&own_slots(view)).iter() {
@@ -157,8 +160,9 @@ fn end_histories(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterVi
     }
 }
 
-/// Records the own slots whose migration has ended or has got another target, because MIGRATE may have taken keys to the former
-/// one. A released slot gets such a record when it is imported again, because its new keys exist only here.
+/// Records the own slots whose migration has ended or has got another target, because MIGRATE may have taken
+/// keys to the former one. A released slot gets such a record when it is imported again, because its new keys
+/// exist only here.
 fn end_interrupted_histories(below: &mut Below<'_>, old: &ClusterView, view: &ClusterView) {
     let mut slots = SlotRanges::default();
     for (&slot, target) in old.migrating.iter() {

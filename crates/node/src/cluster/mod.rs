@@ -1,5 +1,6 @@
-//! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its orders. Outside a
-//! cluster it only remembers the targets of MIGRATE, and the imports of a primary or a file.
+//! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its
+//! orders. Outside a cluster it only remembers the targets of MIGRATE, and the imports of a primary or a
+//! file.
 
 mod claims;
 mod events;
@@ -199,7 +200,8 @@ impl ClusterState {
         }
     }
 
-    /// Runs a CLUSTER command that changes state. Handles the messages that the cluster state machine sends meanwhile.
+    /// Runs a CLUSTER command that changes state.
+    /// Handles the messages that the cluster state machine sends meanwhile.
     pub fn run_command(
         &mut self,
         below: &mut Below<'_>,
@@ -216,7 +218,8 @@ impl ClusterState {
         }
     }
 
-    /// Runs the commands that migrations have for the cluster state machine. Returns false if there were none.
+    /// Runs the commands that migrations have for the cluster state machine.
+    /// Returns false if there were none.
     #[inline]
     pub fn run_migration_commands(
         &mut self,
@@ -257,7 +260,8 @@ impl ClusterState {
         }
     }
 
-    /// Reports the replication status to the cluster state machine, if the status has changed or a report is due.
+    /// Reports the replication status to the cluster state machine, if the status has changed or a report is
+    /// due.
     pub fn report(&mut self, below: &mut Below<'_>, replication: &Replication) {
         if !below.is_cluster() {
             return;
@@ -290,8 +294,8 @@ impl ClusterState {
         self.report(below, replication);
     }
 
-    /// Runs the orders that arrived while the dataset was being loaded. Then reports the slots that have keys. The cluster
-    /// state machine checks whether these keys match the slots of this node.
+    /// Runs the orders that arrived while the dataset was being loaded. Then reports the slots that have
+    /// keys. The cluster state machine checks whether these keys match the slots of this node.
     pub fn data_loaded(
         &mut self,
         below: &mut Below<'_>,
@@ -477,7 +481,8 @@ fn redirect_blocked(below: &mut Below<'_>, view: &ClusterView) {
     for (handle, error) in lost.collect::<Vec<_>>() {
         let is_clear = below.session(handle).is_some_and(|session| session.output.is_approved());
         end_blocking(below, handle, Some(error));
-        // The error shows no data. If it waited for a majority, a replaced primary would close the connection instead.
+        // The error shows no data. If it waited for a majority, a replaced primary would close the connection
+        // instead.
         if is_clear && let Some(session) = below.session_mut(handle) {
             session.output.approve_new();
         }
@@ -494,7 +499,8 @@ fn end_lost_subscriptions(core: &mut ClientCore, view: &ClusterView) {
     let lost: Vec<Vec<u8>> = names.filter(is_lost).map(<[u8]>::to_vec).collect();
     for name in &lost {
         for handle in core.subscribers.listeners(Channel::Shard, name) {
-            // The client of the running CLUSTER command is not in the table. It is informed with the next view.
+            // The client of the running CLUSTER command is not in the table.
+            // It is informed with the next view.
             let Some(session) = core.clients.session_mut(handle) else { continue };
             core.subscribers.unsubscribe(Channel::Shard, name, handle, &mut session.subscriptions);
             let count = session.subscriptions.count(Channel::Shard);
@@ -515,7 +521,8 @@ mod tests {
     use shoal_cluster::NodeFlags;
     use shoal_cluster::view::SlotOwners;
 
-    /// The first copy for several replicas does not wait for `repl-diskless-sync-delay`, nor for a failed replica.
+    /// The first copy for several replicas does not wait for `repl-diskless-sync-delay`, nor for a failed
+    /// replica.
     #[test]
     fn a_copy_begins_when_all_replicas_of_the_shard_wait() {
         let up = NodeFlags::REPLICA;

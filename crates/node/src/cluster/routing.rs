@@ -1,5 +1,5 @@
-//! Routing: decides whether this node can serve the keys of a request. The decision uses the last view of the cluster state
-//! machine.
+//! Routing: decides whether this node can serve the keys of a request.
+//! The decision uses the last view of the cluster state machine.
 //!
 //! ```text
 //!  keys ── none ─────────────────────────────────────────────▶ serve
@@ -13,13 +13,14 @@
 //!                      └── otherwise ────────────────────────▶ MOVED
 //! ```
 //!
-//! The rules are those of Redis 7.2 (`getNodeByQuery`), with two stricter exceptions. If the cluster state machine has been
-//! silent for too long, the cluster counts as down. If a cluster that is down serves reads, a transaction with a write
-//! counts as a write.
+//! The rules are those of Redis 7.2 (`getNodeByQuery`), with two stricter exceptions. If the cluster state
+//! machine has been silent for too long, the cluster counts as down. If a cluster that is down serves reads,
+//! a transaction with a write counts as a write.
 //!
-//! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and COPY into another
-//! database, get TRYAGAIN, as in Valkey 9. With `durability`, and for forwarding nodes, a transaction gets ASK only
-//! at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a [stray copy](super::stray_copies) at the target.
+//! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and
+//! COPY into another database, get TRYAGAIN, as in Valkey 9. With `durability`, and for forwarding nodes, a
+//! transaction gets ASK only at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a
+//! [stray copy](super::stray_copies) at the target.
 
 use super::stray_copies::StrayCopies;
 use crate::base::{Base, Needs, Runs};
@@ -92,8 +93,9 @@ struct Presence {
 
 #[derive(Debug, Default)]
 pub(crate) struct Router {
-    /// The slots that this node serves under all circumstances: it owns them, they do not move, and the cluster is up. They are
-    /// in a form that is fast to read, with the time after which their view is too old.
+    /// The slots that this node serves under all circumstances: it owns them, they do not move, and the
+    /// cluster is up. They are in a form that is fast to read, with the time after which their view is too
+    /// old.
     settled_slots: Option<(Arc<SlotSet>, Monotonic)>,
     pub stray_copies: StrayCopies,
 }
@@ -329,7 +331,8 @@ fn check_route(
     };
     let summary = keys.summary(base, session);
     let Some(slot) = summary.slot else {
-        // DBSIZE and similar commands concern all shards there. For SCRIPT EXISTS, this node asks the others itself.
+        // DBSIZE and similar commands concern all shards there.
+        // For SCRIPT EXISTS, this node asks the others itself.
         let is_for_all = session.identity.is_forwarding
             && command.id != CommandId::ScriptExists
             && matches!(Route::of(command), Some(Route::All(_) | Route::Scan));
@@ -392,8 +395,9 @@ fn asks_only_at_exec(base: &Base, session: &Session, needs: &Needs<'_>) -> bool 
     needs.runs == Runs::Nothing && (session.takes_trials() || base.is_durable())
 }
 
-/// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also receives an
-/// error when the cluster is down, even if the cluster still serves reads. No write could end its wait.
+/// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also
+/// receives an error when the cluster is down, even if the cluster still serves reads. No write could end its
+/// wait.
 pub(super) fn refusal_to_wait(
     view: &ClusterView,
     now: Now,
@@ -443,8 +447,8 @@ fn check_view(
     if writes { Err(Misroute::DownForWrites) } else { Ok(()) }
 }
 
-/// Whether the keys or channels of a command decide which node runs it. SUNSUBSCRIBE changes only the connection, so each
-/// node runs it, as in Redis 8. The forwarding port keeps the usual rules.
+/// Whether the keys or channels of a command decide which node runs it. SUNSUBSCRIBE changes only the
+/// connection, so each node runs it, as in Redis 8. The forwarding port keeps the usual rules.
 fn needs_slot(command: &Command, session: &Session) -> bool {
     command.id != CommandId::Sunsubscribe || session.identity.is_forwarding
 }

@@ -1,5 +1,5 @@
-//! Tests of routing with constructed views of three nodes. Node 0 is the node under test. It owns slot `{a}`, and node 1
-//! owns slot `{b}`. Slot `{n}` has no owner.
+//! Tests of routing with constructed views of three nodes. Node 0 is the node under test.
+//! It owns slot `{a}`, and node 1 owns slot `{b}`. Slot `{n}` has no owner.
 
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners, ViewRole};
@@ -178,7 +178,8 @@ fn transactions() {
         ("MULTI", "+OK"),
         ("SET {a}1 v", "+QUEUED"),
     ]);
-    // The node loses the slot between queuing and EXEC. The client receives the original error, and the transaction ends.
+    // The node loses the slot between queuing and EXEC.
+    // The client receives the original error, and the transaction ends.
     let mut lost = view();
     let owners = Arc::make_mut(&mut lost.owners);
     owners.set(slot("a"), Some(OTHER));
@@ -406,7 +407,8 @@ fn announced_names() {
     }
 }
 
-/// Clients receive the announced addresses for clients. The address family is the same as that of the client's connection.
+/// Clients receive the announced addresses for clients.
+/// The address family is the same as that of the client's connection.
 #[test]
 fn addresses_for_clients() {
     let with = |client: ClientAddress| {

@@ -1,5 +1,5 @@
-//! The cost of commands for each slot, for CLUSTER SLOT-STATS. The node counts it only with `cluster-slot-stats-enabled
-//! yes`.
+//! The cost of commands for each slot, for CLUSTER SLOT-STATS.
+//! The node counts it only with `cluster-slot-stats-enabled yes`.
 
 use shoal_protocol::Request;
 use shoal_protocol::slot::SLOT_COUNT;
@@ -45,7 +45,8 @@ impl SlotStats {
         }
     }
 
-    /// Resets the costs of the selected slots: of all slots for CONFIG RESETSTAT, or of slots that have moved to another node.
+    /// Resets the costs of the selected slots: of all slots for CONFIG RESETSTAT, or of slots that have moved
+    /// to another node.
     pub fn reset(&mut self, is_reset: impl Fn(u16) -> bool) {
         let slots = (0..SLOT_COUNT).zip(&mut self.costs);
         slots.filter(|(slot, _)| is_reset(*slot)).for_each(|(_, cost)| *cost = SlotCost::default());

@@ -1,12 +1,12 @@
 //! Tracks the keys of migrating slots that may also have a copy at the target.
 //!
-//! If `MIGRATE` loses its reply, the source keeps the key, although the target may have stored it. That copy is harmless while
-//! the source has the key, because clients get `ASK` only for missing keys. But if a write deleted the key at the source, or
-//! let it expire, the old copy would take its place. So a durable source refuses writes to such a key until `MIGRATE` has been
-//! repeated, or the slot is closed.
+//! If `MIGRATE` loses its reply, the source keeps the key, although the target may have stored it. That copy
+//! is harmless while the source has the key, because clients get `ASK` only for missing keys. But if a write
+//! deleted the key at the source, or let it expire, the old copy would take its place. So a durable source
+//! refuses writes to such a key until `MIGRATE` has been repeated, or the slot is closed.
 //!
-//! A primary that has inherited a migrating slot, or has restarted, does not know which `MIGRATE` was running. It treats all
-//! remaining keys of that slot in this way.
+//! A primary that has inherited a migrating slot, or has restarted, does not know which `MIGRATE` was
+//! running. It treats all remaining keys of that slot in this way.
 
 use shoal_cluster::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};

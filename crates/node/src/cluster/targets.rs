@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// The maximum number of targets whose selected database the node remembers. The shell keeps the same number of connections.
+/// The maximum number of targets whose selected database the node remembers.
+/// The shell keeps the same number of connections.
 pub const TARGETS_MAX: usize = 64;
 
 #[derive(Debug, Default)]

@@ -1,7 +1,8 @@
-//! The requests of connections: clients, the links between primaries and replicas, and the sources of slot migrations.
+//! The requests of connections: clients, the links between primaries and replicas, and the sources of slot
+//! migrations.
 //!
-//! The replies on links are not sent. An error reply means that the datasets may differ. A reply to a replica would corrupt the
-//! stream.
+//! The replies on links are not sent. An error reply means that the datasets may differ.
+//! A reply to a replica would corrupt the stream.
 
 use crate::base::{Base, Needs, inspects_keys};
 use crate::context::{Caller, Source};
@@ -91,8 +92,8 @@ impl Node {
         if is_closing { RequestStatus::Blocked } else { status }
     }
 
-    /// Runs the request of a client while replies are held. A reply that shows no data need not wait, so that PING, INFO and
-    /// CONFIG work without a majority.
+    /// Runs the request of a client while replies are held.
+    /// A reply that shows no data need not wait, so that PING, INFO and CONFIG work without a majority.
     #[inline(never)]
     fn process_at_member(
         &mut self,

@@ -24,7 +24,8 @@ impl Node {
     /// If the result is still false after the last bytes, a call without bytes must follow.
     ///
     /// # Errors
-    /// The bytes are not a valid snapshot. The caller must discard the node with the keys that were loaded so far.
+    /// The bytes are not a valid snapshot. The caller must discard the node with the keys that were loaded so
+    /// far.
     pub fn feed_startup_load(&mut self, bytes: &[u8]) -> Result<bool, LoadError> {
         self.persistence
             .startup_load
@@ -78,10 +79,12 @@ impl Node {
         })
     }
 
-    /// Handles files that cannot be loaded for this reason. A member continues without data, and gets them from its shard.
+    /// Handles files that cannot be loaded for this reason.
+    /// A member continues without data, and gets them from its shard.
     ///
     /// # Errors
-    /// The reason, if no other node has the data, or if the files may be whole. The server must not start then.
+    /// The reason, if no other node has the data, or if the files may be whole.
+    /// The server must not start then.
     pub fn give_up_files(
         &mut self,
         now: Now,
@@ -117,7 +120,8 @@ impl Node {
         Ok(())
     }
 
-    /// Runs the orders of the cluster that arrived while the files were being loaded, and reports the slots that have keys.
+    /// Runs the orders of the cluster that arrived while the files were being loaded, and reports the slots
+    /// that have keys.
     pub fn cluster_data_loaded(&mut self, now: Now, host: &mut dyn Host) {
         self.with_parts(now, host, |parts| {
             parts.cluster.data_loaded(&mut parts.below, parts.persistence, parts.replication);

@@ -19,7 +19,8 @@ impl Node {
         self.cluster.forwarding.as_ref().is_some_and(|forwarding| !forwarding.is_idle(handle))
     }
 
-    /// Sends a request to the nodes of its keys, or runs it here. Puts the session back. `slot` is that of its keys, if it is known.
+    /// Sends a request to the nodes of its keys, or runs it here. Puts the session back.
+    /// `slot` is that of its keys, if it is known.
     #[inline(never)]
     pub(crate) fn forward(
         &mut self,
@@ -126,7 +127,8 @@ impl Node {
         status
     }
 
-    /// Whether CLIENT PAUSE defers a request here. At its primary, it would stop the reads behind it on a shared connection.
+    /// Whether CLIENT PAUSE defers a request here.
+    /// At its primary, it would stop the reads behind it on a shared connection.
     fn is_paused_by_client(&self, handle: Handle, request: &Request<'_>) -> bool {
         let Some((kind, session)) = self.base.pauses().by_client().zip(self.base.session(handle)) else {
             return false;

@@ -1,5 +1,5 @@
-//! The sources of commands: connections, the primary's stream, files, and commands that have waited. [`Node::settle`] follows each
-//! input.
+//! The sources of commands: connections, the primary's stream, files, and commands that have waited.
+//! [`Node::settle`] follows each input.
 
 mod connections;
 mod files;
@@ -15,8 +15,8 @@ use crate::node::{Node, Parts};
 use shoal_state_machine::Now;
 
 impl Node {
-    /// Brings all subsystems up to date after an input. It delivers their events, serves blocked clients, lets the readers of the
-    /// change log catch up, and frees memory.
+    /// Brings all subsystems up to date after an input. It delivers their events, serves blocked clients,
+    /// lets the readers of the change log catch up, and frees memory.
     pub(crate) fn settle(&mut self, now: Now, host: &mut dyn Host) {
         if self.base.has_events() || self.base.is_cluster() {
             self.deliver_events(now, host);

@@ -13,8 +13,8 @@ use shoal_state_machine::Now;
 use shoal_store::prefetch::REQUESTS_MAX;
 
 impl Node {
-    /// Runs the commands that have arrived, and adds their bytes to this node's own stream. During a pause, the commands wait in
-    /// the reader.
+    /// Runs the commands that have arrived, and adds their bytes to this node's own stream.
+    /// During a pause, the commands wait in the reader.
     pub(crate) fn apply_stream(&mut self, now: Now, host: &mut dyn Host) {
         let lent =
             self.with_replica_link(now, host, |link, below, aof| link.connection.lend_reader(below, aof));

@@ -1,4 +1,5 @@
-//! Runs the coordinator of transactions across shards, its requests to this node, and its commands that use no keys.
+//! Runs the coordinator of transactions across shards, its requests to this node, and its commands that use
+//! no keys.
 
 use crate::clients::NOBODY;
 use crate::context::{Caller, Source};

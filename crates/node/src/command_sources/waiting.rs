@@ -34,7 +34,8 @@ impl Node {
         }
     }
 
-    /// Serves the clients of one key in their order, up to the first one of another node. Returns false if one is held.
+    /// Serves the clients of one key in their order, up to the first one of another node.
+    /// Returns false if one is held.
     fn serve_key(&mut self, now: Now, host: &mut dyn Host, place: &(usize, Vec<u8>)) -> bool {
         let all = self.base.observers().blocking.places();
         let mut first = all.start;

@@ -196,7 +196,8 @@ pub(super) fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     };
     let gives_up_member = context.node.replication.quorum.lacks_majority() && is_member(&*context.view()?);
     run(context, ClusterCommand::Forget { node })?;
-    // A primary that still lacks its majority may only be cut off. A higher epoch would take the slots from its successor.
+    // A primary that still lacks its majority may only be cut off.
+    // A higher epoch would take the slots from its successor.
     let continues =
         gives_up_member && context.node.replication.quorum.hears_most_remaining_members(&context.node.base);
     record_situation("a primary forgets a member, and still lacks its majority", || {
@@ -367,7 +368,8 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
         .keys()
         .database(context.session.database)
         .slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
-    // redis-cli would take an empty list for the end of the move, and the keys of the other databases would be lost.
+    // redis-cli would take an empty list for the end of the move, and the keys of the other databases would
+    // be lost.
     let is_moving = context.view()?.migrating.contains_key(&slot);
     if is_moving
         && !context.session.choices.knows_databases
@@ -400,8 +402,9 @@ pub(super) fn scan(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     context.with_store(|store| cluster_scan(store, arguments, &served))
 }
 
-/// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without alternative
-/// addresses, a RESP2 reply has only three elements, as in Redis 6. Old clients such as go-redis v8 reject a fourth element.
+/// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without
+/// alternative addresses, a RESP2 reply has only three elements, as in Redis 6. Old clients such as go-redis
+/// v8 reject a fourth element.
 fn reply_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, network: ClientNetwork) {
     let mut facts: Vec<(&str, &str)> = Vec::new();
     if view.config.preferred_endpoint != EndpointKind::Ip {

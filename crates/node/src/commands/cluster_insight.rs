@@ -8,7 +8,8 @@ use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_store::Database;
 
-/// The number of keys in a slot that are measured. The estimate assumes that the other keys have the same average size.
+/// The number of keys in a slot that are measured.
+/// The estimate assumes that the other keys have the same average size.
 const SAMPLED_KEYS: usize = 4;
 /// The number of elements of a collection that are measured.
 const SAMPLED_ELEMENTS: usize = 2;

@@ -126,7 +126,8 @@ fn resize_tables(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) ->
     context.reply_ok()
 }
 
-/// Checks the arguments only. Reply buffers always have the size that they need, so there is nothing to configure.
+/// Checks the arguments only. Reply buffers always have the size that they need, so there is nothing to
+/// configure.
 fn reply_buffer(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = arguments.take()?;
     if name.eq_ignore_ascii_case(b"PEAK-RESET-TIME") {
@@ -141,8 +142,8 @@ fn reply_buffer(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> 
     context.reply_ok()
 }
 
-/// Sends the arguments as a command to replicas and to the append-only file, without running it. Both always receive the
-/// same bytes. So `ALL` before the command has no effect.
+/// Sends the arguments as a command to replicas and to the append-only file, without running it.
+/// Both always receive the same bytes. So `ALL` before the command has no effect.
 fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     if arguments.remaining() > 1 {
         arguments.take_keyword("ALL");
@@ -152,7 +153,8 @@ fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     context.reply_ok()
 }
 
-/// The number of clients and their memory, grouped by powers of two. Redis keeps these groups for `maxmemory-clients`.
+/// The number of clients and their memory, grouped by powers of two.
+/// Redis keeps these groups for `maxmemory-clients`.
 fn client_eviction(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     /// The first group contains clients below 32 KiB. The last group begins at 4 GiB.
     const FIRST_BITS: u32 = 15;
@@ -226,8 +228,8 @@ fn object(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-/// The serialized length of a value. Strings count without compression. Collections use the compression of the
-/// configuration.
+/// The serialized length of a value. Strings count without compression.
+/// Collections use the compression of the configuration.
 fn serialized_bytes(entry: &Entry, options: &StoreOptions) -> usize {
     /// The bytes of a payload in addition to the value: the type, the version and the checksum.
     const AROUND_BYTES: usize = 1 + 2 + 8;
@@ -282,8 +284,8 @@ fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Out
     context.reply_ok()
 }
 
-/// Returns an error while the dataset is being loaded. An incomplete dataset cannot be saved, and two loads cannot run at
-/// the same time.
+/// Returns an error while the dataset is being loaded.
+/// An incomplete dataset cannot be saved, and two loads cannot run at the same time.
 fn refuse_while_loading(context: &NodeContext<'_>) -> Outcome {
     if context.node.base.is_loading() || context.session.is_internal { Err(errors::LOADING) } else { Ok(()) }
 }
@@ -291,8 +293,8 @@ fn refuse_while_loading(context: &NodeContext<'_>) -> Outcome {
 const RELOAD_FAILED: ErrorReply =
     ErrorReply::new("ERR Error trying to load the RDB dump, check server logs.");
 
-/// Saves the dataset to the snapshot file, deletes it from memory, and loads it again. NOSAVE and NOFLUSH skip the first two
-/// steps. With MERGE, loaded keys replace existing keys.
+/// Saves the dataset to the snapshot file, deletes it from memory, and loads it again.
+/// NOSAVE and NOFLUSH skip the first two steps. With MERGE, loaded keys replace existing keys.
 fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     refuse_while_loading(context)?;
     let mut save = true;

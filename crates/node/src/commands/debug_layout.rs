@@ -1,4 +1,5 @@
-//! DEBUG LISTPACK, DEBUG QUICKLIST, and the quicklist fields of DEBUG OBJECT: they show the memory layout of values.
+//! DEBUG LISTPACK, DEBUG QUICKLIST, and the quicklist fields of DEBUG OBJECT: they show the memory layout of
+//! values.
 //!
 //! Redis prints these lines to its standard output. This server writes them to its log.
 

@@ -1,4 +1,5 @@
-//! DESTINATION: the requests of `shoal copy` to the servers that it writes. `docs/development/copy.md` has the protocol.
+//! DESTINATION: the requests of `shoal copy` to the servers that it writes.
+//! `docs/development/copy.md` has the protocol.
 
 use crate::base::{Base, ROLE_CHANGED, end_blocking};
 use crate::context::NodeContext;
@@ -109,7 +110,8 @@ fn set(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     context.reply_ok()
 }
 
-/// Takes the record that arrives with moving slots. If this shard has another batch, the copy notices the slots that its record lacks.
+/// Takes the record that arrives with moving slots.
+/// If this shard has another batch, the copy notices the slots that its record lacks.
 fn merge(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     let mut record = parse(text)?;
     let has_slots = !context.view()?.shard_slots().is_empty();
@@ -147,8 +149,8 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-/// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of the file. The name
-/// is empty if the server has no keys, or if `set-aside-files` is 0.
+/// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of
+/// the file. The name is empty if the server has no keys, or if `set-aside-files` is 0.
 fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
     let base = &context.node.base;
     base.dataset().destination.check_writer(context.session)?;

@@ -41,7 +41,8 @@ pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     Ok(())
 }
 
-/// The memory for a library that this client loads. Then its time is limited too. What a primary or a file has accepted is accepted here.
+/// The memory for a library that this client loads. Then its time is limited too.
+/// What a primary or a file has accepted is accepted here.
 fn memory_limit(context: &NodeContext<'_>) -> Option<MemoryLimit> {
     (!is_obeyed(context.session)).then(|| configured_limit(context.node.base.config()))
 }

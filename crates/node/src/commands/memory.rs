@@ -34,8 +34,8 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
     for (index, table_bytes) in databases {
         reply.field(&format!("db.{index}")).map(3);
         reply.field("overhead.hashtable.main").integer(table_bytes as i64);
-        // Expiry times and slots have no separate table. The main table marks the keys that expire, and each slot has
-        // its own table.
+        // Expiry times and slots have no separate table.
+        // The main table marks the keys that expire, and each slot has its own table.
         reply.field("overhead.hashtable.expires").integer(0);
         reply.field("overhead.hashtable.slot-to-keys").integer(0);
     }

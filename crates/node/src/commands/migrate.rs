@@ -1,5 +1,5 @@
-//! MIGRATE: moves keys to another server. As in Redis, all clients wait until the target has replied. The source deletes a
-//! key only after the target has confirmed it.
+//! MIGRATE: moves keys to another server. As in Redis, all clients wait until the target has replied.
+//! The source deletes a key only after the target has confirmed it.
 //!
 //! ```text
 //!  source                                   target
@@ -116,7 +116,8 @@ struct Batch {
     keys: Vec<Vec<u8>>,
 }
 
-/// Whether MIGRATE must be deferred until the address of its target is known. In a transaction, it is queued afterwards.
+/// Whether MIGRATE must be deferred until the address of its target is known.
+/// In a transaction, it is queued afterwards.
 pub(crate) fn waits_for_name(host: &mut dyn Host, session: &Session, request: Request<'_>) -> bool {
     let Ok(order) = MigrateArguments::parse(Arguments::new(request, 1)) else { return false };
     let Some(port) = order.port_number() else { return false };
@@ -177,7 +178,8 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
     context.with_store(|store| restore_within(store, arguments, room_bytes))
 }
 
-/// The further keys that must move to another node of the cluster. A compaction rule needs its two series on one node.
+/// The further keys that must move to another node of the cluster.
+/// A compaction rule needs its two series on one node.
 fn linked_keys(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> BTreeSet<Vec<u8>> {
     let database = context.keys().database(context.session.database);
     let mut linked: BTreeSet<_> = keys.iter().flat_map(|key| database.linked_keys(key)).collect();
@@ -233,7 +235,8 @@ struct Failed {
     unreadable: Vec<Vec<u8>>,
 }
 
-/// Makes an attempt. The target may have closed a reused connection. In this case a second attempt uses a new connection.
+/// Makes an attempt. The target may have closed a reused connection.
+/// In this case a second attempt uses a new connection.
 fn attempt_twice(
     context: &mut NodeContext<'_>,
     order: &MigrateArguments<'_>,
@@ -267,8 +270,8 @@ fn attempt(
         Ok(false) => {}
         Err(_) => return Err(final_error(NOT_CONNECTED)),
     }
-    // After a refused SELECT, the keys behind it would land in another database, and could replace keys there. A node of the
-    // cluster must also accept the connection first, for its fences.
+    // After a refused SELECT, the keys behind it would land in another database, and could replace keys
+    // there. A node of the cluster must also accept the connection first, for its fences.
     if (order.database != 0 || order.is_for_node(context))
         && !keys.is_empty()
         && !context.node.cluster.targets.is_selected(&target, order.database)

@@ -123,7 +123,8 @@ fn broken_connections() {
     let reading = "-IOERR error or timeout reading to target instance";
     let writing = "-IOERR error or timeout writing to target instance";
     let connecting = "-IOERR error or timeout connecting to the client";
-    // The prepared exchanges, the reply of MIGRATE, the number of remaining keys, and the number of sent batches.
+    // The prepared exchanges, the reply of MIGRATE, the number of remaining keys, and the number of sent
+    // batches.
     for (exchanges, reply, left, count) in [
         (vec![Err("refused".to_owned())], connecting, 2, 0),
         (vec![broken(&[], true, false)], "+OK", 0, 2),
@@ -132,7 +133,8 @@ fn broken_connections() {
         (vec![broken(&[ok()], false, true)], reading, 2, 1),
         (vec![broken(&[], false, false), broken(&[], false, false)], reading, 2, 2),
         (vec![broken(&[], false, false), Err("refused".to_owned())], connecting, 2, 1),
-        // The target accepted one key before the connection failed. That key is deleted, and no key is sent twice.
+        // The target accepted one key before the connection failed.
+        // That key is deleted, and no key is sent twice.
         (vec![broken(&[ok(), ok()], false, false)], reading, 1, 1),
     ] {
         let mut fixture = Fixture::new();

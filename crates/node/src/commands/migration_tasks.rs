@@ -1,4 +1,5 @@
-//! CLUSTER MIGRATION, with the replies of Redis 8.4. Its tasks are the migrations of CLUSTER MIGRATESLOTS, but the target begins them.
+//! CLUSTER MIGRATION, with the replies of Redis 8.4.
+//! Its tasks are the migrations of CLUSTER MIGRATESLOTS, but the target begins them.
 
 use super::cluster::distinct_slots;
 use super::slot_migration::{CANCELLED, takes_slots};
@@ -120,7 +121,8 @@ fn reply_task(reply: &mut Reply<'_>, task: &JobFacts) {
     }
 }
 
-/// The word of Redis for a state, which has the word of Valkey. A task ends only after the deletion of its keys.
+/// The word of Redis for a state, which has the word of Valkey.
+/// A task ends only after the deletion of its keys.
 fn state_of(task: &JobFacts) -> &'static str {
     match (task.state, task.is_import) {
         ("success", _) => "completed",

@@ -16,7 +16,8 @@ pub(super) fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) 
     take_message(context, arguments, true)
 }
 
-/// A forwarding node sends DELIVER in place of a message on the bus. The reply is the number of receivers here.
+/// A forwarding node sends DELIVER in place of a message on the bus.
+/// The reply is the number of receivers here.
 pub(super) fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     if !context.node.base.core().is_unrestricted(context.session) {
@@ -55,7 +56,8 @@ pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8]
     if let Some(forwarding) = node.cluster.forwarding.as_mut()
         && is_in_order
     {
-        // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their receivers.
+        // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their
+        // receivers.
         if node.base.changes().is_collecting() || !session.identity.is_forwarding {
             forwarding.publish(
                 &mut node.base.below(*now, *host).for_forwarding(),

@@ -236,8 +236,8 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
             b"member" => return report(context, value),
             b"member-ack" => return member_ack(context, value),
             b"rdb-only" => greeting(context).is_snapshot_only = parse_switch(value)?,
-            // The replicas of Valkey open a second connection for the snapshot. This option marks that connection, and the next
-            // one links both connections.
+            // The replicas of Valkey open a second connection for the snapshot.
+            // This option marks that connection, and the next one links both connections.
             b"rdb-channel" => {
                 let is_channel = parse_switch(value)?;
                 greeting(context).is_snapshot_channel = is_channel;
@@ -276,7 +276,8 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// Makes the client a backup. The stream gets marks, until the lease after the end of this connection is over.
+/// Makes the client a backup. The stream gets marks, until the lease after the end of this connection is
+/// over.
 fn begin_backup(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
     let lease_s =
         parse_i64(value).and_then(|lease_s| u64::try_from(lease_s).ok()).ok_or(errors::NOT_AN_INTEGER)?;
@@ -393,7 +394,8 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
     if let Some(text) = context.node.replication.refusal_to_synchronise(&context.node.base) {
         return Err(ErrorReply::new(text));
     }
-    // The replica wants an earlier node at this address. An empty snapshot would delete the last copy of that node's keys.
+    // The replica wants an earlier node at this address.
+    // An empty snapshot would delete the last copy of that node's keys.
     let is_alone =
         |view: &ClusterView| view.nodes.iter().all(|node| node.key == view.myself && node.slots.is_empty());
     if asked.is_some() && view.is_some_and(|view| is_alone(view)) {

@@ -60,8 +60,8 @@ pub(super) fn run_script(
     Ok(())
 }
 
-/// Continues a suspended script for a short time, and then the rest of its transaction. Returns false if a script is suspended
-/// again.
+/// Continues a suspended script for a short time, and then the rest of its transaction.
+/// Returns false if a script is suspended again.
 pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Suspended>) -> bool {
     context.node.base.core_mut().pushes_after_reply.append(&mut script.pushes);
     context.node.base.trial_mut().into_iter().for_each(|trial| trial.was_suspended = true);

@@ -1,7 +1,7 @@
 //! CLUSTER FLUSHSLOT of Valkey 9 and TRIMSLOTS of Redis 8.4, which delete the keys of slots in all databases.
 //!
-//! Both also arrive from a primary or an append-only file, even on a server without cluster mode. Replicas receive DEL, because
-//! no other server knows both commands.
+//! Both also arrive from a primary or an append-only file, even on a server without cluster mode.
+//! Replicas receive DEL, because no other server knows both commands.
 
 use super::cluster::{distinct_slots, parse_slot};
 use crate::cluster::propagate_deletions;

@@ -1,5 +1,5 @@
-//! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9. Also CLUSTER SYNCSLOTS, which the source and the
-//! target of a migration send to each other.
+//! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9.
+//! Also CLUSTER SYNCSLOTS, which the source and the target of a migration send to each other.
 
 use super::cluster::parse_slot;
 use super::destination::forget_record;
@@ -55,8 +55,8 @@ struct Parsed {
     owner: Option<NodeKey>,
 }
 
-/// Parses pairs of first and last slots, up to the first word that is not a number. With a view, all slots must have the
-/// same owner.
+/// Parses pairs of first and last slots, up to the first word that is not a number.
+/// With a view, all slots must have the same owner.
 fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Result<Parsed, ErrorReply> {
     let mut parsed = Parsed { slots: SlotRanges::default(), set: SlotSet::empty(), owner: None };
     while let Some(word) = arguments.peek().filter(|word| parse_i64(word).is_some()) {

@@ -340,7 +340,8 @@ fn check_step(
     if is_full && needs_memory { Err(errors::OUT_OF_MEMORY) } else { Ok(command) }
 }
 
-/// The keys of a step of [`StepKind::Pipelined`] for which clients wait. A commit serves these only at its end.
+/// The keys of a step of [`StepKind::Pipelined`] for which clients wait.
+/// A commit serves these only at its end.
 fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usize, Vec<u8>)> {
     let blocking = &base.observers().blocking;
     let remote_waiters = &base.observers().remote_waiters;

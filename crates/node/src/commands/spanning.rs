@@ -1,4 +1,5 @@
-//! SPAN: the part of a primary in a transaction across shards. ECHO carries its records to replicas and files.
+//! SPAN: the part of a primary in a transaction across shards.
+//! ECHO carries its records to replicas and files.
 
 use super::span_steps::{self, NOT_SERVED, is_open};
 use super::transaction::has_expired_watch;
@@ -21,7 +22,8 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// The largest difference of clocks, including the time of the message, at which a node takes the time of the coordinator.
+/// The largest difference of clocks, including the time of the message, at which a node takes the time of the
+/// coordinator.
 const CLOCKS_APART_MAX_US: u64 = 250_000;
 
 const NEW_PRIMARY: ErrorReply = ErrorReply::new("ERR This node has begun to lead its shard after the writes");
@@ -225,7 +227,8 @@ fn observe(context: &mut NodeContext<'_>, id: SpanId, database: usize, wanted: W
     observers.remote_waiters.add(context.handle, places, wanted, observers.blocking.take_turn());
 }
 
-/// The time of the coordinator, unless the clocks differ. A wrong clock must not let the keys of other nodes expire.
+/// The time of the coordinator, unless the clocks differ.
+/// A wrong clock must not let the keys of other nodes expire.
 fn time_of_span(now: Now, unix_us: u64, age_us: u64) -> Now {
     let own_us = now.unix_us.saturating_sub(age_us);
     let is_close = own_us.abs_diff(unix_us) <= CLOCKS_APART_MAX_US;
@@ -238,7 +241,8 @@ fn check_expiries(base: &Base, slots: &SlotRanges, unlocked: Range<Monotonic>) -
     if may_miss { Err(Refusal::Locked) } else { Ok(()) }
 }
 
-/// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys here.
+/// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys
+/// here.
 fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     // Commands could otherwise still change the keys that the transaction has not used.
     context

@@ -25,7 +25,8 @@ pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
     context.reply_ok()
 }
 
-/// A node sends RESTRICT before a forwarded script. After an error, the commands behind it must not run with more rights.
+/// A node sends RESTRICT before a forwarded script.
+/// After an error, the commands behind it must not run with more rights.
 pub(super) fn restrict(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(transaction) = &mut context.session.transaction else {
         context.session.close = Close::AfterReply;
@@ -106,7 +107,8 @@ fn searches_all_shards(context: &NodeContext<'_>, transaction: &Transaction) -> 
         && transaction.queue.iter().any(|(command, _)| needs_all_shards(&context.node.base, command))
 }
 
-/// Whether a transaction has the same meaning as a span. There, FLUSHALL and similar commands concern all shards, also in scripts.
+/// Whether a transaction has the same meaning as a span.
+/// There, FLUSHALL and similar commands concern all shards, also in scripts.
 fn is_plain(transaction: &Transaction) -> bool {
     let is_for_node = |command: &Command| {
         command.family.is_none() && uses_all_keys(command) || command.has(Properties::SCRIPT)

@@ -1,4 +1,5 @@
-//! The keys that a transaction across shards has read or changed at this node. Commands on other keys of its slots need not wait.
+//! The keys that a transaction across shards has read or changed at this node.
+//! Commands on other keys of its slots need not wait.
 
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::{Command, CommandId, Request, keys};

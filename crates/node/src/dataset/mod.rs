@@ -117,7 +117,8 @@ impl Dataset {
         self.keyspace.databases().map(|database| database.table_bytes() as u64).sum()
     }
 
-    /// Like [`Dataset::table_bytes`], but reuses a result for a second, while the number of keys hardly changes.
+    /// Like [`Dataset::table_bytes`], but reuses a result for a second, while the number of keys hardly
+    /// changes.
     pub fn recent_table_bytes(&mut self, now: Monotonic) -> u64 {
         let keys = self.keyspace.len();
         let recent = self
@@ -175,7 +176,8 @@ impl Dataset {
         self.imports = imports;
     }
 
-    /// The imports of the snapshot that was loaded since the last call, and whether they join the earlier ones.
+    /// The imports of the snapshot that was loaded since the last call, and whether they join the earlier
+    /// ones.
     #[inline]
     pub fn take_loaded_imports(&mut self) -> Option<(Vec<ImportMark>, bool)> {
         self.loaded_imports.take()
@@ -192,8 +194,8 @@ impl Dataset {
         }
     }
 
-    /// Takes over the data of a file in addition to its keys, such as function libraries. With `joins`, they are added to the
-    /// existing ones. Otherwise they replace them.
+    /// Takes over the data of a file in addition to its keys, such as function libraries.
+    /// With `joins`, they are added to the existing ones. Otherwise they replace them.
     pub fn keep_beside_keys(&mut self, config: &Config, host: &mut dyn Host, loaded: &Loaded, joins: bool) {
         // Versions that all servers use say nothing about the origin.
         if loaded.version > VERSION {
@@ -319,8 +321,9 @@ impl Dataset {
         self.keyspace.adaptive = is_used.then(|| self.keyspace.adaptive.take().unwrap_or_default());
     }
 
-    /// The newest RDB version that files and payloads may have. Redis 7.4 and Valkey 9 have different formats for expiring hash
-    /// fields. By default, data from Redis keep the format of Redis, and other data get that of Valkey.
+    /// The newest RDB version that files and payloads may have. Redis 7.4 and Valkey 9 have different formats
+    /// for expiring hash fields. By default, data from Redis keep the format of Redis, and other data get
+    /// that of Valkey.
     fn newest_rdb_version(&self, config: &Config) -> u16 {
         match config.rdb_version_compat {
             VERSION if self.is_from_redis => VERSION_OF_REDIS_7_4,

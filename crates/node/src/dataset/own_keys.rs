@@ -1,9 +1,10 @@
-//! Keys with an expiry that were written by clients of a writable replica. The primary will not delete these keys.
+//! Keys with an expiry that were written by clients of a writable replica.
+//! The primary will not delete these keys.
 
 use std::collections::BTreeSet;
 
-/// The maximum number of keys in [`OwnKeys`]. Further keys look expired after their time, but they stay in memory until a
-/// client reads them.
+/// The maximum number of keys in [`OwnKeys`]. Further keys look expired after their time, but they stay in
+/// memory until a client reads them.
 const OWN_KEYS_MAX: usize = 1_000_000;
 
 const OWN_KEYS_PER_STEP: usize = 256;

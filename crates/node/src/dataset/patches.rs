@@ -1,7 +1,8 @@
 //! The changes of a transaction across shards to parts of long strings.
 //!
-//! The private copy of such a key shares its bytes with the real one, and a patch has the blocks that differ. A command on a few
-//! bytes runs on the real string, between writing these blocks and writing the old ones back. No other code runs meanwhile.
+//! The private copy of such a key shares its bytes with the real one, and a patch has the blocks that differ.
+//! A command on a few bytes runs on the real string, between writing these blocks and writing the old ones
+//! back. No other code runs meanwhile.
 
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_store::Keyspace;
@@ -23,7 +24,8 @@ pub(super) struct Twins<'a> {
 }
 
 impl Patches {
-    /// Lets `run` use the real key, if the request touches only a part of a long string. Otherwise returns `None`.
+    /// Lets `run` use the real key, if the request touches only a part of a long string.
+    /// Otherwise returns `None`.
     pub fn run<R>(
         &mut self,
         twins: Twins<'_>,
@@ -53,7 +55,8 @@ impl Patches {
         Some(result)
     }
 
-    /// Must precede any other command on the copy of a key. The copy gets its own bytes if the command needs them.
+    /// Must precede any other command on the copy of a key.
+    /// The copy gets its own bytes if the command needs them.
     pub fn prepare(&mut self, copies: &mut Keyspace, command: &Command, database: usize, key: &[u8]) {
         use CommandId as Id;
         let is_about_key = matches!(

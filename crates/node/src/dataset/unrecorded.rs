@@ -152,7 +152,8 @@ impl Dataset {
         prefetch::prefetch(self.keyspace.database_mut(database), last, requests)
     }
 
-    /// Whether a command on a key must wait for a transaction across shards, or for a blocked client of another node.
+    /// Whether a command on a key must wait for a transaction across shards, or for a blocked client of
+    /// another node.
     pub fn is_taken(&self, key: &[u8], only_reads: bool) -> bool {
         let conflicts = |work: &Workspace| work.footprint.conflicts(self.keyspace.hasher(), key, only_reads);
         !self.spans.is_idle() && self.spans.stops(key_slot(key), conflicts)
@@ -184,7 +185,8 @@ impl Dataset {
         !self.spans.is_idle() && self.spans.is_locked(key_slot(key))
     }
 
-    /// Whether a key or one of its fields has expired, in any database. A transaction has an earlier time, and could renew it.
+    /// Whether a key or one of its fields has expired, in any database.
+    /// A transaction has an earlier time, and could renew it.
     fn has_expired(&self, now: Now, key: &[u8]) -> bool {
         let databases = (0..self.keyspace.database_count()).map(|index| self.keyspace.database(index));
         databases.filter_map(|database| Some(database.entry(database.find(key)?))).any(|entry| {

@@ -174,7 +174,8 @@ impl Workspace {
         }
     }
 
-    /// Adapts the reply that KEYS, SCAN, DBSIZE, RANDOMKEY or a query by labels has got from `source` to the copies.
+    /// Adapts the reply that KEYS, SCAN, DBSIZE, RANDOMKEY or a query by labels has got from `source` to the
+    /// copies.
     pub fn correct(
         &mut self,
         source: &Keyspace,

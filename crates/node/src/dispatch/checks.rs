@@ -104,7 +104,8 @@ impl Node {
         }
     }
 
-    /// The error that SET of this key would get now. It changes nothing, and does not include the reasons for a wait.
+    /// The error that SET of this key would get now.
+    /// It changes nothing, and does not include the reasons for a wait.
     #[cfg(any(test, feature = "testing"))]
     pub fn refusal_of_write(&mut self, now: Now, key: &str) -> Option<String> {
         let mut session = Session::new(0, shoal_server_core::Identity::default(), now);
@@ -235,7 +236,8 @@ impl Node {
         Ok(())
     }
 
-    /// Checks that the other nodes can hold the data of a request. An old node may have arrived since a transaction began.
+    /// Checks that the other nodes can hold the data of a request.
+    /// An old node may have arrived since a transaction began.
     fn check_releases(&self, session: &Session, needs: &Needs<'_>) -> Outcome {
         let outdated = &self.replication.outdated;
         if outdated.is_empty() {
@@ -269,7 +271,8 @@ fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission
     }
 }
 
-/// Checks a queued command again when EXEC runs it, because the rules may have changed since the transaction began.
+/// Checks a queued command again when EXEC runs it, because the rules may have changed since the transaction
+/// began.
 fn check_queued_rights(
     core: &mut ClientCore,
     now: Now,
@@ -317,7 +320,8 @@ fn check_protected(config: &Config, session: &Session, command: &Command) -> Res
     )))
 }
 
-/// Disconnects the largest clients if all together use too much memory. Returns false if this client is among them.
+/// Disconnects the largest clients if all together use too much memory.
+/// Returns false if this client is among them.
 #[inline]
 pub(super) fn limit_clients(
     base: &mut Base,
@@ -337,8 +341,8 @@ pub(super) fn limit_clients(
     session.close == Close::No
 }
 
-/// Applies the limit of the table of tracked keys before a command, because `CONFIG SET` may have lowered it. As in Redis, the messages
-/// about keys that were removed by this step or by eviction precede the reply.
+/// Applies the limit of the table of tracked keys before a command, because `CONFIG SET` may have lowered it.
+/// As in Redis, the messages about keys that were removed by this step or by eviction precede the reply.
 #[inline]
 pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Session, command: &Command) {
     if base.observers().tracking.is_empty() {
@@ -346,7 +350,8 @@ pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Se
     }
     let (observers, mut audience) = base.observers_with(Some((handle, session)));
     observers.tracking.apply_limit(&mut audience);
-    // Suppressing a reply drops all output since the beginning of the command. In that case, the messages are sent later.
+    // Suppressing a reply drops all output since the beginning of the command.
+    // In that case, the messages are sent later.
     let may_suppress_reply =
         session.reply_mode != ReplyMode::On || matches!(command.id, CommandId::ClientReply | CommandId::Exec);
     if !base.core().pushes_after_reply.is_empty() && !may_suppress_reply {

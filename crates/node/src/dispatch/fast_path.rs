@@ -8,8 +8,8 @@
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
 //!
-//! The node chooses the path once for each batch of requests, and again after each command on the full path. The other commands
-//! do not change the conditions.
+//! The node chooses the path once for each batch of requests, and again after each command on the full path.
+//! The other commands do not change the conditions.
 
 use super::Refusal;
 use super::checks::{limit_clients, prepare_tracking};
@@ -28,8 +28,8 @@ use shoal_server_core::{Handle, RequestStatus, Session, TrackingSummary};
 use shoal_state_machine::Now;
 
 impl Node {
-    /// Checks the conditions of the fast path again, if this client has a batch. A command outside the fast path may have changed
-    /// them.
+    /// Checks the conditions of the fast path again, if this client has a batch.
+    /// A command outside the fast path may have changed them.
     pub(crate) fn check_fast_path(&mut self, handle: Handle) {
         if !self.requests.is_in_batch(handle) {
             return;
@@ -122,8 +122,8 @@ impl Node {
         !is_refused && self.run_on_fast_path::<true>(now, host, handle, session, command, request)
     }
 
-    /// Runs a command on the fast path, and puts the session back. Returns the session if the command must take
-    /// the full path.
+    /// Runs a command on the fast path, and puts the session back.
+    /// Returns the session if the command must take the full path.
     #[inline]
     pub(crate) fn execute_on_fast_path(
         &mut self,
@@ -164,7 +164,8 @@ impl Node {
         Ok(RequestStatus::Done)
     }
 
-    /// Runs a key command without the steps that only special state needs. Returns false if it must take the full path.
+    /// Runs a key command without the steps that only special state needs.
+    /// Returns false if it must take the full path.
     #[inline(always)]
     pub(crate) fn run_on_fast_path<const IS_GUARDED: bool>(
         &mut self,

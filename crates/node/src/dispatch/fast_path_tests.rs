@@ -1,5 +1,5 @@
-//! Compares the fast and the guarded path with the full path. Two nodes run the same random commands, several in each batch.
-//! One of them always takes the full path.
+//! Compares the fast and the guarded path with the full path.
+//! Two nodes run the same random commands, several in each batch. One of them always takes the full path.
 
 use crate::change_log::StreamLog;
 use crate::testing::Fixture;
@@ -118,7 +118,8 @@ fn filled(template: &str, rng: &mut Rng) -> OwnedRequest {
     }))
 }
 
-/// A node whose effects are all visible: it records the replication stream, and one client receives all keyspace events.
+/// A node whose effects are all visible: it records the replication stream, and one client receives all
+/// keyspace events.
 fn observed_node(seed: u64) -> (Fixture, Handle) {
     let directives = [("notify-keyspace-events", "KEA"), ("databases", "4")];
     let mut fixture = Fixture::with_configuration_and_seed(&directives, seed);

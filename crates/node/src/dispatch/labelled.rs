@@ -1,4 +1,5 @@
-//! The commands that find their keys by labels. In a cluster, they answer for all shards, even on the ordinary port.
+//! The commands that find their keys by labels. In a cluster, they answer for all shards, even on the
+//! ordinary port.
 
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};

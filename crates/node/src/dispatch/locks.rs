@@ -82,8 +82,9 @@ fn slots_of_transaction(dataset: &Dataset, now: Now, session: &Session, needs: &
     slots
 }
 
-/// Whether a request is a message of a span that can run while writes are paused. Readers share their connections with other
-/// spans, so each message passes that changes no key and does not wait anyway. TRY is refused then.
+/// Whether a request is a message of a span that can run while writes are paused. Readers share their
+/// connections with other spans, so each message passes that changes no key and does not wait anyway. TRY is
+/// refused then.
 pub(super) fn passes_pause(base: &Base, needs: &Needs<'_>) -> bool {
     let message = (needs.command.id == CommandId::Span).then(|| Message::parse(&needs.request)).flatten();
     let spans = &base.dataset().spans;
@@ -94,7 +95,8 @@ pub(super) fn passes_pause(base: &Base, needs: &Needs<'_>) -> bool {
     })
 }
 
-/// Whether a command may find a key in a locked slot. The transaction has an earlier time, so the key must stay.
+/// Whether a command may find a key in a locked slot.
+/// The transaction has an earlier time, so the key must stay.
 pub(super) fn may_read_locked(base: &Base, command: &Command, request: &Request<'_>) -> bool {
     let mut is_locked =
         command.key_specs.is_empty() || matches!(command.id, CommandId::Sort | CommandId::SortRo);

@@ -1,4 +1,5 @@
-//! Takes the requests of all sources: finds the command, checks whether it can run now, and queues or runs it.
+//! Takes the requests of all sources: finds the command, checks whether it can run now, and queues or runs
+//! it.
 
 mod checks;
 mod fast_path;
@@ -240,7 +241,8 @@ fn queue(
     if !transaction.is_spoilt && !session.watches.is_broken {
         let owned = OwnedRequest::copy(request);
         transaction.size_bytes += owned.size_bytes() + QUEUED_COMMAND_OVERHEAD_BYTES;
-        // Large arguments move from the input to the queue. They must not count twice for the limit of clients.
+        // Large arguments move from the input to the queue.
+        // They must not count twice for the limit of clients.
         let moved_bytes: usize =
             (0..request.len()).filter_map(|index| request.shared(index)).map(|block| block.len()).sum();
         session.memory.input_bytes = session.memory.input_bytes.saturating_sub(moved_bytes);

@@ -9,7 +9,8 @@ use shoal_protocol::{Command, Outcome, Request};
 use shoal_server_core::{Handle, Session};
 use shoal_upstream::CROSS_SHARD;
 
-/// Returns true if [`order`] must replace the error of a handler. A script in its trial is undone instead, and repeated as a span.
+/// Returns true if [`order`] must replace the error of a handler.
+/// A script in its trial is undone instead, and repeated as a span.
 #[cold]
 pub(super) fn needs_span(node: &mut Node, session: &Session, command: &Command, outcome: &Outcome) -> bool {
     if !outcome.as_ref().is_err_and(|error| error.as_bytes() == NEEDS_PARTNERS.as_bytes()) {

@@ -164,7 +164,8 @@ impl Node {
         Handled::Failed
     }
 
-    /// Continues a long reply after its first slice. The command reaches the slow log only when the reply is complete.
+    /// Continues a long reply after its first slice.
+    /// The command reaches the slow log only when the reply is complete.
     #[cold]
     pub(super) fn begin_long_read(
         &mut self,
@@ -184,7 +185,8 @@ impl Node {
         }
     }
 
-    /// Records the effects of a command. `before` has the positions of the change log before it, unless it is nested.
+    /// Records the effects of a command. `before` has the positions of the change log before it, unless it is
+    /// nested.
     #[inline(always)]
     pub(super) fn record(
         &mut self,
@@ -196,7 +198,8 @@ impl Node {
     ) {
         session.traffic.commands += 1;
         self.base.record(Cause::Command(command, request), Some((handle, session)));
-        // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at its end.
+        // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at
+        // its end.
         let after = self.base.changes().positions();
         if let Some(before) = before.filter(|before| *before != after) {
             session.last_write.offset = after.0;
@@ -252,8 +255,8 @@ impl Node {
         self.base.core_mut().stats.command(command.id).failed_calls += 1;
     }
 
-    /// Updates the statistics of a command, or blocks the client if the command has to wait. Shows the command to the clients in
-    /// MONITOR, unless it was shown before it waited.
+    /// Updates the statistics of a command, or blocks the client if the command has to wait.
+    /// Shows the command to the clients in MONITOR, unless it was shown before it waited.
     fn account_or_wait(
         &mut self,
         now: Now,

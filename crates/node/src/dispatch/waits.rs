@@ -96,7 +96,8 @@ fn for_moving_slot(
     if !base.pauses().holds_slots() || session.kind != ClientKind::Normal {
         return None;
     }
-    // FLUSHALL and FLUSHDB would also delete keys in slots whose last changes were already sent to the target.
+    // FLUSHALL and FLUSHDB would also delete keys in slots whose last changes were already sent to the
+    // target.
     if needs.command.has(Properties::FLUSH) {
         return Some(Wait::MovingSlot);
     }

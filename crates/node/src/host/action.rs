@@ -31,7 +31,8 @@ pub enum Action {
         host: String,
         port: u16,
     },
-    /// Open a second connection to the primary, for the snapshot only. The link is [`NodeLink::SnapshotChannel`].
+    /// Open a second connection to the primary, for the snapshot only.
+    /// The link is [`NodeLink::SnapshotChannel`].
     ConnectSnapshotChannel { ticket: u64, host: String, port: u16 },
     /// Connect to a node that receives slots from this node. The link is [`NodeLink::Target`].
     ConnectTarget { ticket: u64, host: String, port: u16 },
@@ -47,11 +48,12 @@ pub enum Action {
     DisconnectSpan(u64),
     /// Let the system join small packets to a replica.
     DelaySmallPackets(Handle),
-    /// Close all connections to the primary, also those that are not established yet. The node has already forgotten them, so
-    /// the shell does not report their end.
+    /// Close all connections to the primary, also those that are not established yet.
+    /// The node has already forgotten them, so the shell does not report their end.
     DisconnectPrimary,
-    /// Send the current snapshot file to a replica. The shell opens the file immediately. It passes the bytes to
-    /// [`crate::Node::file_chunk`] while the replica has little pending output. Then it calls [`crate::Node::file_sent`].
+    /// Send the current snapshot file to a replica. The shell opens the file immediately. It passes the bytes
+    /// to [`crate::Node::file_chunk`] while the replica has little pending output. Then it calls
+    /// [`crate::Node::file_sent`].
     SendSnapshotFile(Handle),
     /// End the process. The node has finished the shutdown, and has saved the data if necessary.
     Shutdown(ShutdownRequest),

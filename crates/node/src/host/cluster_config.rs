@@ -4,7 +4,8 @@ use shoal_cluster::{ClientAddress, ClusterConfig, EndpointKind};
 use shoal_config::{Config, Durability, EndpointType, LogLevel};
 use std::sync::Arc;
 
-/// With `durability`, a replica migrates only if this number stays. Three members are writable after a failure.
+/// With `durability`, a replica migrates only if this number stays.
+/// Three members are writable after a failure.
 const DURABLE_REPLICAS: usize = 2;
 /// Each message of gossip has the zone, so a longer name is cut.
 const ZONE_LETTERS_MAX: usize = 255;

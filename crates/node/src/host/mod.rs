@@ -100,12 +100,14 @@ pub enum SnapshotTarget {
 pub struct SnapshotStart {
     /// The process that writes: a child, or the server itself.
     pub process_id: u32,
-    /// The duration of the fork, in microseconds. The server does nothing else during this time. `None` without a child.
+    /// The duration of the fork, in microseconds. The server does nothing else during this time.
+    /// `None` without a child.
     pub fork_us: Option<u64>,
 }
 
 impl SnapshotStart {
-    /// The end of the line in the log. It never names the server's own process, because tools end the process that it names.
+    /// The end of the line in the log. It never names the server's own process, because tools end the process
+    /// that it names.
     pub(crate) fn writer(&self) -> String {
         self.fork_us.map_or_else(|| "without fork".to_owned(), |_| format!("by pid {}", self.process_id))
     }
@@ -159,8 +161,8 @@ pub struct SnapshotContext {
 pub struct AofHealth {
     /// The error of the last write. The write is retried.
     pub error: Option<String>,
-    /// The error of the last failed sync. After such an error nothing more is written to this file. The error stays until the
-    /// file is closed or another one is opened, even if a later sync succeeds.
+    /// The error of the last failed sync. After such an error nothing more is written to this file.
+    /// The error stays until the file is closed or another one is opened, even if a later sync succeeds.
     pub sync_error: Option<String>,
     /// Bytes that wait to be written.
     pub queued_bytes: u64,
@@ -247,7 +249,8 @@ pub struct RemoteRequest<'a> {
 pub struct RemoteFailure {
     /// Some requests had not been sent yet.
     pub was_writing: bool,
-    /// The server made no progress within the timeout. If this is false, the connection ended or the reply was invalid.
+    /// The server made no progress within the timeout.
+    /// If this is false, the connection ended or the reply was invalid.
     pub is_timeout: bool,
 }
 
@@ -273,7 +276,8 @@ pub trait SnapshotFile {
     /// A description of the failure.
     fn append(&mut self, bytes: &[u8]) -> Result<(), String>;
 
-    /// Completes the file: syncs it to the disk, and replaces the configured snapshot file with it. Returns its size in bytes.
+    /// Completes the file: syncs it to the disk, and replaces the configured snapshot file with it.
+    /// Returns its size in bytes.
     ///
     /// # Errors
     /// A description of the failure. The old snapshot file still exists.
@@ -305,13 +309,14 @@ pub trait Host: CoreHost {
     /// The file that stores snapshots from the primary.
     fn received_snapshot(&mut self) -> &mut dyn SnapshotFile;
 
-    /// The bytes that the allocator has given out, as in [`Process::stats`]. The node calls this function before every command, so
-    /// it must be fast.
+    /// The bytes that the allocator has given out, as in [`Process::stats`].
+    /// The node calls this function before every command, so it must be fast.
     fn used_memory_bytes(&mut self) -> u64 {
         self.process().stats().used_memory_bytes
     }
 
-    /// The form of [`Host::used_memory_bytes`] for data commands, which have no host. It gives 0 if nothing counts the bytes.
+    /// The form of [`Host::used_memory_bytes`] for data commands, which have no host.
+    /// It gives 0 if nothing counts the bytes.
     fn memory_counter(&self) -> fn() -> u64 {
         || 0
     }
@@ -337,7 +342,8 @@ pub trait Host: CoreHost {
 
 /// Snapshots in the configured file, and background snapshots.
 pub trait Snapshots {
-    /// Writes all keys to the configured snapshot file. The whole server waits. Returns the size of the file in bytes.
+    /// Writes all keys to the configured snapshot file. The whole server waits.
+    /// Returns the size of the file in bytes.
     ///
     /// # Errors
     /// A description of the failure. The old file still exists.
@@ -349,7 +355,8 @@ pub trait Snapshots {
     /// A description of the failure.
     fn save_as(&mut self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String>;
 
-    /// Reads the configured snapshot file, and passes its bytes to `take` in pieces. Stops when `take` returns true.
+    /// Reads the configured snapshot file, and passes its bytes to `take` in pieces.
+    /// Stops when `take` returns true.
     ///
     /// # Errors
     /// The file cannot be read, or the error of `take`.
@@ -384,8 +391,8 @@ pub trait Snapshots {
 
     fn backlog(&self) -> Backlog;
 
-    /// Chooses whether the bytes that a slow receiver does not take go into a temporary file. Otherwise the batches wait in
-    /// memory. Returns the number of bytes that wait in the file.
+    /// Chooses whether the bytes that a slow receiver does not take go into a temporary file.
+    /// Otherwise the batches wait in memory. Returns the number of bytes that wait in the file.
     ///
     /// # Errors
     /// The reason why this snapshot cannot use a file. It is reported once.
@@ -416,12 +423,13 @@ pub trait Snapshots {
 }
 
 pub trait AppendOnlyFiles {
-    /// Appends bytes to the append-only file that was opened last. With the policy `always`, the bytes are on the disk when the
-    /// function returns. With the other policies they can reach the disk later.
+    /// Appends bytes to the append-only file that was opened last. With the policy `always`, the bytes are on
+    /// the disk when the function returns. With the other policies they can reach the disk later.
     fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth;
 
-    /// Opens a file in `appenddirname` for appending. Creates it if necessary, and empties it if `is_new`. Before that, the
-    /// shell writes the rest of the previous file and syncs it. Returns the size of the new file in bytes.
+    /// Opens a file in `appenddirname` for appending. Creates it if necessary, and empties it if `is_new`.
+    /// Before that, the shell writes the rest of the previous file and syncs it. Returns the size of the new
+    /// file in bytes.
     ///
     /// # Errors
     /// A description of the failure. The previous file stays open.
@@ -430,7 +438,8 @@ pub trait AppendOnlyFiles {
     /// Syncs the append-only file to the disk and closes it.
     fn close(&mut self);
 
-    /// Writes all keys to a file in `appenddirname`. The whole server waits. Returns the size of the file in bytes.
+    /// Writes all keys to a file in `appenddirname`. The whole server waits.
+    /// Returns the size of the file in bytes.
     ///
     /// # Errors
     /// A description of the failure.
@@ -495,10 +504,12 @@ pub trait AppendOnlyFiles {
     /// A description of the failure. The file may not exist.
     fn changed_us(&mut self, name: &str) -> Result<u64, String>;
 
-    /// The first bytes of the configured snapshot file, with its auxiliary fields. Empty if the file cannot be read.
+    /// The first bytes of the configured snapshot file, with its auxiliary fields.
+    /// Empty if the file cannot be read.
     fn snapshot_start(&mut self) -> Vec<u8>;
 
-    /// Copies the configured snapshot file to `name` in `appenddirname`. Returns false if the snapshot file does not exist.
+    /// Copies the configured snapshot file to `name` in `appenddirname`.
+    /// Returns false if the snapshot file does not exist.
     ///
     /// # Errors
     /// A description of the failure.
@@ -526,8 +537,8 @@ pub trait ClusterBus {
     /// [`ClusterBus::wait`].
     fn begin_command(&mut self, command: ClusterCommand) -> u64;
 
-    /// Waits until the command is finished and saved, for a limited time. Returns earlier if the cluster state machine sends a
-    /// message that the node must handle first.
+    /// Waits until the command is finished and saved, for a limited time.
+    /// Returns earlier if the cluster state machine sends a message that the node must handle first.
     fn wait(&mut self, ticket: u64) -> ClusterAnswer;
 
     /// The next message of the cluster state machine, if one waits.
@@ -609,8 +620,8 @@ pub trait Configuration {
 
 /// Connections to other servers, for MIGRATE.
 pub trait Remote {
-    /// Whether [`Remote::open`] would wait for a name server. The shell then calls `Node::lookup_ended`, at the latest after
-    /// the timeout.
+    /// Whether [`Remote::open`] would wait for a name server.
+    /// The shell then calls `Node::lookup_ended`, at the latest after the timeout.
     fn is_looking_up(&mut self, host: &str, port: u16, timeout_ms: u64) -> bool;
 
     /// Returns all addresses of a name, or `None` while the name server is being asked. Never waits.
@@ -618,7 +629,8 @@ pub trait Remote {
         Some(host.parse().into_iter().collect())
     }
 
-    /// Connects to another server, or reuses the connection of an earlier exchange. Returns true if the connection is new.
+    /// Connects to another server, or reuses the connection of an earlier exchange.
+    /// Returns true if the connection is new.
     ///
     /// # Errors
     /// A description of the failure.
@@ -686,8 +698,8 @@ pub trait Process {
     /// Returns the empty pages to the system without the usual delay. They have this size.
     fn return_empty_pages(&mut self, _empty_bytes: u64) {}
 
-    /// The allocator, before blocks are moved. The pages that become empty return to the system later. `None` if the allocator
-    /// cannot tell which blocks should move.
+    /// The allocator, before blocks are moved. The pages that become empty return to the system later.
+    /// `None` if the allocator cannot tell which blocks should move.
     fn heap(&mut self) -> Option<&'static dyn Heap>;
 
     /// Runs a long read on another thread, and begins a turn afterwards.

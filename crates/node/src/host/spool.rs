@@ -11,8 +11,8 @@ pub trait Spool {
     /// Creates the file if necessary.
     fn order(&mut self, order: SpoolOrder);
 
-    /// The result of the oldest open order, if it is finished: the bytes of a read, no bytes for a write, or the reason of a
-    /// failure. Each new result begins a turn.
+    /// The result of the oldest open order, if it is finished: the bytes of a read, no bytes for a write, or
+    /// the reason of a failure. Each new result begins a turn.
     fn next_answer(&mut self) -> Option<Result<Vec<u8>, String>>;
 
     /// Deletes the file. The open orders get no answer.

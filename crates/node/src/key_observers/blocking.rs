@@ -10,10 +10,10 @@
 //!
 //! A command can also ask for a retry after some time. Its first key then counts as changed.
 //!
-//! Keys are processed in the order in which they changed. The clients of a key are served in the order in which they
-//! arrived. A client that finds nothing again keeps its position. A client that was served leaves the queue permanently. So
-//! the work always ends, even if served clients write to keys that other clients wait for. Clients are served between
-//! commands, and after a complete transaction.
+//! Keys are processed in the order in which they changed. The clients of a key are served in the order in
+//! which they arrived. A client that finds nothing again keeps its position. A client that was served leaves
+//! the queue permanently. So the work always ends, even if served clients write to keys that other clients
+//! wait for. Clients are served between commands, and after a complete transaction.
 
 use shoal_protocol::{Command, OwnedRequest, Request};
 use shoal_server_core::{Handle, Session};
@@ -115,8 +115,8 @@ impl Blocking {
         }
     }
 
-    /// The number of keys that clients wait for. The second number counts only the keys whose deletion also matters to a
-    /// client.
+    /// The number of keys that clients wait for. The second number counts only the keys whose deletion also
+    /// matters to a client.
     pub fn key_counts(&self) -> (usize, usize) {
         let queues = || self.queues.values().flat_map(BTreeMap::values);
         (queues().count(), queues().filter(|queue| queue.until_key_goes > 0).count())
@@ -250,7 +250,8 @@ impl Blocking {
         0..self.next_number
     }
 
-    /// The next client within `places` that a changed key can serve. Removes its place and the earlier ones from `places`.
+    /// The next client within `places` that a changed key can serve.
+    /// Removes its place and the earlier ones from `places`.
     pub fn next_to_serve(
         &self,
         keys: &Keyspace,

@@ -1,4 +1,5 @@
-//! Tests of clients that wait for keys: the order of service, the replies, and the effects that other clients see.
+//! Tests of clients that wait for keys: the order of service, the replies, and the effects that other clients
+//! see.
 
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::MachineMessage;

@@ -1,5 +1,5 @@
-//! The clients that want to know about changed keys. They watch keys, wait for them, or cache them. Others subscribe to
-//! keyspace events.
+//! The clients that want to know about changed keys. They watch keys, wait for them, or cache them.
+//! Others subscribe to keyspace events.
 
 mod blocking;
 mod keyspace_events;

@@ -5,7 +5,8 @@
 //!                                                                                        └─ OBSERVE without keys: it ends
 //! ```
 //!
-//! Remote waiters take nothing themselves. The node of a woken waiter takes the element in a transaction, and the next one is woken after that.
+//! Remote waiters take nothing themselves. The node of a woken waiter takes the element in a transaction, and
+//! the next one is woken after that.
 
 use super::Audience;
 use shoal_server_core::Handle;
@@ -183,8 +184,8 @@ impl RemoteWaiters {
         }
     }
 
-    /// A connection has not used its reservation. Its node may have failed, or may wait for a failed one. The same is probable
-    /// for the next ones, so all that wait for this key look at it now, and wait again.
+    /// A connection has not used its reservation. Its node may have failed, or may wait for a failed one.
+    /// The same is probable for the next ones, so all that wait for this key look at it now, and wait again.
     pub fn give_up(&mut self, audience: &mut Audience<'_>, connection: Handle) {
         let place = self.by_connection.get(&connection).and_then(|waiter| waiter.reserved.as_ref());
         let queue = place.and_then(|place| self.by_key.get(place));

@@ -1,7 +1,7 @@
 //! The keys that clients watch.
 //!
-//! FLUSHALL, FLUSHDB and SWAPDB follow the rules of Redis 7.2. They break a watch only if its key exists before or after the
-//! command. The deletion of a key that had already expired at WATCH breaks no watch.
+//! FLUSHALL, FLUSHDB and SWAPDB follow the rules of Redis 7.2. They break a watch only if its key exists
+//! before or after the command. The deletion of a key that had already expired at WATCH breaks no watch.
 
 use super::Audience;
 use shoal_protocol::number::parse_i64;
@@ -32,7 +32,8 @@ pub(crate) struct WatchChange {
 enum Consequence {
     /// The key has changed.
     Broken,
-    /// The key had already expired at WATCH and no longer exists. If the key is created again, this counts as a change.
+    /// The key had already expired at WATCH and no longer exists.
+    /// If the key is created again, this counts as a change.
     Gone,
     /// The key did not exist. Now it exists but has expired, so this is not a change.
     Expired,
@@ -75,8 +76,8 @@ impl Watchers {
         session.watches.is_broken = false;
     }
 
-    /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already expired at WATCH does not
-    /// count as a change. A later change of this key counts.
+    /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already
+    /// expired at WATCH does not count as a change. A later change of this key counts.
     pub fn touch(&self, audience: &mut Audience<'_>, place: &(usize, Vec<u8>)) {
         let Some(clients) = self.keys.get(place) else { return };
         let exists = audience.dataset.keys().database(place.0).find(&place.1).is_some();
@@ -101,7 +102,8 @@ impl Watchers {
         }
     }
 
-    /// Calculates the effect on watches before databases are emptied. Each has the database that replaces it, if there is one.
+    /// Calculates the effect on watches before databases are emptied.
+    /// Each has the database that replaces it, if there is one.
     pub fn foresee(
         &self,
         audience: &mut Audience<'_>,
@@ -138,7 +140,8 @@ impl Watchers {
     }
 }
 
-/// The databases that a command will empty if it succeeds. Each has the database that replaces it, if there is one.
+/// The databases that a command will empty if it succeeds.
+/// Each has the database that replaces it, if there is one.
 pub(crate) fn databases_to_be_emptied(
     count: usize,
     session: &Session,

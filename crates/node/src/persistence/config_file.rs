@@ -13,8 +13,8 @@ impl ConfigFile {
         Self { saved_users: core.users.lines().collect() }
     }
 
-    /// Writes the active configuration to its file. With `all`, the file also contains the directives that have their default
-    /// values.
+    /// Writes the active configuration to its file.
+    /// With `all`, the file also contains the directives that have their default values.
     ///
     /// # Errors
     /// A description of the failure. The file is unchanged.

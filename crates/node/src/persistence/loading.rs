@@ -1,7 +1,8 @@
 //! Loads a snapshot or an append-only file at start-up.
 //!
-//! The shell passes the files to the node in pieces, and serves clients between the pieces. Until the end, clients can only
-//! run the few commands that need no data. Orders of the cluster state machine about data or the role wait until then.
+//! The shell passes the files to the node in pieces, and serves clients between the pieces. Until the end,
+//! clients can only run the few commands that need no data. Orders of the cluster state machine about data or
+//! the role wait until then.
 
 use super::aof::{Aof, AofLoad};
 use super::saves::Saves;
@@ -54,7 +55,8 @@ impl LoadProgress {
     }
 }
 
-/// The position in the replication stream that the loaded files state, with the keys that had expired and were left out.
+/// The position in the replication stream that the loaded files state, with the keys that had expired and
+/// were left out.
 pub(crate) type Restored = Option<(ReplicationPlace, Vec<(usize, Box<[u8]>)>)>;
 
 impl StartupLoad {
@@ -118,8 +120,8 @@ impl StartupLoad {
                 below.keep_beside_keys(loaded, false);
                 below.stream_mut().take_lineage(loaded);
                 log_summary(below, loaded);
-                // Replicas still have the expired keys that were not loaded. If the names of these keys are unknown, the replicas
-                // need a full synchronisation.
+                // Replicas still have the expired keys that were not loaded.
+                // If the names of these keys are unknown, the replicas need a full synchronisation.
                 let place = if loaded.has_all_expired_names() { loaded.replication() } else { None };
                 if place.is_none()
                     && let Some(ended) = loaded.replication()
@@ -136,8 +138,8 @@ impl StartupLoad {
     }
 }
 
-/// Loads the snapshot file into the existing keyspace. With `replace`, loaded keys replace existing keys. Otherwise an
-/// existing key is an error.
+/// Loads the snapshot file into the existing keyspace. With `replace`, loaded keys replace existing keys.
+/// Otherwise an existing key is an error.
 ///
 /// # Errors
 /// A description of the failure. Keys that were loaded before the failure stay.
@@ -160,7 +162,8 @@ pub(crate) fn load_again(below: &mut Below<'_>, replace: bool) -> Result<(), Str
 }
 
 fn load_options(base: &Base, now: Now) -> LoadOptions {
-    // A cluster node does not know yet whether it is a replica, so it loads expired keys too. A primary deletes them soon.
+    // A cluster node does not know yet whether it is a replica, so it loads expired keys too.
+    // A primary deletes them soon.
     let drop_expired = !base.is_replica() && !base.is_cluster();
     LoadOptions {
         drop_expired,

@@ -47,7 +47,8 @@ impl Persistence {
         self.check_disk(config).is_ok()
     }
 
-    /// Returns an error if the last snapshot or the last write to the append-only file failed, and writes are refused.
+    /// Returns an error if the last snapshot or the last write to the append-only file failed, and writes are
+    /// refused.
     pub fn check_disk(&self, config: &Config) -> Result<(), ErrorReply> {
         if self.saves.has_failed() && config.stop_writes_on_bgsave_error && !config.save.0.is_empty() {
             return Err(errors::BACKGROUND_SAVE_FAILED);
@@ -58,8 +59,8 @@ impl Persistence {
         }
     }
 
-    /// Saves the data in a file that no later snapshot replaces, and returns its name. The whole server waits. If the newest
-    /// such file has this `tag`, it has these data already.
+    /// Saves the data in a file that no later snapshot replaces, and returns its name.
+    /// The whole server waits. If the newest such file has this `tag`, it has these data already.
     ///
     /// # Errors
     /// A description of the failure.
@@ -78,7 +79,8 @@ impl Persistence {
         self.set_aside.keep(below, &saved, reason)
     }
 
-    /// Like [`Persistence::set_aside`], but saves only the keys of these slots, and leaves the snapshot file as it is.
+    /// Like [`Persistence::set_aside`], but saves only the keys of these slots, and leaves the snapshot file
+    /// as it is.
     ///
     /// # Errors
     /// A description of the failure.
@@ -109,8 +111,8 @@ impl Persistence {
         self.saves.save_now(below, &self.aof)
     }
 
-    /// Empties the snapshot file after FLUSHALL, if there are save points. Otherwise the deleted data would return after a
-    /// crash.
+    /// Empties the snapshot file after FLUSHALL, if there are save points.
+    /// Otherwise the deleted data would return after a crash.
     pub fn save_emptiness(&mut self, below: &mut Below<'_>) {
         if below.snapshots().is_saving() {
             below.cancel_snapshot();

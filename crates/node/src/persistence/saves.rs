@@ -1,4 +1,5 @@
-//! Snapshots of the dataset: save points, the results of earlier snapshots, and the refusal of writes after a failure.
+//! Snapshots of the dataset: save points, the results of earlier snapshots, and the refusal of writes after a
+//! failure.
 
 use super::aof::Aof;
 use super::{seconds, status};
@@ -13,8 +14,8 @@ const RETRY_AFTER_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Saves {
-    /// The time of the last successful snapshot, in seconds since 1970. Before the first one, this is the start time of the
-    /// node.
+    /// The time of the last successful snapshot, in seconds since 1970.
+    /// Before the first one, this is the start time of the node.
     last_save_unix_s: u64,
     /// The same time on the monotonic clock.
     last_save_at: Monotonic,
@@ -166,8 +167,8 @@ impl Saves {
         }
     }
 
-    /// Removes the snapshot file that was written only for replicas. No replica may need it any more. The node does this only
-    /// with `rdb-del-sync-files`, and only if persistence is off.
+    /// Removes the snapshot file that was written only for replicas. No replica may need it any more.
+    /// The node does this only with `rdb-del-sync-files`, and only if persistence is off.
     pub fn remove_sync_file(&mut self, below: &mut Below<'_>, aof: &Aof) {
         if !self.is_file_for_replicas
             || !below.config().rdb_del_sync_files

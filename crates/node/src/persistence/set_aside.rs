@@ -1,9 +1,10 @@
-//! The files in which a server sets its data aside before it replaces them without proof. Replicas and the destinations of
-//! copies do that, and so does a primary whose slots have left without their keys.
+//! The files in which a server sets its data aside before it replaces them without proof. Replicas and the
+//! destinations of copies do that, and so does a primary whose slots have left without their keys.
 //!
-//! The newest file is always `dump.rdb.before-sync`. A primary can lose its data several times in a row, and only the first file
-//! then has the whole dataset. So earlier files stay under other names, and if there are too many, the smallest one gives way.
-//! The index `dump.rdb.set-aside` has a line for each file, so that INFO can give the reasons after a restart too.
+//! The newest file is always `dump.rdb.before-sync`. A primary can lose its data several times in a row, and
+//! only the first file then has the whole dataset. So earlier files stay under other names, and if there are
+//! too many, the smallest one gives way. The index `dump.rdb.set-aside` has a line for each file, so that
+//! INFO can give the reasons after a restart too.
 
 use crate::base::Below;
 use shoal_server_core::info::{Lines, one_line};

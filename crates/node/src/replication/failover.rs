@@ -6,8 +6,8 @@
 //!     └─ time is up, ABORT ─▶ over: a primary as before      └─ refused, ABORT ─▶ over: a primary again
 //! ```
 //!
-//! Writes are paused during the whole failover. In the phase `InProgress` this node is already a replica, so there are never
-//! two primaries.
+//! Writes are paused during the whole failover. In the phase `InProgress` this node is already a replica, so
+//! there are never two primaries.
 
 use super::primary::{Primary, Replica};
 use crate::base::{Base, Below, PauseKind, PauseReason};
@@ -100,8 +100,8 @@ impl Failover {
             .map_or_else(|| "any replica".to_owned(), |(address, port)| format!("{address}:{port}"))
     }
 
-    /// Ends the wait if a replica has caught up, or if the timeout has expired. Returns the server to follow, or the reason to
-    /// abort.
+    /// Ends the wait if a replica has caught up, or if the timeout has expired.
+    /// Returns the server to follow, or the reason to abort.
     pub fn advance(
         &mut self,
         below: &mut Below<'_>,
@@ -126,7 +126,8 @@ impl Failover {
         self.target.clone().map(Ok)
     }
 
-    /// The replicas that may take over, with their addresses. If the user has named a target, only the target counts.
+    /// The replicas that may take over, with their addresses.
+    /// If the user has named a target, only the target counts.
     fn candidates<'a>(
         &'a self,
         base: &'a Base,

@@ -111,7 +111,8 @@ impl Replication {
         quorum.open(below, &mut wiring)
     }
 
-    /// Begins or ends the promise after a change of `durability`. In a transaction, that waits for the end of the turn.
+    /// Begins or ends the promise after a change of `durability`.
+    /// In a transaction, that waits for the end of the turn.
     pub fn follow_durability(&mut self, below: &mut Below<'_>, aof: &mut Aof) {
         if !below.changes().is_collecting() {
             let (quorum, mut wiring) = self.wiring(aof);
@@ -131,8 +132,8 @@ impl Replication {
         }
     }
 
-    /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with `async`.
-    /// `heirs` is the number of replicas that could be elected. Some of them may be disconnected.
+    /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with
+    /// `async`. `heirs` is the number of replicas that could be elected. Some of them may be disconnected.
     pub fn has_spread(&self, offset: u64, heirs: usize) -> bool {
         let replicas = &self.primary.replicas;
         let confirmed = self
@@ -152,7 +153,8 @@ impl Replication {
             && self.connection().is_some_and(PrimaryConnection::has_piece_to_load)
     }
 
-    /// The reason why this node cannot serve its stream now. A voter serves it without a link, because its candidate may need it.
+    /// The reason why this node cannot serve its stream now.
+    /// A voter serves it without a link, because its candidate may need it.
     pub fn refusal_to_synchronise(&self, base: &Base) -> Option<&'static str> {
         let is_voting = matches!(self.quorum.notice(), Some(Notice::Candidate(_)))
             && base.stream().known_offset().is_some();
@@ -196,7 +198,8 @@ impl Replication {
         !config.replica_serve_stale_data && !self.is_link_up()
     }
 
-    /// Whether this was a durable primary, and has not reached its successor yet. Its clients may not know that.
+    /// Whether this was a durable primary, and has not reached its successor yet.
+    /// Its clients may not know that.
     pub fn has_replaced_data(&self) -> bool {
         self.quorum.was_replaced()
             && self
@@ -229,7 +232,8 @@ impl Replication {
         base.dataset().destination.check_write(session)
     }
 
-    /// The error that sends a client to the primary, if this is a replica outside a cluster and the client follows such errors.
+    /// The error that sends a client to the primary, if this is a replica outside a cluster and the client
+    /// follows such errors.
     pub fn redirection(&self, base: &Base, session: &Session) -> Option<ErrorReply> {
         let replica_link = self.followed()?;
         if !session.choices.follows_redirects || base.is_cluster() {
@@ -250,7 +254,8 @@ impl Replication {
         self.connection().is_some_and(|connection| connection.holds(handle))
     }
 
-    /// Accepts the connection that [`Action::ConnectPrimary`] asked for. Returns `None` if the node has given up this attempt.
+    /// Accepts the connection that [`Action::ConnectPrimary`] asked for.
+    /// Returns `None` if the node has given up this attempt.
     pub fn primary_connected(
         &mut self,
         below: &mut Below<'_>,
@@ -261,7 +266,8 @@ impl Replication {
         self.replica_link.as_mut()?.connected(below, &mut self.guard, ticket, identity, is_failover)
     }
 
-    /// Handles a failed connection that [`Action::ConnectPrimary`] asked for. `reason` is the error text of the system.
+    /// Handles a failed connection that [`Action::ConnectPrimary`] asked for.
+    /// `reason` is the error text of the system.
     pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.connection.give_up(ticket)) {
             self.guard.record_unreachable();
@@ -269,7 +275,8 @@ impl Replication {
         }
     }
 
-    /// Handles bytes from a connection to the primary. The caller applies the commands of the stream afterwards.
+    /// Handles bytes from a connection to the primary.
+    /// The caller applies the commands of the stream afterwards.
     pub fn primary_input(
         &mut self,
         below: &mut Below<'_>,
@@ -301,7 +308,8 @@ impl Replication {
         }
     }
 
-    /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
+    /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered
+    /// meanwhile.
     pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         if let Some(replica_link) = self.replica_link.as_mut()
             && !below.is_script_running()
@@ -322,8 +330,8 @@ impl Replication {
         }
     }
 
-    /// Runs the tasks that are due. Once a second, the node checks timeouts, sends keep-alives and acknowledgements, and starts
-    /// due snapshots.
+    /// Runs the tasks that are due. Once a second, the node checks timeouts, sends keep-alives and
+    /// acknowledgements, and starts due snapshots.
     pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.waits.expire(below, &self.primary, &persistence.aof);
         self.advance_failover(below);
@@ -360,7 +368,8 @@ impl Replication {
         expired.iter().for_each(|(database, key)| below.changes_mut().add_own(*database, [word, key]));
     }
 
-    /// Follows a primary, as the cluster state machine has ordered. Does nothing if this node follows it already.
+    /// Follows a primary, as the cluster state machine has ordered.
+    /// Does nothing if this node follows it already.
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);
         self.guard.expect_node(node);
@@ -376,8 +385,8 @@ impl Replication {
         }
     }
 
-    /// Handles REPLICAOF with an address. `caller` is the name of the client. Returns `None` for a new primary. For the present
-    /// one, returns whether this ends a refusal or a pause.
+    /// Handles REPLICAOF with an address. `caller` is the name of the client.
+    /// Returns `None` for a new primary. For the present one, returns whether this ends a refusal or a pause.
     pub fn follow_by_user(
         &mut self,
         below: &mut Below<'_>,
@@ -419,8 +428,8 @@ impl Replication {
         let started_at = below.core().started_at.monotonic;
         let connection = self.connection();
         let standing = connection.map(PrimaryConnection::standing);
-        // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
-        // an election.
+        // During a full synchronisation, the node has no usable dataset.
+        // With offset 0, it receives no clients and cannot win an election.
         let is_filling = connection.is_some_and(PrimaryConnection::is_synchronising);
         let never_up = PrimaryLink::Down { since_ms: now.ms_since(started_at) };
         NodeStatus {
@@ -524,7 +533,8 @@ impl Replication {
         }
     }
 
-    /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
+    /// Follows a primary, or switches to another one.
+    /// Waiting clients get an error, and their connections are closed.
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
         let was_primary = !self.is_replica();
         let has_replicas = self.primary.replicas.readers().next().is_some();

@@ -1,7 +1,7 @@
 //! Keeps new kinds of data out of a shard while one of its nodes runs an older release of Shoal.
 //!
-//! Such a node could neither follow the stream nor load a snapshot. A durable shard would lose its majority, and any other shard
-//! would fail over to old data.
+//! Such a node could neither follow the stream nor load a snapshot.
+//! A durable shard would lose its majority, and any other shard would fail over to old data.
 //!
 //! | evidence | counts until |
 //! |---|---|
@@ -38,7 +38,8 @@ impl Outdated {
 
     /// Refuses a request that could store a type or an index that another node cannot hold.
     ///
-    /// Data that have such a type already exclude the older nodes. So a late old replica stops no write of its shard.
+    /// Data that have such a type already exclude the older nodes.
+    /// So a late old replica stops no write of its shard.
     #[inline]
     pub fn check(&self, base: &Base, command: &Command, request: &Request<'_>) -> Outcome {
         if self.is_empty() || !command.flags.contains(Flags::WRITE) || base.is_replica() {
@@ -59,7 +60,8 @@ impl Outdated {
         Ok(())
     }
 
-    /// Refuses to make this shard the destination of `shoal copy`. An older node would forget that after a failover.
+    /// Refuses to make this shard the destination of `shoal copy`.
+    /// An older node would forget that after a failover.
     pub fn check_copy(&self) -> Outcome {
         self.in_shard.as_ref().map_or(Ok(()), |node| Err(refusal(node, "the state of a copy")))
     }

@@ -29,7 +29,8 @@ pub(crate) struct Wait {
     pub aof: Option<AofWait>,
 }
 
-/// The condition of WAITAOF for the local append-only file. With WAITAOF, replicas must also have the writes on disk.
+/// The condition of WAITAOF for the local append-only file.
+/// With WAITAOF, replicas must also have the writes on disk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AofWait {
     /// The position in the local append-only file that must be on disk.
@@ -48,7 +49,8 @@ pub(crate) struct WaitProgress {
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     waits: Vec<Wait>,
-    /// The earliest deadline in `waits`, or an earlier time. So the event loop need not check all clients in each turn.
+    /// The earliest deadline in `waits`, or an earlier time.
+    /// So the event loop need not check all clients in each turn.
     next_deadline: Option<Monotonic>,
 }
 
@@ -125,8 +127,8 @@ impl Waits {
         }
     }
 
-    /// Ends the wait of one client with an error, or in the same way as a timeout. Returns false if the client does not wait
-    /// for replicas.
+    /// Ends the wait of one client with an error, or in the same way as a timeout.
+    /// Returns false if the client does not wait for replicas.
     pub fn end(
         &mut self,
         base: &mut Base,

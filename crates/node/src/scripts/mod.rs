@@ -7,8 +7,8 @@
 //!                                     └────────── drive ◀──────────┘
 //! ```
 //!
-//! Scripts from the primary, from a file or from another node of the cluster are never suspended, because the next commands
-//! depend on them. `commands/running.rs` drives a script.
+//! Scripts from the primary, from a file or from another node of the cluster are never suspended, because the
+//! next commands depend on them. `commands/running.rs` drives a script.
 
 mod rules;
 #[cfg(test)]
@@ -178,7 +178,8 @@ impl Scripts {
         }
     }
 
-    /// Handles the end of a connection. A script of this client continues, because it may have changed data already.
+    /// Handles the end of a connection. A script of this client continues, because it may have changed data
+    /// already.
     pub fn forget_client(&mut self, handle: Handle) {
         if let Some(suspended) = self.suspended.as_mut().filter(|script| script.run.caller == handle) {
             suspended.run.caller = NOBODY;

@@ -1,5 +1,5 @@
-//! Checks whether a script, and each command in it, may run. The order of the checks and the error texts are those of Redis
-//! 7.2.
+//! Checks whether a script, and each command in it, may run.
+//! The order of the checks and the error texts are those of Redis 7.2.
 
 use super::Scripts;
 use crate::base::{Base, Below, Verdict};
@@ -43,7 +43,8 @@ pub(crate) struct Rules {
     first_slot: Option<u16>,
     /// Its declared keys, if ASK has led it to this node.
     arrived_keys: Option<BTreeSet<Vec<u8>>>,
-    /// The script has run a write command. From then on, the state of the server no longer prevents its commands.
+    /// The script has run a write command. From then on, the state of the server no longer prevents its
+    /// commands.
     has_written: bool,
     may_call_all: bool,
     /// The line of the caller for the log of refused requests. It is empty if the caller has all rights.
@@ -116,13 +117,15 @@ impl Rules {
         self.uses_fast_path = is_allowed;
     }
 
-    /// Whether this command can use the fast path. One that cannot may change its conditions for all later ones.
+    /// Whether this command can use the fast path.
+    /// One that cannot may change its conditions for all later ones.
     pub fn keeps_fast_path(&mut self, command: &Command) -> bool {
         self.uses_fast_path &= may_use_fast_path(command);
         self.uses_fast_path
     }
 
-    /// Checks whether the script may run a command. `session` belongs to the script and has the user of the caller.
+    /// Checks whether the script may run a command.
+    /// `session` belongs to the script and has the user of the caller.
     pub fn check(
         &mut self,
         base: &mut Base,
@@ -222,7 +225,8 @@ impl Rules {
     }
 }
 
-/// The slots for which a command of a script would have to wait. The script has waited only for its declared keys.
+/// The slots for which a command of a script would have to wait.
+/// The script has waited only for its declared keys.
 fn awaited_slots(base: &Base, now: Now, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
     let command = keys.command;
     let dataset = base.dataset();

@@ -1,5 +1,5 @@
-//! The running background snapshot. It serves the snapshot file, the append-only file, replicas or a slot migration. Only one
-//! can run at a time.
+//! The running background snapshot. It serves the snapshot file, the append-only file, replicas or a slot
+//! migration. Only one can run at a time.
 
 mod walk;
 

@@ -16,7 +16,8 @@ fn one_child_runs_and_freezes_the_pages_until_its_end() {
     assert!(!below.keys().frozen_pages && below.end_snapshot().is_none());
 }
 
-/// A node whose snapshot has begun, and whose thread writes nothing. It has 40 strings of 1 MB and a large list.
+/// A node whose snapshot has begun, and whose thread writes nothing.
+/// It has 40 strings of 1 MB and a large list.
 fn stalled(target: SnapshotTarget) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.run("DEBUG POPULATE 40 key 1000000");

@@ -1,13 +1,14 @@
 //! Paces a snapshot without fork. The walk stays a little ahead of the thread that writes.
 //!
-//! The old values of changed keys go to the thread at once, and the walk pauses until they are written. `base/budget.rs` limits
-//! their memory.
+//! The old values of changed keys go to the thread at once, and the walk pauses until they are written.
+//! `base/budget.rs` limits their memory.
 
 use crate::dataset::Dataset;
 use crate::host::{Backlog, Host, SnapshotContext};
 use shoal_state_machine::Monotonic;
 
-/// The walk stops while the work of the thread exceeds this share of the used memory (1/100), within these bounds.
+/// The walk stops while the work of the thread exceeds this share of the used memory (1/100), within these
+/// bounds.
 const AHEAD_SHARE: u64 = 100;
 const AHEAD_MIN_BYTES: u64 = 512 * 1024;
 const AHEAD_MAX_BYTES: u64 = 4 * 1024 * 1024;

@@ -66,8 +66,8 @@ pub struct TestHost {
     pub cluster_result: CommandResult,
     /// The messages to the cluster state machine.
     pub cluster_messages: Vec<NodeMessage>,
-    /// The prepared results of MIGRATE's exchanges, in order: replies, or an error for the connection. When the list is empty,
-    /// every reply is `+OK`.
+    /// The prepared results of MIGRATE's exchanges, in order: replies, or an error for the connection.
+    /// When the list is empty, every reply is `+OK`.
     pub exchanges: VecDeque<Result<RemoteReplies, String>>,
     /// The names for which MIGRATE must wait.
     pub slow_names: Vec<String>,

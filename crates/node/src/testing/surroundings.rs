@@ -120,7 +120,8 @@ impl Surroundings<'_> {
         }
     }
 
-    /// Updates the used memory from the size of the keys and the data of clients, if the test has set `base_memory_bytes`.
+    /// Updates the used memory from the size of the keys and the data of clients, if the test has set
+    /// `base_memory_bytes`.
     pub fn measure_memory(&mut self, node: &Node) {
         if let Some(base_bytes) = self.base_memory_bytes {
             let mut key_bytes = 0;

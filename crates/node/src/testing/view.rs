@@ -5,8 +5,8 @@ use shoal_cluster::{ClusterView, NodeFlags, NodeId, SlotSet};
 use shoal_state_machine::Monotonic;
 use std::sync::Arc;
 
-/// The view of a healthy cluster of primaries, as the first node has it. The nodes use 127.0.0.1 and the ports from 7000.
-/// The id of a node is the last digit of its number, repeated 40 times.
+/// The view of a healthy cluster of primaries, as the first node has it. The nodes use 127.0.0.1 and the
+/// ports from 7000. The id of a node is the last digit of its number, repeated 40 times.
 ///
 /// # Panics
 /// Never, because the ids are valid.

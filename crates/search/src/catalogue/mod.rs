@@ -1,4 +1,5 @@
-//! The indexes, aliases, synonyms and dictionaries of a database, as records. The order in which records arrive does not matter.
+//! The indexes, aliases, synonyms and dictionaries of a database, as records.
+//! The order in which records arrive does not matter.
 
 mod changes;
 mod lists;

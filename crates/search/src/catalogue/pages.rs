@@ -1,6 +1,7 @@
 //! Compares catalogues page by page, so that a large dictionary stalls no node.
 //!
-//! The pages begin with the indexes, and each kind with its newest record. They end when the digests show that the rest is equal.
+//! The pages begin with the indexes, and each kind with its newest record.
+//! They end when the digests show that the rest is equal.
 
 use super::{Catalogue, hash_of};
 use shoal_formats::catalogue::{Kind, Record};
@@ -81,7 +82,8 @@ impl<N: Ord + Copy> Merger<N> {
         self.after.as_ref().map(|place| &*place.2)
     }
 
-    /// Takes the next page of each node, or `None` if the node has the common digest. Returns the records that the nodes lack.
+    /// Takes the next page of each node, or `None` if the node has the common digest.
+    /// Returns the records that the nodes lack.
     pub fn take(
         &mut self,
         pages: Vec<(N, Option<Page>)>,

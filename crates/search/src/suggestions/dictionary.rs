@@ -1,6 +1,7 @@
 //! A sorted list of suggestions, in pages that clones share.
 //!
-//! The order is by the folded text first, so all suggestions with one prefix are neighbours. No page is empty.
+//! The order is by the folded text first, so all suggestions with one prefix are neighbours.
+//! No page is empty.
 
 use shoal_protocol::size_class;
 use shoal_store::mover::{Mover, Next};
@@ -104,7 +105,8 @@ impl Dictionary {
         (self.at(position)?.text() == text).then_some(position)
     }
 
-    /// Adds or replaces a suggestion. With `increments`, the scores add up, and only a new payload replaces the old one.
+    /// Adds or replaces a suggestion. With `increments`, the scores add up, and only a new payload replaces
+    /// the old one.
     pub fn add(&mut self, mut new: Suggestion, increments: bool) {
         let Position { page, index } = self.seek(|other| other.order() < new.order());
         if self.pages.is_empty() {

@@ -1,4 +1,5 @@
-//! Dictionaries that complete a prefix, and the commands `FT.SUG*`. A dictionary is a key, and needs no index.
+//! Dictionaries that complete a prefix, and the commands `FT.SUG*`.
+//! A dictionary is a key, and needs no index.
 //!
 //! The scores and the stored form follow the replies of RediSearch 1.2.
 
@@ -26,7 +27,8 @@ const TOO_LONG: ErrorReply = ErrorReply::new("ERR A suggestion or a prefix can h
 const BAD_SCORE: ErrorReply = ErrorReply::new("ERR invalid score");
 const BAD_MAX: ErrorReply = ErrorReply::new("ERR MAX must be a positive integer");
 
-/// `FT.SUGADD key string score [INCR] [PAYLOAD payload]`. As in Redis, an empty string or a score of 0 changes nothing.
+/// `FT.SUGADD key string score [INCR] [PAYLOAD payload]`.
+/// As in Redis, an empty string or a score of 0 changes nothing.
 pub fn ft_sugadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let text = take_text(&mut arguments)?;

@@ -1,6 +1,7 @@
 //! Finds the best suggestions for a prefix.
 //!
-//! A fuzzy search visits the dictionary in order. After a mismatch, it skips all suggestions with the same wrong beginning.
+//! A fuzzy search visits the dictionary in order.
+//! After a mismatch, it skips all suggestions with the same wrong beginning.
 
 use super::dictionary::{Dictionary, Position, Suggestion, fold};
 
@@ -29,7 +30,8 @@ pub(super) struct Query<'a> {
 type Results<'d> = Vec<(f32, &'d Suggestion)>;
 
 impl Query<'_> {
-    /// Returns the results with their scores, the best first. Returns `None` after the effort of `effort_max` visits.
+    /// Returns the results with their scores, the best first.
+    /// Returns `None` after the effort of `effort_max` visits.
     pub fn best<'d>(&self, dictionary: &'d Dictionary, effort_max: usize) -> Option<Results<'d>> {
         let prefix = fold(self.prefix);
         let mut position = match self.is_fuzzy {
@@ -88,8 +90,8 @@ impl Query<'_> {
     }
 }
 
-/// Returns `None` if `text` begins with `prefix` after at most one edit. Otherwise returns the number of its first bytes that
-/// exclude a match. The number exceeds the length if a longer text can still match.
+/// Returns `None` if `text` begins with `prefix` after at most one edit. Otherwise returns the number of its
+/// first bytes that exclude a match. The number exceeds the length if a longer text can still match.
 fn mismatch_bytes(text: &str, prefix: &str) -> Option<usize> {
     let equal = text.chars().zip(prefix.chars()).take_while(|(one, other)| one == other);
     let equal_bytes: usize = equal.map(|(character, _)| character.len_utf8()).sum();

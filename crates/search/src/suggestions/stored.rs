@@ -15,7 +15,8 @@ use shoal_store::snapshot::BadValue;
 pub static TYPE: ModuleType =
     ModuleType { name: "trietype0", version: 1, readable_versions: &[1, COUNTS_SINCE], load };
 
-/// This version can have a count of documents in each entry, by the description of RediSearch's pull request 8142.
+/// This version can have a count of documents in each entry, by the description of RediSearch's pull
+/// request 8142.
 const COUNTS_SINCE: u16 = 2;
 
 const BAD_SUGGESTION: BadValue = BadValue::Malformed("a suggestion has an invalid text, score or payload");

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A *part* is a piece of the question that one request can answer, such as some slots or one node. The
-//! question is answered when no part is missing or asked. The caller sends the requests and joins the answers.
+//! question is answered when no part is missing or asked.
+//! The caller sends the requests and joins the answers.
 
 #[cfg(test)]
 mod tests;
@@ -178,7 +179,8 @@ impl<P> Gather<P> {
 }
 
 impl Retries {
-    /// Returns true if an attempt must begin now. The pause is half of the time for which attempts have failed.
+    /// Returns true if an attempt must begin now.
+    /// The pause is half of the time for which attempts have failed.
     ///
     /// # Errors
     /// That time is longer than `patience_ms`.

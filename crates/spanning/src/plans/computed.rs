@@ -1,4 +1,5 @@
-//! Commands that combine values, such as SINTERSTORE. They run at the node with the most data, on the keys of one message.
+//! Commands that combine values, such as SINTERSTORE.
+//! They run at the node with the most data, on the keys of one message.
 //!
 //! ```text
 //!  sizes ─▶ DUMP at the other nodes ─▶ RESTORE, the command, DUMP of its results ─▶ RESTORE at their nodes

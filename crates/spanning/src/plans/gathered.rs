@@ -1,5 +1,5 @@
-//! Commands that need the whole values of small keys, or keys that they do not name. The coordinator fetches them, runs the usual handler on its
-//! [`super::Scratch`], and stores the keys that have changed.
+//! Commands that need the whole values of small keys, or keys that they do not name. The coordinator fetches
+//! them, runs the usual handler on its [`super::Scratch`], and stores the keys that have changed.
 
 use super::{Plan, PlanRun, Planned, Scratch, Stop, check, integer, narrowing};
 use crate::attempt::Call;
@@ -26,7 +26,8 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let step = page.as_ref().map_or(&plan.step, |[_, sort]| sort);
     fetch_values(plan_run, &wanted)?;
     known.append(&mut wanted);
-    // Only the patterns of SORT lead to a second round. Each round adds keys, and the patterns name a limited number.
+    // Only the patterns of SORT lead to a second round.
+    // Each round adds keys, and the patterns name a limited number.
     loop {
         fetch_for_patterns(plan_run, &wanted)?;
         known.append(&mut wanted);

@@ -1,7 +1,7 @@
 //! Turns a command into calls on single slots, and their replies into its reply.
 //!
-//! A plan is an ordinary function that asks for one round of calls after another. [`Plan::next`] runs it from its beginning,
-//! with the replies so far. It stops at the first round that has none.
+//! A plan is an ordinary function that asks for one round of calls after another. [`Plan::next`] runs it from
+//! its beginning, with the replies so far. It stops at the first round that has none.
 
 mod computed;
 mod gathered;
@@ -123,7 +123,8 @@ pub fn uses_all_keys(command: &Command) -> bool {
     matches!(command.targets, Targets::Database(_) | Targets::Cursor) || uses_indexes(command)
 }
 
-/// Whether a command needs the search indexes of all shards. The node plans its rounds instead of [`Plan::next`].
+/// Whether a command needs the search indexes of all shards.
+/// The node plans its rounds instead of [`Plan::next`].
 pub fn uses_indexes(command: &Command) -> bool {
     command.has(Properties::INDEXED) && command.parent.is_none()
 }
@@ -235,7 +236,8 @@ impl Plan {
         self.reply.is_some()
     }
 
-    /// The memory of the values that the next calls handle as a whole. The nodes may be busy with them for long.
+    /// The memory of the values that the next calls handle as a whole.
+    /// The nodes may be busy with them for long.
     pub fn moved_bytes(&self) -> u64 {
         self.moved_bytes
     }
@@ -340,8 +342,8 @@ impl<'a> PlanRun<'a, '_> {
         }
     }
 
-    /// Asks the shards that will get values of modules for a command of modules. An earlier release refuses it, and so ends the
-    /// transaction. It would ignore the failure of RESTORE.
+    /// Asks the shards that will get values of modules for a command of modules.
+    /// An earlier release refuses it, and so ends the transaction. It would ignore the failure of RESTORE.
     fn require_modules(&mut self, calls: &[Call]) -> Result<(), Stop> {
         let plan = self.plan;
         let stores_module = |call: &&Call| {

@@ -12,8 +12,8 @@ use shoal_protocol::slot::key_slot;
 /// An operand is narrowed if it is at least this many times as large as the filter.
 const GAIN_MIN: u64 = 4;
 
-/// Returns the replies to [`questions`] for each guest. A large operand of an intersection or a difference keeps only
-/// the members that a small one has too. `operands` has the sizes of all.
+/// Returns the replies to [`questions`] for each guest. A large operand of an intersection or a difference
+/// keeps only the members that a small one has too. `operands` has the sizes of all.
 pub(super) fn fetch<'a>(
     plan_run: &mut PlanRun<'a, '_>,
     guests: &[&DatabaseKey],
@@ -61,8 +61,8 @@ pub(super) fn on_scratch(slot: u16, step: SlotCommand) -> Call {
     Call { slot, may_write: false, step: SlotCommand { kind: StepKind::Scratch, ..step } }
 }
 
-/// Handles SORT with `LIMIT` that keeps the order of a list or a sorted set. Returns the command that puts the chosen
-/// elements into a list, and a SORT that takes all of that list.
+/// Handles SORT with `LIMIT` that keeps the order of a list or a sorted set.
+/// Returns the command that puts the chosen elements into a list, and a SORT that takes all of that list.
 pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand; 2]>, Stop> {
     let plan = plan_run.plan;
     let key = plan.word(1);

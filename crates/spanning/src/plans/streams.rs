@@ -9,7 +9,8 @@ use shoal_protocol::encoded::is_null;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
 
-/// The time between two checks for idle entries, if none is known to become idle. XCLAIM can make one idle at any time.
+/// The time between two checks for idle entries, if none is known to become idle.
+/// XCLAIM can make one idle at any time.
 const LOOK_MS: u64 = 1000;
 /// The longest time without a check while entries are pending. A later entry can have an earlier delivery.
 const LOOK_MAX_MS: u64 = 10_000;
@@ -104,7 +105,8 @@ fn find_wrong_stream(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<usize>, su
     Ok(wrong.map(|(index, _)| *index))
 }
 
-/// `groups` has the first pending entries of each stream. An entry that is delivered later needs the whole time.
+/// `groups` has the first pending entries of each stream.
+/// An entry that is delivered later needs the whole time.
 fn time_until_idle_ms(groups: &[Vec<u8>], min_idle_ms: u64) -> u64 {
     let entries = groups.iter().filter_map(|reply| elements(reply)).flatten();
     let idle_ms = entries.filter_map(|entry| Some(integer(elements(entry)?.get(2)?).unsigned_abs())).max();

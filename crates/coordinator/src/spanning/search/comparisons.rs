@@ -1,5 +1,6 @@
-//! Keeps the search catalogues equal in the background. A primary with slots compares its catalogues with one other node at a time, and new nodes come first.
-//! A primary without slots asks all shards, and forgets a catalogue with records that they lack.
+//! Keeps the search catalogues equal in the background. A primary with slots compares its catalogues with one
+//! other node at a time, and new nodes come first. A primary without slots asks all shards, and forgets a
+//! catalogue with records that they lack.
 
 use super::exchange::{Exchange, primaries};
 use super::touches::Touches;

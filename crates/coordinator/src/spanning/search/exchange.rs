@@ -1,4 +1,5 @@
-//! Makes the catalogues of some primaries equal. Each round reads a page of all, and then sends each the records that it lacks.
+//! Makes the catalogues of some primaries equal. Each round reads a page of all, and then sends each the
+//! records that it lacks.
 
 use super::messages::page_unless;
 use crate::spanning::calls::{CallContext, Calls, is_failing, is_passing};
@@ -80,7 +81,8 @@ impl Exchange {
         exchange
     }
 
-    /// Sends the records of a change to the nodes that have answered. The others get them in a later exchange.
+    /// Sends the records of a change to the nodes that have answered.
+    /// The others get them in a later exchange.
     pub fn spread(&mut self, context: &mut CallContext<'_, '_>, records: &BTreeSet<Record>) {
         if records.is_empty() {
             return;

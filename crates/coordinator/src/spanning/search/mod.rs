@@ -427,7 +427,8 @@ fn asker(below: &mut Below<'_>, now: Now, database: usize, is_resp3: bool) -> As
     }
 }
 
-/// Whether the catalogues must be exchanged first. During a query, the shards compare the definition of the index, but not the dictionaries.
+/// Whether the catalogues must be exchanged first.
+/// During a query, the shards compare the definition of the index, but not the dictionaries.
 fn needs_exchange(role: Role) -> bool {
     matches!(
         role,

@@ -1,4 +1,5 @@
-//! Plans a search command inside a transaction or script. The span has locked all slots, so each shard answers once.
+//! Plans a search command inside a transaction or script.
+//! The span has locked all slots, so each shard answers once.
 //!
 //! ```text
 //!  query:  RECORDS ─▶ ASK ─▶ ASK …         change:  RECORDS ─▶ (PURGE lists the keys) ─▶ DEL …, MERGE

@@ -1,9 +1,11 @@
-//! Limits the queries whose clients have closed their side of the connection. TCP does not show whether these still read.
+//! Limits the queries whose clients have closed their side of the connection.
+//! TCP does not show whether these still read.
 
 use shoal_protocol::ErrorReply;
 use std::sync::Arc;
 
-/// The most clients without further input whose searches continue. Most such clients have given up, but TCP does not show that.
+/// The most clients without further input whose searches continue.
+/// Most such clients have given up, but TCP does not show that.
 pub const ENDED_SEARCHERS_MAX: usize = 4;
 
 const TOO_MANY: ErrorReply = ErrorReply::new(

@@ -1,8 +1,8 @@
 //! Gets one answer for each document of the cluster.
 //!
-//! A primary answers for those of the wanted slots that it serves. The other slots are asked again at their next
-//! owner. While a slot moves key by key, its source answers first and names its keys. The target then answers
-//! for all other keys.
+//! A primary answers for those of the wanted slots that it serves. The other slots are asked again at their
+//! next owner. While a slot moves key by key, its source answers first and names its keys. The target then
+//! answers for all other keys.
 
 use super::messages::{Coverage, OTHER_DEFINITION, UNFINISHED};
 use super::{Failure, STRANGE_REPLY};
@@ -35,7 +35,8 @@ impl ShardAnswers {
             self.take(context, assignment, &reply)?;
         }
         for mut assignment in self.sweep.take_due(context)? {
-            // The node owns these slots, even if an earlier request has looked for them at the target of a move.
+            // The node owns these slots, even if an earlier request has looked for them at the target of a
+            // move.
             assignment.share.is_arriving = false;
             self.ask(context, assignment);
         }

@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 const EXACT_BITS: u32 = 5;
 /// The name servers of Kubernetes remember an address for this time.
 const NAME_CACHE_MS: u64 = 30_000;
-/// An empty replica is cut off after three times `cluster-replace-after` without an answer of its primary, but not before this time.
+/// An empty replica is cut off after three times `cluster-replace-after` without an answer of its primary,
+/// but not before this time.
 const CUT_OFF_MIN_MS: u64 = 5000;
 /// It then comes last as a spare for this time.
 const CUT_OFF_MEMORY_MS: u64 = 600_000;
@@ -107,8 +108,8 @@ impl ConditionWatch {
     }
 }
 
-/// The digest is too short to find a password from it, and never 0. It leaves the rights out, because releases differ in
-/// their commands.
+/// The digest is too short to find a password from it, and never 0.
+/// It leaves the rights out, because releases differ in their commands.
 fn digest_of_logins(users: &Users) -> u16 {
     let mut digest = sha1_smol::Sha1::new();
     for (name, user) in users.iter().filter(|(_, user)| user.is_enabled) {

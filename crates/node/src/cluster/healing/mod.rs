@@ -1,4 +1,5 @@
-//! The node's side of `cluster-join`. It gives [`Coordination`] the facts of this node, and carries out its outputs.
+//! The node's side of `cluster-join`. It gives [`Coordination`] the facts of this node, and carries out its
+//! outputs.
 
 mod condition;
 mod port_probes;
@@ -23,8 +24,8 @@ use shoal_protocol::{ErrorReply, errors};
 use shoal_state_machine::{Monotonic, record_situation};
 use std::net::IpAddr;
 
-/// A durable primary without slots waits this long for its members. Then it continues without them, unless its
-/// keys may be the only copy.
+/// A durable primary without slots waits this long for its members.
+/// Then it continues without them, unless its keys may be the only copy.
 const EMPTY_SHARD_WAIT_MS: u64 = 3000;
 /// A step fails if the shard still needs this member after this time.
 const RESIGNATION_MS: u64 = 5000;

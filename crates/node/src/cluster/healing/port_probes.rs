@@ -1,7 +1,7 @@
 //! Finds out whether a primary and its replicas can connect to each other's ports for clients.
 //!
-//! A replica opens all of its links itself, so its closed port would otherwise show only after its promotion. And open links
-//! outlast a firewall that keeps new clients from a primary.
+//! A replica opens all of its links itself, so its closed port would otherwise show only after its promotion.
+//! And open links outlast a firewall that keeps new clients from a primary.
 
 use crate::base::Below;
 use crate::host::Action;

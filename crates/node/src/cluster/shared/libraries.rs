@@ -1,11 +1,12 @@
-//! Makes the libraries of a primary agree with the shared entries. Replicas and the append-only file get the changes as commands.
+//! Makes the libraries of a primary agree with the shared entries.
+//! Replicas and the append-only file get the changes as commands.
 
 use crate::base::Below;
 use shoal_protocol::ErrorReply;
 use shoal_script_store::Joining;
 
-/// `entries` has the names and codes, the newest first. If two libraries have a function of the same name, only the newer one is
-/// loaded. So all nodes end with the same libraries, whichever arrived first.
+/// `entries` has the names and codes, the newest first. If two libraries have a function of the same name,
+/// only the newer one is loaded. So all nodes end with the same libraries, whichever arrived first.
 /// Returns whether all are loaded.
 pub(super) fn apply(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) -> bool {
     if apply_some(below, entries) {

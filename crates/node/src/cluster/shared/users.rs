@@ -9,7 +9,8 @@ pub(super) fn names(core: &ClientCore) -> BTreeSet<Vec<u8>> {
     core.users.iter().map(|(name, _)| name.to_vec()).collect()
 }
 
-/// Replaces the rules of a user, or removes it. Disconnects the clients that lose their user or their channels.
+/// Replaces the rules of a user, or removes it. Disconnects the clients that lose their user or their
+/// channels.
 ///
 /// # Errors
 /// The text for the log. The rules are invalid here, and the user has no rights now.

@@ -1,7 +1,8 @@
 //! The source side of a slot migration.
 //!
-//! The snapshots of several migrations follow each other, because a server has one snapshot at a time. The slots are served
-//! meanwhile. A shared snapshot would let a slow target delay the others. Different sources send at the same time.
+//! The snapshots of several migrations follow each other, because a server has one snapshot at a time. The
+//! slots are served meanwhile. A shared snapshot would let a slow target delay the others. Different sources
+//! send at the same time.
 
 use super::facts::JobFacts;
 use super::import_job::{NO_ROOM, message_of, word_of};
@@ -24,8 +25,8 @@ use shoal_state_machine::{Monotonic, record_situation};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The maximum size of the changes that wait during the snapshot, if `client-output-buffer-limit replica` has no hard
-/// limit.
+/// The maximum size of the changes that wait during the snapshot, if `client-output-buffer-limit replica` has
+/// no hard limit.
 const UNLIMITED_CHANGES_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
 const TOO_MANY_CHANGES: &str = "Too many changes came while the keys were sent";
@@ -54,7 +55,8 @@ pub(super) struct ExportJob {
     /// Changes that wait for the end of the snapshot.
     changes: VecDeque<Vec<u8>>,
     changes_bytes: u64,
-    /// The database that the link has selected for the next change. `None` if the snapshot may have selected any.
+    /// The database that the link has selected for the next change.
+    /// `None` if the snapshot may have selected any.
     database: Option<usize>,
     /// Too many changes wait.
     is_over_limit: bool,
@@ -66,7 +68,8 @@ pub(super) struct ExportJob {
     hold: Option<Hold>,
     /// The pause waits for transactions across shards: since when, and until the next check.
     draining: Option<(Monotonic, Monotonic)>,
-    /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this offset.
+    /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this
+    /// offset.
     wants_grant: Option<u64>,
     /// The cluster state machine was told to claim the granted slots again.
     is_reclaiming: bool,
@@ -537,8 +540,9 @@ fn owner_of(view: &ClusterView, slots: &SlotRanges, target: NodeId) -> SlotsOf {
     }
 }
 
-/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace it. With
-/// `durability`, a failed target may have confirmed writes, so the slots wait for it or its successor.
+/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace
+/// it. With `durability`, a failed target may have confirmed writes, so the slots wait for it or its
+/// successor.
 fn is_gone(view: &ClusterView, target: NodeId, durability: Durability) -> bool {
     let Some(node) = view.node_by_name(target.as_bytes()) else { return true };
     if !node.flags.has(NodeFlags::PRIMARY) {

@@ -12,8 +12,8 @@ use shoal_state_machine::Monotonic;
 #[derive(Debug, Default)]
 pub(crate) struct Exports {
     jobs: Vec<ExportJob>,
-    /// Slots that were granted, but stay with this node. They are not served until the cluster state machine has claimed them
-    /// again.
+    /// Slots that were granted, but stay with this node.
+    /// They are not served until the cluster state machine has claimed them again.
     reclaiming: Vec<SlotRanges>,
     /// [`Exports::tick`] must run soon.
     is_urgent: bool,
@@ -143,8 +143,8 @@ impl Exports {
         self.each(below, past, is_meant, |job, below| job.input(below, input.clone()))
     }
 
-    /// Lets some exports act. They first get all earlier changes, which must precede their next messages. Returns false if no
-    /// export was meant.
+    /// Lets some exports act. They first get all earlier changes, which must precede their next messages.
+    /// Returns false if no export was meant.
     pub(super) fn each(
         &mut self,
         below: &mut Below<'_>,

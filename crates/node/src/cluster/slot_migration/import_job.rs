@@ -1,8 +1,8 @@
 //! The target side of a slot migration, also on replicas of the target.
 //!
-//! The target runs the commands as a replica does: keys do not expire, and an error ends the migration. SCAN, KEYS, RANDOMKEY,
-//! DBSIZE, INFO, eviction and expiry skip the keys, also on replicas. When the target waits for its replicas, it ignores those
-//! that have failed or have no data.
+//! The target runs the commands as a replica does: keys do not expire, and an error ends the migration. SCAN,
+//! KEYS, RANDOMKEY, DBSIZE, INFO, eviction and expiry skip the keys, also on replicas. When the target waits
+//! for its replicas, it ignores those that have failed or have no data.
 
 use super::facts::JobFacts;
 use super::key_deletion::Drops;
@@ -53,7 +53,8 @@ pub(crate) struct EpochBounds {
 }
 
 impl ImportJob {
-    /// Records a new import. `source` is the other node with its link, or `None` if the import runs on this node's primary.
+    /// Records a new import. `source` is the other node with its link, or `None` if the import runs on this
+    /// node's primary.
     pub fn begin(
         below: &mut Below<'_>,
         name: JobName,
@@ -73,7 +74,8 @@ impl ImportJob {
             facts.progress.began = Some(now);
         }
         below.notice(&format!("New slot import job created: {}.", facts.describe()));
-        // On a replica, this command is only for the append-only file. The stream already has it from the primary.
+        // On a replica, this command is only for the append-only file.
+        // The stream already has it from the primary.
         let words = ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "NAME", name.as_str(), "SLOTSRANGE"];
         below.changes_mut().add_own(0, words.map(str::to_owned).into_iter().chain(facts.range_words()));
         let handle = source.map(|(_, handle)| handle);
@@ -282,8 +284,8 @@ impl ImportJob {
                     let bytes = encoded(&["CLUSTER", "SYNCSLOTS", word_of(message)]);
                     self.handle.into_iter().for_each(|handle| below.write_to(handle, own, &bytes));
                 }
-                // After a failover to a replica, the data that it lacks would be lost. A replica of the source may have had this
-                // data, and clients may have a confirmation for it.
+                // After a failover to a replica, the data that it lacks would be lost.
+                // A replica of the source may have had this data, and clients may have a confirmation for it.
                 ImportOutput::WaitForReplicas => {
                     self.wanted_offset = Some(below.stream().offset());
                     self.is_urgent = true;
@@ -333,7 +335,8 @@ impl ImportJob {
     }
 }
 
-/// The number of replicas that have data and are alive. `None` while a restarted primary does not know them yet.
+/// The number of replicas that have data and are alive.
+/// `None` while a restarted primary does not know them yet.
 fn heirs(view: &ClusterView) -> Option<usize> {
     let alive = view.replicas_of(view.myself).filter(|replica| !replica.flags.has(NodeFlags::FAILED));
     (view.restart != RestartStage::Comparing)

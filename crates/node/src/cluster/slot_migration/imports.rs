@@ -12,7 +12,8 @@ use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
 
-/// The running imports, and the remaining keys of other foreign slots. Together they decide which slots are hidden.
+/// The running imports, and the remaining keys of other foreign slots.
+/// Together they decide which slots are hidden.
 #[derive(Debug, Default)]
 pub(crate) struct Imports {
     jobs: Vec<ImportJob>,
@@ -28,7 +29,8 @@ impl Imports {
         &self.jobs
     }
 
-    /// The figures of CLUSTER INFO, with the names of Redis. It calls the deletion of the keys of lost slots a trim.
+    /// The figures of CLUSTER INFO, with the names of Redis.
+    /// It calls the deletion of the keys of lost slots a trim.
     pub fn counters(&self, keys: &Keyspace) -> [(&'static str, u64); 6] {
         let drops = self.drops.counters;
         let left = self.drops.slots().map(|slot| keys.slot_len(slot) as u64);
@@ -174,8 +176,9 @@ impl Imports {
         self.hide_slots(base);
     }
 
-    /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
-    /// emptied before their first key arrived. So are those of a successor with `durability`, which can still copy this node's stream.
+    /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped,
+    /// because they were emptied before their first key arrived. So are those of a successor with
+    /// `durability`, which can still copy this node's stream.
     pub fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
         let view = if base.is_durable() { base.view() } else { None };
         let shard = view.and_then(|view| Some(view.my_facts()?.shard_id));
@@ -188,8 +191,9 @@ impl Imports {
         self.hide_slots(base);
     }
 
-    /// Deletes the keys of slots that belong to other nodes, after this replica was promoted. Its primary may have given slots
-    /// away without deleting their keys on its replicas. Slots that are being imported manually stay.
+    /// Deletes the keys of slots that belong to other nodes, after this replica was promoted. Its primary may
+    /// have given slots away without deleting their keys on its replicas. Slots that are being imported
+    /// manually stay.
     pub fn drop_keys_of_others(&mut self, base: &mut Base) {
         let Some(view) = base.view() else { return };
         let is_anothers = |slot: &u16| {
@@ -200,8 +204,8 @@ impl Imports {
         self.drop_slots(base, &slots.filter(is_anothers).collect());
     }
 
-    /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their owner is certain.
-    /// The moves of the `open` slots are about to continue.
+    /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their
+    /// owner is certain. The moves of the `open` slots are about to continue.
     pub fn spare_keys_of_others(&mut self, below: &mut Below<'_>, open: &SlotSet) {
         let Some(view) = below.view() else { return };
         let has_keys = |slot| below.keys().slot_len(slot) > 0 || self.contains(slot);
@@ -316,7 +320,8 @@ impl Imports {
         is_any
     }
 
-    /// Hides the keys of slots that do not belong to this node yet, or not any more. Lists the imports for snapshots.
+    /// Hides the keys of slots that do not belong to this node yet, or not any more.
+    /// Lists the imports for snapshots.
     pub(super) fn hide_slots(&self, base: &mut Base) {
         let mark = |facts: &JobFacts| (facts.name.to_string(), facts.slots.as_slice().to_vec());
         base.dataset_mut().set_imports(self.jobs.iter().map(ImportJob::facts).map(mark).collect());

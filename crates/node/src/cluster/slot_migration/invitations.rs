@@ -5,8 +5,8 @@
 //!         ◀──────────── ESTABLISH NAME … ────────────            the invitation ends, and an import begins
 //! ```
 //!
-//! The target repeats its request meanwhile. The source begins only one export for a name, and replies with its error after a
-//! failure. So the target also learns why a source cannot connect to it.
+//! The target repeats its request meanwhile. The source begins only one export for a name, and replies with
+//! its error after a failure. So the target also learns why a source cannot connect to it.
 
 use super::JOBS_MAX;
 use super::export_job::connect;

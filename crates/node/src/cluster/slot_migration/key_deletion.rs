@@ -1,13 +1,14 @@
-//! Deletes the keys of slots that belong to other nodes now. Each turn of the event loop deletes only a few keys, so that
-//! clients do not wait. The keys are hidden from clients until then. A slot is not used again before all of its old keys are
-//! deleted.
+//! Deletes the keys of slots that belong to other nodes now. Each turn of the event loop deletes only a few
+//! keys, so that clients do not wait. The keys are hidden from clients until then. A slot is not used again
+//! before all of its old keys are deleted.
 
 use crate::base::{Base, Below, Cause};
 use shoal_cluster::{SlotRanges, SlotSet};
 use shoal_protocol::OwnedRequest;
 use shoal_store::KeyContext;
 
-/// The maximum number of keys that are deleted in one turn of the event loop. This takes a fraction of a millisecond.
+/// The maximum number of keys that are deleted in one turn of the event loop.
+/// This takes a fraction of a millisecond.
 const KEYS_PER_TURN: usize = 256;
 
 /// The maximum number of keys in one command of the stream.
@@ -17,7 +18,8 @@ const KEYS_PER_COMMAND: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Drops {
     slots: Option<Box<SlotSet>>,
-    /// Slots whose keys are hidden, but not deleted yet. A replica may still win an election and claim these slots.
+    /// Slots whose keys are hidden, but not deleted yet.
+    /// A replica may still win an election and claim these slots.
     kept: SlotSet,
     /// Slots whose keys must be saved before their deletion, and those of them whose deletion is due.
     held: SlotRanges,

@@ -6,12 +6,13 @@
 //!  target   runs the commands of the link as those of a primary, and hides the keys until it owns the slots
 //! ```
 //!
-//! [`Migrations`] passes each event to the jobs of its parts: [`Exports`], [`Imports`], and the [`Invitations`] with which a target
-//! asks for an export. The imports also delete the keys of lost slots and of failed imports, piece by piece.
+//! [`Migrations`] passes each event to the jobs of its parts: [`Exports`], [`Imports`], and the
+//! [`Invitations`] with which a target asks for an export. The imports also delete the keys of lost slots and
+//! of failed imports, piece by piece.
 //!
-//! Two commands in the stream tell replicas about an import. They are also in the append-only file. CLUSTER SYNCSLOTS
-//! ESTABLISH begins the import, and CLUSTER SYNCSLOTS FINISH ends it. A snapshot lists the running imports. So a node that
-//! is promoted or restarted during an import knows which keys it must delete.
+//! Two commands in the stream tell replicas about an import. They are also in the append-only file. CLUSTER
+//! SYNCSLOTS ESTABLISH begins the import, and CLUSTER SYNCSLOTS FINISH ends it. A snapshot lists the running
+//! imports. So a node that is promoted or restarted during an import knows which keys it must delete.
 //!
 //! | node | recovery |
 //! |---|---|
@@ -65,8 +66,8 @@ pub(crate) struct Migrations {
 }
 
 impl Migrations {
-    /// All migrations. The order is running exports, running imports, and finished migrations. The newest ones come first in
-    /// each group.
+    /// All migrations. The order is running exports, running imports, and finished migrations.
+    /// The newest ones come first in each group.
     fn facts(&mut self, keys: &Keyspace) -> impl Iterator<Item = &JobFacts> {
         self.imports.count_keys(keys);
         let exports = self.exports.jobs().iter().rev().map(ExportJob::facts);
@@ -129,7 +130,8 @@ impl Migrations {
         self.exports.next_deadline().into_iter().chain(self.imports.next_deadline()).min()
     }
 
-    /// Takes the changes of exported slots from the change log, and the imports of a snapshot that was loaded.
+    /// Takes the changes of exported slots from the change log, and the imports of a snapshot that was
+    /// loaded.
     #[inline]
     pub fn read_changes(&mut self, below: &mut Below<'_>) {
         if !below.changes().exported.is_empty() {
@@ -202,7 +204,8 @@ impl Migrations {
         handle
     }
 
-    /// Handles a failed connection that [`Action::ConnectTarget`] asked for. `reason` is the error text of the system.
+    /// Handles a failed connection that [`Action::ConnectTarget`] asked for.
+    /// `reason` is the error text of the system.
     pub fn target_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         let input = ExportInput::Unreachable(reason.to_owned());
         self.exports.input(below, &mut self.past, |job| job.has_ticket(ticket), &input);
@@ -225,7 +228,8 @@ impl Migrations {
         exports.hurry();
     }
 
-    /// Begins an import that its source has announced on this connection. The caller has checked the arguments.
+    /// Begins an import that its source has announced on this connection.
+    /// The caller has checked the arguments.
     pub fn begin_import(
         &mut self,
         below: &mut Below<'_>,
@@ -317,7 +321,8 @@ impl Migrations {
         self.imports.drop_some(below, &mut self.past);
     }
 
-    /// The next command that a job has for the cluster state machine. Its result goes to [`Migrations::command_ended`].
+    /// The next command that a job has for the cluster state machine.
+    /// Its result goes to [`Migrations::command_ended`].
     #[inline]
     pub(super) fn take_command(
         &mut self,
@@ -360,8 +365,8 @@ impl Migrations {
         self.imports.see_view(below, &mut self.past, view);
     }
 
-    /// Handles imports that were running when the loaded data was saved. A primary deletes their keys immediately. A replica
-    /// waits for its primary.
+    /// Handles imports that were running when the loaded data was saved.
+    /// A primary deletes their keys immediately. A replica waits for its primary.
     pub(super) fn after_loading(&mut self, below: &mut Below<'_>) {
         if let Some(view) = below.view().cloned() {
             self.see_view(below, &view);
@@ -379,13 +384,14 @@ impl Migrations {
         self.imports.end_spared(below, &mut self.past, slots);
     }
 
-    /// Deletes old keys of slots that have returned or are being imported manually. They must be deleted now, because the slots
-    /// are used again.
+    /// Deletes old keys of slots that have returned or are being imported manually.
+    /// They must be deleted now, because the slots are used again.
     pub(super) fn finish_drops_of_own_slots(&mut self, below: &mut Below<'_>, view: &ClusterView) {
         self.imports.finish_drops_of_own_slots(below, &mut self.past, view);
     }
 
-    /// Records the imports that a snapshot describes. If `joins` is false, they replace the recorded imports of the old dataset.
+    /// Records the imports that a snapshot describes.
+    /// If `joins` is false, they replace the recorded imports of the old dataset.
     #[inline(never)]
     fn follow_imports(&mut self, below: &mut Below<'_>, marks: Vec<ImportMark>, joins: bool) {
         if !joins {

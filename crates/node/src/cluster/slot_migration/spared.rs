@@ -1,7 +1,7 @@
 //! The keys of foreign slots that a promoted primary must not delete yet.
 //!
-//! Its predecessor may have claimed these slots, or may still do so. The source then deletes its keys, and this node inherits the
-//! slots as soon as it learns about that claim.
+//! Its predecessor may have claimed these slots, or may still do so.
+//! The source then deletes its keys, and this node inherits the slots as soon as it learns about that claim.
 
 use crate::base::Below;
 use shoal_cluster::slot_migration::PAUSE_MAX_MS;

@@ -1,11 +1,12 @@
-//! Broadcast mode: the prefixes of clients, and the keys with these prefixes that changed in this turn of the event loop.
+//! Broadcast mode: the prefixes of clients, and the keys with these prefixes that changed in this turn of the
+//! event loop.
 
 use shoal_server_core::Handle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// The maximum number of changed keys that wait for the end of the turn. A key counts once for each of its prefixes. When
-/// the limit is reached, the messages are sent immediately.
+/// The maximum number of changed keys that wait for the end of the turn.
+/// A key counts once for each of its prefixes. When the limit is reached, the messages are sent immediately.
 pub(super) const WAITING_KEYS_MAX: usize = 10_000;
 
 /// The keys that changed, each with its client if one client made all changes.
@@ -47,8 +48,8 @@ impl Broadcasts {
 
     pub fn record(&mut self, key: &[u8], changed_by: Option<Handle>) {
         let mut end = Bound::Included(key);
-        // The last prefix up to `end` is a prefix of the key, or it shares fewer bytes with the key than `end` has. All
-        // others that match are shorter than that.
+        // The last prefix up to `end` is a prefix of the key, or it shares fewer bytes with the key than
+        // `end` has. All others that match are shorter than that.
         while let Some((prefix, _)) = self.clients.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
             let common = prefix.iter().zip(key).take_while(|(left, right)| left == right).count();
             if common < prefix.len() {

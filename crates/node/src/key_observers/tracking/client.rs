@@ -51,8 +51,8 @@ pub(crate) struct TrackingClient {
 }
 
 impl TrackingClient {
-    /// The settings of a client after `CLIENT TRACKING ON`. `current` has the previous settings, if the client already tracks
-    /// keys.
+    /// The settings of a client after `CLIENT TRACKING ON`.
+    /// `current` has the previous settings, if the client already tracks keys.
     ///
     /// # Errors
     /// The options contradict each other or the current settings.

@@ -1,7 +1,8 @@
 //! The table of tracked keys: which clients may hold a copy of a key.
 //!
-//! The table is a separate database whose values are client ids. So it uses little memory, grows without pauses, and can be
-//! freed on another thread. The database of a key does not matter, because clients know keys only by their names.
+//! The table is a separate database whose values are client ids. So it uses little memory, grows without
+//! pauses, and can be freed on another thread. The database of a key does not matter, because clients know
+//! keys only by their names.
 
 use shoal_state_machine::Rng;
 use shoal_store::{Database, Entry, Garbage, Hasher, Layout, NewValue};
@@ -34,8 +35,8 @@ impl TrackedKeys {
 
     /// Records that a client has read a key.
     ///
-    /// Clients that no longer track (`is_tracking`) stay at their keys until the number of clients there has doubled. So
-    /// their number is bounded, and the end of a connection needs no search of the table.
+    /// Clients that no longer track (`is_tracking`) stay at their keys until the number of clients there has
+    /// doubled. So their number is bounded, and the end of a connection needs no search of the table.
     pub fn add(&mut self, key: &[u8], id: u64, is_tracking: impl Fn(u64) -> bool) {
         let place = self.keys.hashed(key);
         let Some(found) = self.keys.find_at(place, key) else {
@@ -58,8 +59,8 @@ impl TrackedKeys {
         self.keys.entry_mut(found).set_value(NewValue::Bytes(&bytes));
     }
 
-    /// Removes a key. Returns the ids of its clients. `recent` is the database in which the key was probably changed. With
-    /// `keep_size` the table does not shrink.
+    /// Removes a key. Returns the ids of its clients. `recent` is the database in which the key was probably
+    /// changed. With `keep_size` the table does not shrink.
     pub fn take(&mut self, key: &[u8], recent: &Database, keep_size: bool) -> Vec<u64> {
         let Some(found) = self.keys.find_at(self.keys.hashed_after(recent, key), key) else {
             return Vec::new();

@@ -9,8 +9,9 @@
 //!  any key changes ──▶ Broadcasts: prefix ─▶ changed keys ── end of the turn ──▶ one `invalidate` for each prefix
 //! ```
 //!
-//! [`Tracking::track`] follows every command. Changes without a command come through [`Tracking::invalidate`], and replaced or
-//! emptied datasets through [`Tracking::invalidate_all`]. The client whose command runs gets its messages after the reply.
+//! [`Tracking::track`] follows every command. Changes without a command come through
+//! [`Tracking::invalidate`], and replaced or emptied datasets through [`Tracking::invalidate_all`]. The
+//! client whose command runs gets its messages after the reply.
 
 mod broadcast;
 mod client;
@@ -46,13 +47,14 @@ pub(crate) struct Tracking {
     clients: BTreeMap<Handle, TrackingClient>,
     /// The places of the same clients, by client id.
     handles: BTreeMap<u64, Handle>,
-    /// The ids of connected clients that have ended their tracking. As in Redis, the table keeps their keys. So a client can
-    /// end tracking and start it again with other options.
+    /// The ids of connected clients that have ended their tracking. As in Redis, the table keeps their keys.
+    /// So a client can end tracking and start it again with other options.
     paused: BTreeSet<u64>,
     keys: TrackedKeys,
     broadcasts: Broadcasts,
-    /// Messages that could not be written because a command or script of their client was running. Each entry has the tracking
-    /// client and the key, or `None` for all keys. The messages follow after the command, or at the end of the turn.
+    /// Messages that could not be written because a command or script of their client was running. Each entry
+    /// has the tracking client and the key, or `None` for all keys. The messages follow after the command, or
+    /// at the end of the turn.
     missed: Vec<(Handle, Option<Vec<u8>>)>,
 }
 
@@ -158,7 +160,8 @@ impl Tracking {
         self.remove(handle);
     }
 
-    /// Forgets a client that has disconnected. Its id stays in the table until its keys change, or no client needs the table.
+    /// Forgets a client that has disconnected. Its id stays in the table until its keys change, or no client
+    /// needs the table.
     pub(super) fn forget(&mut self, dataset: &mut Dataset, handle: Handle, id: u64) {
         self.remove(handle);
         if self.paused.remove(&id) && self.paused.is_empty() && self.clients.is_empty() {
@@ -176,7 +179,8 @@ impl Tracking {
         self.paused.insert(client.id);
     }
 
-    /// Processes a command that has run. Reports the keys that it changed, and remembers the keys that a tracking client read.
+    /// Processes a command that has run. Reports the keys that it changed, and remembers the keys that a
+    /// tracking client read.
     pub fn track(
         &mut self,
         audience: &mut Audience<'_>,
@@ -190,7 +194,8 @@ impl Tracking {
         for (_, key) in &effects.changed_keys {
             self.invalidate(audience, key, changed_by);
         }
-        // The groups and counters of a stream change without a note in `changed_keys`, because WATCH ignores them.
+        // The groups and counters of a stream change without a note in `changed_keys`, because WATCH ignores
+        // them.
         if effects.dirty > 0 && command.categories.intersects(Categories::STREAM) {
             request_keys::for_each(command, request, |key| self.invalidate(audience, key, changed_by));
         }
@@ -223,8 +228,8 @@ impl Tracking {
         }
     }
 
-    /// Remembers the keys of a read command, even if it failed or found nothing. Scripts that only read are left out, because
-    /// their commands are remembered one by one.
+    /// Remembers the keys of a read command, even if it failed or found nothing.
+    /// Scripts that only read are left out, because their commands are remembered one by one.
     fn remember_keys(
         &mut self,
         audience: &mut Audience<'_>,
@@ -246,8 +251,9 @@ impl Tracking {
         self.limit_tracked_keys(audience, count + REMOVED_PER_STEP);
     }
 
-    /// Removes random keys from the table while it has more than `tracking-table-max-keys`, but at most `count` keys. Informs
-    /// the clients of these keys. This includes clients with NOLOOP, because they would not learn about the next change.
+    /// Removes random keys from the table while it has more than `tracking-table-max-keys`, but at most
+    /// `count` keys. Informs the clients of these keys. This includes clients with NOLOOP, because they would
+    /// not learn about the next change.
     fn limit_tracked_keys(&mut self, audience: &mut Audience<'_>, count: usize) {
         let limit = match audience.core.config.tracking_table_max_keys {
             0 => return,
@@ -262,8 +268,8 @@ impl Tracking {
         }
     }
 
-    /// Reports a changed key to the clients that may hold a copy. `changed_by` is the client whose command changed it. With
-    /// NOLOOP this client receives no message.
+    /// Reports a changed key to the clients that may hold a copy.
+    /// `changed_by` is the client whose command changed it. With NOLOOP this client receives no message.
     pub fn invalidate(&mut self, audience: &mut Audience<'_>, key: &[u8], changed_by: Option<Handle>) {
         if self.is_empty() {
             return;
@@ -292,7 +298,8 @@ impl Tracking {
         }
     }
 
-    /// Tells all tracking clients to drop all copies, because a database or the whole dataset was emptied or replaced.
+    /// Tells all tracking clients to drop all copies, because a database or the whole dataset was emptied or
+    /// replaced.
     pub fn invalidate_all(&mut self, audience: &mut Audience<'_>) {
         if self.keys.len() > 0 {
             let garbage = self.keys.clear();
@@ -304,8 +311,8 @@ impl Tracking {
         }
     }
 
-    /// Reports the keys of slots that this node no longer serves. Keys that are hidden were reported before. If there are too
-    /// many keys, the clients drop all copies instead.
+    /// Reports the keys of slots that this node no longer serves. Keys that are hidden were reported before.
+    /// If there are too many keys, the clients drop all copies instead.
     pub fn invalidate_slots(&mut self, audience: &mut Audience<'_>, slots: &SlotRanges) {
         if self.is_empty() {
             return;
@@ -386,8 +393,9 @@ impl Tracking {
         }
     }
 
-    /// Tells a tracking client which copies are outdated. If the client uses REDIRECT, the other client receives the message. A
-    /// client that speaks RESP2 can receive it only on a channel, and only as the target of REDIRECT.
+    /// Tells a tracking client which copies are outdated. If the client uses REDIRECT, the other client
+    /// receives the message. A client that speaks RESP2 can receive it only on a channel, and only as the
+    /// target of REDIRECT.
     fn send_outdated(&mut self, audience: &mut Audience<'_>, client: Handle, outdated: Outdated<'_>) {
         let Some(settings) = self.clients.get(&client) else { return };
         let redirect = settings.redirect;
@@ -428,7 +436,8 @@ impl Tracking {
         });
     }
 
-    /// Records that the target of REDIRECT has disconnected. A client that speaks RESP3 is informed at every lost message.
+    /// Records that the target of REDIRECT has disconnected.
+    /// A client that speaks RESP3 is informed at every lost message.
     fn report_broken_redirect(&mut self, audience: &mut Audience<'_>, client: Handle) {
         let Some(settings) = self.clients.get_mut(&client) else { return };
         settings.is_redirect_broken = true;

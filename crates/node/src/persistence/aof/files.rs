@@ -96,8 +96,8 @@ impl AofFiles {
         Ok(())
     }
 
-    /// Returns an error if there are append-only files without their manifest. Without this check, the server would start empty
-    /// and overwrite them.
+    /// Returns an error if there are append-only files without their manifest.
+    /// Without this check, the server would start empty and overwrite them.
     fn refuse_files_without_manifest(&self, below: &mut Below<'_>, manifest: &str) -> Result<(), String> {
         let names = own_names(below)?;
         // A crash in `take_over_snapshot` can leave this file.
@@ -113,8 +113,8 @@ impl AofFiles {
         ))
     }
 
-    /// Removes old files from the manifest if a server without an append-only file has saved a snapshot since. The snapshot then
-    /// takes their place. The old files stay in the directory.
+    /// Removes old files from the manifest if a server without an append-only file has saved a snapshot
+    /// since. The snapshot then takes their place. The old files stay in the directory.
     fn put_away_outdated_files(&mut self, below: &mut Below<'_>) {
         let manifest = &self.manifest;
         let Some(saved) = SavedWithoutAof::read(&below.host.aof_files().snapshot_start()) else { return };
@@ -141,8 +141,8 @@ impl AofFiles {
         self.manifest = Manifest { base_sequence, increment_sequence, ..Manifest::default() };
     }
 
-    /// Makes a copy of the snapshot file the base of a new append-only file. So the data stay when `appendonly yes` is written
-    /// into the configuration of a server that has used snapshots.
+    /// Makes a copy of the snapshot file the base of a new append-only file. So the data stay when
+    /// `appendonly yes` is written into the configuration of a server that has used snapshots.
     fn take_over_snapshot(&mut self, below: &mut Below<'_>) -> Result<(), String> {
         if !self.manifest.is_empty() {
             return Ok(());
@@ -161,8 +161,8 @@ impl AofFiles {
         Ok(())
     }
 
-    /// Moves an append-only file of Redis 6 or earlier into the directory, where it becomes the base. Such a file is next to
-    /// the directory.
+    /// Moves an append-only file of Redis 6 or earlier into the directory, where it becomes the base.
+    /// Such a file is next to the directory.
     fn take_over_old_file(&mut self, below: &mut Below<'_>) -> Result<(), String> {
         let name = below.config().appendfilename.clone();
         let manifest = &self.manifest;

@@ -43,14 +43,16 @@ pub(crate) struct AofLoad {
     total_bytes: u64,
     loaded_bytes: u64,
     base_bytes: u64,
-    /// The position in the replication stream after the loaded commands. `None` if the files do not state it, or if their end was
-    /// lost.
+    /// The position in the replication stream after the loaded commands.
+    /// `None` if the files do not state it, or if their end was lost.
     place: Option<ReplicationPlace>,
     /// The last position that the files have stated. Its stream joins the lineage when another one follows.
     last_place: Option<ReplicationPlace>,
-    /// An offset that the stream has certainly reached with the loaded commands. `None` if the files state no position.
+    /// An offset that the stream has certainly reached with the loaded commands.
+    /// `None` if the files state no position.
     reached_offset: Option<u64>,
-    /// The size of the words of the running command or transaction. They have at least this size in the stream.
+    /// The size of the words of the running command or transaction.
+    /// They have at least this size in the stream.
     running_bytes: u64,
     /// A command has failed, and this is logged.
     has_failures: bool,
@@ -131,8 +133,8 @@ impl AofLoad {
         }
     }
 
-    /// Reads at most as many bytes as `buffer` holds. Returns true after the last file. Otherwise the caller runs the commands of
-    /// [`AofLoad::next_command`].
+    /// Reads at most as many bytes as `buffer` holds. Returns true after the last file.
+    /// Otherwise the caller runs the commands of [`AofLoad::next_command`].
     ///
     /// # Errors
     /// Returns the reason if the files cannot be loaded.
@@ -158,7 +160,8 @@ impl AofLoad {
         Ok(false)
     }
 
-    /// The next complete command. The caller runs it in [`AofLoad::session`], and calls [`AofLoad::command_ended`].
+    /// The next complete command. The caller runs it in [`AofLoad::session`], and calls
+    /// [`AofLoad::command_ended`].
     pub fn next_command(&mut self, below: &mut Below<'_>) -> Result<Option<OwnedRequest>, String> {
         while let Part::Commands(reader) = &mut self.part {
             match reader.next() {
@@ -183,8 +186,9 @@ impl AofLoad {
         Ok(None)
     }
 
-    /// Decides about a command that has run. One that is not understood is an error, because its data would be missing. Other
-    /// failures are ignored, so that the rest of an inconsistent file can be used. The first one is logged.
+    /// Decides about a command that has run. One that is not understood is an error, because its data would
+    /// be missing. Other failures are ignored, so that the rest of an inconsistent file can be used. The
+    /// first one is logged.
     pub fn command_ended(
         &mut self,
         below: &mut Below<'_>,
@@ -208,8 +212,8 @@ impl AofLoad {
         Ok(())
     }
 
-    /// Resets the change counter and records the file sizes after all files are loaded. Returns the position in the replication
-    /// stream.
+    /// Resets the change counter and records the file sizes after all files are loaded.
+    /// Returns the position in the replication stream.
     pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
         base.dataset_mut().count_saved(u64::MAX);
         if let Some(block) = self.short_block
@@ -223,7 +227,8 @@ impl AofLoad {
         {
             base.stream_mut().add_ancestor(ended);
         }
-        // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.
+        // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas
+        // with more data.
         if let (None, Some(offset)) = (self.place, self.reached_offset) {
             let stream = base.stream_mut();
             stream.adopt(stream.id(), offset, 0);
@@ -259,8 +264,8 @@ impl AofLoad {
         self.reached_offset = self.place.map(|place| place.offset).or(estimate);
     }
 
-    /// Returns true if the last file has further commands, in a block without its end. A member has not acknowledged
-    /// such a block, or gets it from the others.
+    /// Returns true if the last file has further commands, in a block without its end.
+    /// A member has not acknowledged such a block, or gets it from the others.
     fn enter_short_block(&mut self, base: &Base) -> bool {
         let Part::Commands(reader) = &mut self.part else { return false };
         if self.files.len() > 1 || self.short_block.is_some() || base.is_durable() {
@@ -380,8 +385,8 @@ impl AofLoad {
         }
     }
 
-    /// Truncates the last file if it ends in the middle of a command. A killed server leaves such an end. `aof-load-truncated`
-    /// must allow the truncation.
+    /// Truncates the last file if it ends in the middle of a command. A killed server leaves such an end.
+    /// `aof-load-truncated` must allow the truncation.
     fn cut_torn_file(&mut self, below: &mut Below<'_>, name: &str) -> Result<(), String> {
         if self.session.transaction.is_some() {
             let text = format!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
@@ -420,8 +425,8 @@ impl AofLoad {
         Ok(())
     }
 
-    /// Handles bytes that are not a command, or have a wrong checksum. The traces of a power cut are truncated
-    /// like an incomplete command.
+    /// Handles bytes that are not a command, or have a wrong checksum.
+    /// The traces of a power cut are truncated like an incomplete command.
     fn cut_damaged_end(
         &mut self,
         below: &mut Below<'_>,
@@ -467,8 +472,9 @@ impl AofLoad {
     }
 }
 
-/// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last position that it
-/// has received, and the following line can end it. With `is_new_piece`, the first line may be the rest of such a line.
+/// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last
+/// position that it has received, and the following line can end it. With `is_new_piece`, the first line may
+/// be the rest of such a line.
 fn up_to_next_place(bytes: &[u8], is_new_piece: bool) -> &[u8] {
     let start = bytes.iter().position(|&byte| is_new_piece || byte == b'#').unwrap_or(bytes.len());
     let end = bytes[start..].iter().position(|&byte| byte == b'\n').map_or(bytes.len(), |at| start + at + 1);

@@ -16,8 +16,8 @@
 //! 3. The node renames that file. The manifest then lists only the new base and commands.
 //! 4. The node deletes the old files.
 //!
-//! After a failure, the old base and all files of commands stay valid. From the third failure in a row on, automatic rewrites
-//! wait 1, 2, 4 … 60 minutes. Without a base, they wait that many seconds.
+//! After a failure, the old base and all files of commands stay valid. From the third failure in a row on,
+//! automatic rewrites wait 1, 2, 4 … 60 minutes. Without a base, they wait that many seconds.
 
 #[cfg(test)]
 mod damage_tests;
@@ -87,10 +87,11 @@ pub(crate) struct Aof {
     is_sync_pending: bool,
     /// The position in the change log's buffer up to which all bytes have reached the disk.
     synced_bytes: u64,
-    /// A position in that buffer, and the replication offset at that time. When these bytes have reached the disk,
-    /// `synced_offset` becomes this offset.
+    /// A position in that buffer, and the replication offset at that time.
+    /// When these bytes have reached the disk, `synced_offset` becomes this offset.
     mark: Option<(u64, u64)>,
-    /// The replication offset up to which all effects have reached the disk. `None` while the files are not complete.
+    /// The replication offset up to which all effects have reached the disk.
+    /// `None` while the files are not complete.
     synced_offset: Option<u64>,
 }
 
@@ -122,7 +123,8 @@ impl Aof {
         self.state == AofState::On && self.synced_bytes >= position
     }
 
-    /// The settings of a snapshot that starts now. Its header says whether it is newer than the append-only file.
+    /// The settings of a snapshot that starts now.
+    /// Its header says whether it is newer than the append-only file.
     pub fn snapshot_context(&self, below: &mut Below<'_>) -> SnapshotContext {
         let mut context = below.snapshot_context();
         context.options.without_aof =
@@ -177,8 +179,8 @@ impl Aof {
             self.current_size = size;
             self.base_size = size;
         }
-        // A new file starts empty. An existing file with this name is not in the manifest, so its content is not part of the
-        // dataset.
+        // A new file starts empty. An existing file with this name is not in the manifest, so its content is
+        // not part of the dataset.
         let (verb, is_new, name) = match manifest.increments.last() {
             Some(file) => ("Opening", false, file.name.clone()),
             None => ("Creating", true, manifest.add_increment(&prefix)),
@@ -325,7 +327,8 @@ impl Aof {
         }
     }
 
-    /// Replaces files that were deleted under a node of a durable or healing shard. Writes to them would still succeed.
+    /// Replaces files that were deleted under a node of a durable or healing shard.
+    /// Writes to them would still succeed.
     pub fn replace_deleted(&mut self, below: &mut Below<'_>) {
         let config = below.config();
         let is_watched = config.durability != Durability::Async || !config.cluster_join.is_empty();
@@ -396,7 +399,8 @@ impl Aof {
         if self.state == AofState::Starting {
             // WAITAOF counts the buffered bytes.
             self.flush(below);
-            // Without a base, the recorded commands are useless. The base of the next attempt includes their effects.
+            // Without a base, the recorded commands are useless.
+            // The base of the next attempt includes their effects.
             if below.changes_mut().aof.close() {
                 below.host.aof_files().close();
                 remove_temporary(below);
@@ -430,7 +434,8 @@ impl Aof {
         self.mark = None;
     }
 
-    /// Records that `synced_bytes` have reached the disk. `offset` and `position` are the current ends of the stream and of the file.
+    /// Records that `synced_bytes` have reached the disk.
+    /// `offset` and `position` are the current ends of the stream and of the file.
     fn record_synced(&mut self, synced_bytes: u64, offset: u64, position: u64) {
         self.synced_bytes = synced_bytes;
         if let Some((bytes, marked)) = self.mark
@@ -446,9 +451,10 @@ impl Aof {
         }
     }
 
-    /// Handles a failed sync. The written data may never reach the disk. With `appendfsync always` the server aborts, because
-    /// it must not send any more replies. Otherwise the file stays as it is, client writes are refused, and a rewrite creates a
-    /// new base, as after `CONFIG SET appendonly yes`. The manifest must not list another file after one that may be torn.
+    /// Handles a failed sync. The written data may never reach the disk. With `appendfsync always` the server
+    /// aborts, because it must not send any more replies. Otherwise the file stays as it is, client writes
+    /// are refused, and a rewrite creates a new base, as after `CONFIG SET appendonly yes`. The manifest must
+    /// not list another file after one that may be torn.
     fn record_lost_sync(&mut self, below: &mut Below<'_>, reason: &str) {
         if below.config().appendfsync == AppendFsync::Always {
             let text = format!(
@@ -541,7 +547,8 @@ impl Aof {
         let config = below.config();
         options.aof_base = true;
         options.checksum |= config.durability != Durability::Async;
-        // A snapshot also keeps graphs, libraries that cannot be loaded here, and the offset that a member needs.
+        // A snapshot also keeps graphs, libraries that cannot be loaded here, and the offset that a member
+        // needs.
         options.as_commands = !config.aof_use_rdb_preamble
             && options.functions.is_empty()
             && !below.keys().features().has(shoal_protocol::Features::SEARCH)
@@ -582,8 +589,8 @@ impl Aof {
         match self.state {
             AofState::Off => return Ok(()),
             AofState::Starting => {
-                // The file may contain commands of an earlier attempt. Their effects are already in the dataset, so the file
-                // starts empty.
+                // The file may contain commands of an earlier attempt.
+                // Their effects are already in the dataset, so the file starts empty.
                 below.host.aof_files().open(&temporary_name(below.base), true)?;
             }
             AofState::On => {
@@ -592,7 +599,8 @@ impl Aof {
                 below.host.aof_files().open(&name, true)?;
                 below.notice(&format!("Creating AOF incr file {name} on background rewrite"));
                 if let Err(reason) = self.files.save(below, manifest) {
-                    // The manifest does not name the new file, so commands in it would be lost. The old file is opened again.
+                    // The manifest does not name the new file, so commands in it would be lost.
+                    // The old file is opened again.
                     if let Some(old) = last {
                         below.host.aof_files().open(&old.name, false)?;
                     }

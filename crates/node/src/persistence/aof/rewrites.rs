@@ -10,7 +10,8 @@ use shoal_state_machine::Monotonic;
 /// The number of consecutive failures after which the next attempt is delayed.
 const FAILURES_BEFORE_DELAY: u32 = 3;
 
-/// The longest delay, in minutes. While the files lack a base, each write is at risk, and the unit is the second.
+/// The longest delay, in minutes. While the files lack a base, each write is at risk, and the unit is the
+/// second.
 const DELAY_MAX_UNITS: u64 = 60;
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +35,8 @@ pub(super) struct Rewrites {
     failures: u32,
     /// The earliest time of the next automatic rewrite, after repeated failures.
     retry_at: Option<Monotonic>,
-    /// The delay ends with a promotion, because this replica has no base. Its files then become the ones that count.
+    /// The delay ends with a promotion, because this replica has no base.
+    /// Its files then become the ones that count.
     awaits_promotion: bool,
     /// The current delay is already logged.
     is_limit_logged: bool,

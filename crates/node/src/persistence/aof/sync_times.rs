@@ -2,7 +2,8 @@
 
 use shoal_state_machine::Monotonic;
 
-/// A measurement has at least this number of syncs, and lasts at least this long. So a short stall does not count.
+/// A measurement has at least this number of syncs, and lasts at least this long.
+/// So a short stall does not count.
 const SYNCS_MIN: u32 = 3;
 const WINDOW_MS: u64 = 3000;
 /// A result is dropped after this time without a sync.

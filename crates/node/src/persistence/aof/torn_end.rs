@@ -1,11 +1,11 @@
-//! Tells the traces of a power cut from other damage. Sectors that have not reached the disk are zeros, while later
-//! sectors may be intact.
+//! Tells the traces of a power cut from other damage.
+//! Sectors that have not reached the disk are zeros, while later sectors may be intact.
 
 use crate::host::AppendOnlyFiles;
 use shoal_formats::aof::{Flaw, MalformedCommand, SECTOR_BYTES, is_start_synced};
 
-/// The maximum amount of unsynced data that a power cut can damage. Damage further from the end of the file has another
-/// cause.
+/// The maximum amount of unsynced data that a power cut can damage.
+/// Damage further from the end of the file has another cause.
 const TORN_END_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The maximum number of bytes of an unreadable command that are searched for lost sectors.
@@ -44,8 +44,8 @@ pub(super) fn is_torn(
     Ok(has_gap && !is_start_synced(&bytes))
 }
 
-/// Whether `bytes` contain zeros up to the end of a sector or of the file. `offset` is the position of `bytes` in the file,
-/// and `size` is the size of the file.
+/// Whether `bytes` contain zeros up to the end of a sector or of the file.
+/// `offset` is the position of `bytes` in the file, and `size` is the size of the file.
 fn has_lost_sector(bytes: &[u8], offset: u64, size: u64) -> bool {
     let ends = |end: usize| {
         let end = offset + end as u64;

@@ -51,8 +51,8 @@ impl Backlog {
         }
     }
 
-    /// Describes the available part of the stream. This part has the size of the backlog, and older bytes that a slow replica
-    /// still needs.
+    /// Describes the available part of the stream.
+    /// This part has the size of the backlog, and older bytes that a slow replica still needs.
     pub fn history(&self, base: &Base, replicas: &ReplicaTable) -> Continuable {
         let stream = base.stream();
         let first = stream.bytes().kept_from().max(self.first_needed(base, replicas));
@@ -71,7 +71,8 @@ impl Backlog {
 
     /// Moves the stream between memory, the temporary file and slow replicas.
     pub fn use_spool(&mut self, below: &mut Below<'_>, replicas: &mut ReplicaTable) {
-        // A replica with two connections is about to ask for its stream, and PSYNC serves only the part in memory.
+        // A replica with two connections is about to ask for its stream, and PSYNC serves only the part in
+        // memory.
         let awaited = replicas.readers().filter(|(_, replica)| replica.awaits_main_connection());
         let until = awaited.map(|(_, replica)| replica.position).fold(backlog_start(below), u64::min);
         self.spool.work(below, replicas, until);
@@ -117,8 +118,8 @@ impl Backlog {
         below.warn(&text);
     }
 
-    /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history
-    /// begins.
+    /// Frees the backlog after `repl-backlog-ttl` seconds without replicas.
+    /// Later writes are not recorded, so a new history begins.
     pub(super) fn free_if_due(&mut self, below: &mut Below<'_>, replicas: &ReplicaTable) {
         let limit_seconds = below.config().repl_backlog_ttl_seconds;
 

@@ -1,6 +1,7 @@
 //! Remembers the replicas whose synchronisation has broken off.
 //!
-//! A primary lists only connected replicas. Between two attempts, a replica that never finishes would be invisible.
+//! A primary lists only connected replicas. Between two attempts, a replica that never finishes would be
+//! invisible.
 
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;

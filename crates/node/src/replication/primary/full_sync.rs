@@ -188,8 +188,8 @@ impl FullSyncs {
         }
     }
 
-    /// Adds a replica to a snapshot, and tells it where its stream begins. The stream must select its database again after this
-    /// offset.
+    /// Adds a replica to a snapshot, and tells it where its stream begins.
+    /// The stream must select its database again after this offset.
     fn enter_snapshot(
         &mut self,
         below: &mut Below<'_>,

@@ -68,8 +68,9 @@ impl ReplicaTable {
             || self.stream_position(handle).is_some_and(|offset| offset < base.stream().end())
     }
 
-    /// Returns the bytes that wait in memory for a replica beyond its allowance, and its output limits. The limits are at least
-    /// the backlog size, so that a replica stays connected while the backlog can still serve it.
+    /// Returns the bytes that wait in memory for a replica beyond its allowance, and its output limits. The
+    /// limits are at least the backlog size, so that a replica stays connected while the backlog can still
+    /// serve it.
     fn replica_output(&self, base: &Base, handle: Handle) -> (u64, shoal_config::OutputBufferLimit) {
         let mut limit = base.config().client_output_buffer_limit.replica;
         let backlog_bytes = base.config().repl_backlog_size_bytes;
@@ -89,7 +90,8 @@ impl ReplicaTable {
 
     /// Disconnects the replicas that would ignore the new commands of the stream, before they get them.
     pub fn close_without_modules(&mut self, base: &mut Base) {
-        // A connection for a snapshot announces no features. The main connection of its replica is judged when it asks.
+        // A connection for a snapshot announces no features.
+        // The main connection of its replica is judged when it asks.
         let is_unfit = |replica: &Replica| {
             replica.needs_stream() && !replica.is_snapshot_channel && replica.ignores_modules(base)
         };

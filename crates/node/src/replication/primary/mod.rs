@@ -7,12 +7,13 @@
 //!                             for many) └ by file ──▶ SendFile ────────────▶ Online
 //! ```
 //!
-//! A replica can receive the snapshot on a separate connection (`REPLCONF rdb-channel 1`). It then requests the stream with
-//! a second PSYNC on the first connection. This connection enters the stage `BesideSnapshot`, and `Online` with its first
-//! acknowledgement.
+//! A replica can receive the snapshot on a separate connection (`REPLCONF rdb-channel 1`). It then requests
+//! the stream with a second PSYNC on the first connection. This connection enters the stage `BesideSnapshot`,
+//! and `Online` with its first acknowledgement.
 //!
-//! The stream of a replica begins at the offset where its snapshot was started. A replica has no buffer of its own, only a
-//! position in the shared stream. The stream is kept from the oldest position on, in memory or in a file (`spool.rs`).
+//! The stream of a replica begins at the offset where its snapshot was started. A replica has no buffer of
+//! its own, only a position in the shared stream. The stream is kept from the oldest position on, in memory
+//! or in a file (`spool.rs`).
 
 mod backlog;
 mod backups;
@@ -59,7 +60,8 @@ pub(crate) struct Primary {
     seconds: u64,
     /// The end of the stream when the replicas were last marked as having output.
     read_until: u64,
-    /// A replica without the built-in modules would drop changes before this offset, with their whole transactions.
+    /// A replica without the built-in modules would drop changes before this offset, with their whole
+    /// transactions.
     modules_until: u64,
 }
 
@@ -109,8 +111,8 @@ impl Primary {
         }
     }
 
-    /// Returns the waiting output of a client as at most `limit` slices, for one vectored write. Bytes of the stream are not
-    /// copied.
+    /// Returns the waiting output of a client as at most `limit` slices, for one vectored write.
+    /// Bytes of the stream are not copied.
     pub fn output_slices<'a>(&'a self, base: &'a Base, handle: Handle, limit: usize) -> Vec<IoSlice<'a>> {
         let Some(session) = base.session(handle) else { return Vec::new() };
         let position = self.replicas.stream_position(handle);
@@ -143,8 +145,8 @@ impl Primary {
         }
     }
 
-    /// Handles PSYNC and SYNC. Continues the stream, or provides a snapshot. `asked` has the replication ID and the offset from
-    /// PSYNC. It is `None` for SYNC.
+    /// Handles PSYNC and SYNC. Continues the stream, or provides a snapshot.
+    /// `asked` has the replication ID and the offset from PSYNC. It is `None` for SYNC.
     pub fn synchronise(
         &mut self,
         below: &mut Below<'_>,
@@ -195,8 +197,9 @@ impl Primary {
         self.replicas.get(handle).unwrap_or(&Replica::default()).name(Some(session))
     }
 
-    /// Sends a snapshot without keys, as `redis-cli --replica` requests it. The snapshot is small, so the executor writes it at
-    /// once. The stream follows from the current offset, unless the client wants only the snapshot.
+    /// Sends a snapshot without keys, as `redis-cli --replica` requests it. The snapshot is small, so the
+    /// executor writes it at once. The stream follows from the current offset, unless the client wants only
+    /// the snapshot.
     fn send_without_keys(
         &mut self,
         below: &mut Below<'_>,
@@ -241,8 +244,8 @@ impl Primary {
         stream.marks.repeat_slots();
     }
 
-    /// Handles `REPLCONF set-rdb-client-id`. This connection gets the stream, and the connection of `client_id` gets the
-    /// snapshot. Returns false if this connection does not exist.
+    /// Handles `REPLCONF set-rdb-client-id`. This connection gets the stream, and the connection of
+    /// `client_id` gets the snapshot. Returns false if this connection does not exist.
     pub fn link_channels(&mut self, base: &Base, handle: Handle, client_id: u64) -> bool {
         let found = self.replicas.in_stage(|replica| replica.is_snapshot_channel);
         let channel = found
@@ -262,13 +265,15 @@ impl Primary {
         receivers.into_iter().for_each(|handle| below.share_with(handle, &shared));
     }
 
-    /// Whether the node can take more bytes of the snapshot. Returns false while a replica has too much waiting output.
+    /// Whether the node can take more bytes of the snapshot.
+    /// Returns false while a replica has too much waiting output.
     pub fn wants_snapshot_bytes(&self, base: &Base) -> bool {
         let is_short = |handle| base.waiting_bytes(handle).is_none_or(|bytes| bytes < SNAPSHOT_AHEAD_BYTES);
         self.replicas.snapshot_receivers().into_iter().all(is_short)
     }
 
-    /// Handles the end of the snapshot file. The replica has received the whole file, or the file could not be read.
+    /// Handles the end of the snapshot file. The replica has received the whole file, or the file could not
+    /// be read.
     pub fn file_sent(&mut self, below: &mut Below<'_>, handle: Handle, result: Result<(), String>) {
         if self.replicas.get(handle).is_none_or(|replica| replica.stage != Stage::SendFile) {
             return;
@@ -313,7 +318,8 @@ impl Primary {
         below.raise(Event::Acknowledged);
     }
 
-    /// Records that a replica is alive. Any input proves this, including the empty lines that a replica sends while it loads.
+    /// Records that a replica is alive. Any input proves this, including the empty lines that a replica sends
+    /// while it loads.
     pub fn heard_from(&mut self, now: Monotonic, handle: Handle) {
         if let Some(replica) = self.replicas.get_mut(handle) {
             replica.ack_at = now;
@@ -399,8 +405,8 @@ impl Primary {
         self.seconds += 1;
     }
 
-    /// Sends PING through the stream. Replicas that wait for a snapshot get empty lines instead, because they do not receive
-    /// the stream yet.
+    /// Sends PING through the stream. Replicas that wait for a snapshot get empty lines instead, because they
+    /// do not receive the stream yet.
     fn ping_replicas(&mut self, below: &mut Below<'_>) {
         let period = u64::from(below.config().repl_ping_replica_period_seconds.max(1));
         let is_due = self.seconds.is_multiple_of(period);
@@ -408,7 +414,8 @@ impl Primary {
         let is_held = below.pauses().reason().is_some_and(|(reason, _)| reason == PauseReason::Failover);
         if is_due && !is_held && below.stream().takes_effects() && self.replicas.count() > 0 {
             below.stream_mut().append_words(&["PING"]);
-            // The replicas of a primary can continue after its restart only if it knows the exact end of the stream.
+            // The replicas of a primary can continue after its restart only if it knows the exact end of the
+            // stream.
             below.changes_mut().note_place();
         }
         let waits_in_silence = |replica: &Replica| match replica.stage {

@@ -1,5 +1,5 @@
-//! Replicas that cannot read the format of a snapshot. Redis announces no version, and an old replica simply disconnects. So the
-//! next attempt of the same replica gets an older format.
+//! Replicas that cannot read the format of a snapshot. Redis announces no version, and an old replica simply
+//! disconnects. So the next attempt of the same replica gets an older format.
 
 use super::replicas::{Replica, Stage};
 use crate::base::Below;
@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 /// The maximum number of replicas whose format the node remembers.
 const REPLICAS_MAX: usize = 64;
 
-/// The minimum time from a refusal to the next snapshot. A replica without a pause would otherwise cause hundreds per second.
+/// The minimum time from a refusal to the next snapshot.
+/// A replica without a pause would otherwise cause hundreds per second.
 const PAUSE_MS: u64 = 1000;
 
 /// The replicas that need an older format.

@@ -64,25 +64,28 @@ pub(crate) struct Replica {
     pub has_dual_channel: bool,
     /// The buffer for a full synchronisation that the replica has announced. Only Shoal announces one.
     pub sync_buffer_bytes: Option<u64>,
-    /// The waiting bytes that do not count for the output limits, until the replica has caught up after its snapshot.
+    /// The waiting bytes that do not count for the output limits, until the replica has caught up after its
+    /// snapshot.
     pub(super) allowance_bytes: u64,
     pub is_snapshot_only: bool,
     /// This connection is only for the snapshot. The replica receives the stream on another connection.
     pub is_snapshot_channel: bool,
-    /// The replica has requested the stream on its main connection. The position of that connection keeps the stream from now
-    /// on.
+    /// The replica has requested the stream on its main connection.
+    /// The position of that connection keeps the stream from now on.
     pub(super) has_main: bool,
     /// The snapshot connection of the same replica. Only a main connection has this value.
     pub(super) snapshot_channel: Option<Handle>,
-    /// The replica requests a snapshot without keys (`REPLCONF rdb-filter-only`). The value selects whether it includes
-    /// functions.
+    /// The replica requests a snapshot without keys (`REPLCONF rdb-filter-only`).
+    /// The value selects whether it includes functions.
     pub without_keys: Option<WithoutKeys>,
-    /// The client is a backup (`REPLCONF backup`). The stream keeps its marks for this time after the connection has ended.
+    /// The client is a backup (`REPLCONF backup`).
+    /// The stream keeps its marks for this time after the connection has ended.
     pub backup_lease_s: Option<u64>,
     /// The replica uses SYNC, and sends no acknowledgements.
     pub(super) is_pre_psync: bool,
     pub(in crate::replication) ack_offset: u64,
-    /// The replica has shown that it holds the dataset. Writes from before the stream are only in its snapshot.
+    /// The replica has shown that it holds the dataset.
+    /// Writes from before the stream are only in its snapshot.
     pub(super) has_loaded: bool,
     /// The offset up to which the replica has all data on disk, as it reports.
     pub(super) synced_offset: Option<u64>,
@@ -107,7 +110,8 @@ pub(crate) enum WithoutKeys {
 }
 
 impl Replica {
-    /// Why this replica cannot hold the present data. Redis and Valkey ignore commands that fail, and still confirm them.
+    /// Why this replica cannot hold the present data.
+    /// Redis and Valkey ignore commands that fail, and still confirm them.
     pub fn unfit_for_data(&self, base: &Base) -> Option<String> {
         if self.is_snapshot_only {
             return None;
@@ -136,7 +140,8 @@ impl Replica {
             })
         };
         let has_one_database = self.valkey_version.is_none_or(|version| version < 9);
-        // The keys cannot decide this. After a failed SELECT, even FLUSHDB of an empty database would delete database 0.
+        // The keys cannot decide this. After a failed SELECT, even FLUSHDB of an empty database would delete
+        // database 0.
         if has_one_database && base.config().database_count() > 1 && base.view().is_some_and(is_node) {
             return Some(
                 "'cluster-databases' is above 1, but a cluster node of Redis or of Valkey 8 has only database 0.".to_owned(),
@@ -163,7 +168,8 @@ impl Replica {
         missing.has(Features::MODULES).then(|| Family::titles(missing))
     }
 
-    /// The address without the port. If the replica has not announced one, this is the address of its connection.
+    /// The address without the port. If the replica has not announced one, this is the address of its
+    /// connection.
     pub fn address<'a>(&'a self, session: Option<&'a Session>) -> &'a str {
         let seen = session.map_or("?", |session| session.identity.address.as_str());
         self.address.as_deref().unwrap_or_else(|| host_of(seen))
@@ -238,7 +244,8 @@ pub(crate) struct ReplicaTable {
     all: BTreeMap<Handle, Replica>,
     /// The replicas that receive the stream.
     online: Vec<Handle>,
-    /// The number of replicas that count for `min-replicas-to-write`, at the last [`ReplicaTable::count_good`].
+    /// The number of replicas that count for `min-replicas-to-write`, at the last
+    /// [`ReplicaTable::count_good`].
     good_count: usize,
 }
 
@@ -262,8 +269,8 @@ impl ReplicaTable {
         self.all.get(&handle).map(|replica| replica.position)
     }
 
-    /// Records that `count` bytes were sent to a client. `of_stream` of them belong to the stream. Returns whether the client
-    /// is a replica.
+    /// Records that `count` bytes were sent to a client. `of_stream` of them belong to the stream.
+    /// Returns whether the client is a replica.
     pub(super) fn sent(&mut self, handle: Handle, count: u64, of_stream: u64) -> bool {
         if self.all.is_empty() {
             return false;
@@ -299,8 +306,8 @@ impl ReplicaTable {
         }
     }
 
-    /// Records that the replica of this snapshot connection has requested the stream on its main connection. From now on, the
-    /// main connection keeps the stream. Returns false if the snapshot connection has ended.
+    /// Records that the replica of this snapshot connection has requested the stream on its main connection.
+    /// From now on, the main connection keeps the stream. Returns false if the snapshot connection has ended.
     pub(super) fn take_over(&mut self, channel: Handle) -> bool {
         let replica = self.all.get_mut(&channel).filter(|replica| replica.is_snapshot_channel);
         replica.is_some_and(|replica| {
@@ -349,8 +356,8 @@ impl ReplicaTable {
         self.iter().count()
     }
 
-    /// The first number of a replica's Valkey version. Valkey 9.1.0 announces it only on its main connection, and not on the one for
-    /// the snapshot. Both connections announce the same port.
+    /// The first number of a replica's Valkey version. Valkey 9.1.0 announces it only on its main connection,
+    /// and not on the one for the snapshot. Both connections announce the same port.
     pub fn valkey_version(&self, replica: &Replica) -> Option<u64> {
         let is_main = |other: &&Replica| {
             replica.is_snapshot_channel && other.has_dual_channel && other.port == replica.port
@@ -424,7 +431,8 @@ impl ReplicaTable {
             below.notice(&text);
             let is_channel = replica.is_snapshot_channel;
             self.set_stage(handle, Stage::Served);
-            // A replica with two connections closes this one itself, after it has requested the stream on the other.
+            // A replica with two connections closes this one itself, after it has requested the stream on the
+            // other.
             if !is_channel {
                 below.core_mut().close(handle, Close::AfterReply);
             }

@@ -30,7 +30,8 @@ pub(super) fn joinable_origin(replicas: &ReplicaTable, base: &Base, handle: Hand
     }
 }
 
-/// Whether no further replicas are expected, so that the snapshot need not wait for `repl-diskless-sync-delay`.
+/// Whether no further replicas are expected, so that the snapshot need not wait for
+/// `repl-diskless-sync-delay`.
 pub(super) fn is_enough_for_snapshot(replicas: &ReplicaTable, base: &Base) -> bool {
     let wanted = base.config().repl_diskless_sync_max_replicas as usize;
     let waiting =
@@ -58,7 +59,8 @@ pub(super) fn rdb_version_for(replicas: &ReplicaTable, base: &Base, replica: &Re
     version_to_write(newest, base.keys().features())
 }
 
-/// Returns the number of working replicas that this node has according to the cluster. Returns `None` outside a cluster.
+/// Returns the number of working replicas that this node has according to the cluster.
+/// Returns `None` outside a cluster.
 fn replicas_in_cluster(base: &Base) -> Option<usize> {
     let view = base.view()?;
     let is_down = |node: &NodeFacts| node.flags.has(NodeFlags::FAILED | NodeFlags::SUSPECTED);

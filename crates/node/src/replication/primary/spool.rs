@@ -8,8 +8,8 @@
 //!                              ├──────────────────── in memory ────────────────────┤
 //! ```
 //!
-//! A replica whose position is no longer in memory gets pieces of the file as its own output. The file is a ring, so a replica
-//! that never catches up cannot fill the disk.
+//! A replica whose position is no longer in memory gets pieces of the file as its own output.
+//! The file is a ring, so a replica that never catches up cannot fill the disk.
 
 use super::replicas::ReplicaTable;
 use crate::base::{Base, Below};
@@ -19,14 +19,15 @@ use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The largest read or write. A piece is at most this part of the budget (1/64), so that the pieces do not use it up.
+/// The largest read or write. A piece is at most this part of the budget (1/64), so that the pieces do not
+/// use it up.
 const PIECE_MAX_BYTES: u64 = 256 * 1024;
 const PIECE_MIN_BYTES: u64 = 1024;
 const PIECE_SHARE: u64 = 64;
 /// The most open writes. Each replica has at most one open read.
 const WRITES_MAX: usize = 8;
-/// The file can have this multiple of the used memory, or the hard limit of a replica's output and its allowance. A full
-/// synchronisation is cheaper than a longer stream.
+/// The file can have this multiple of the used memory, or the hard limit of a replica's output and its
+/// allowance. A full synchronisation is cheaper than a longer stream.
 const CAPACITY_FACTOR: u64 = 2;
 /// The time after a failed write in which no new file is tried.
 const RETRY_MS: u64 = 30_000;

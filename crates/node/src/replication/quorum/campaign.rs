@@ -12,11 +12,11 @@ use shoal_replication::quorum::{
 };
 use shoal_state_machine::Monotonic;
 
-/// The time that an empty server waits for a Sentinel or a member before it takes itself for new. Sentinels try to
-/// connect once a second.
+/// The time that an empty server waits for a Sentinel or a member before it takes itself for new.
+/// Sentinels try to connect once a second.
 const DISCOVERY_MS: u64 = 1500;
-/// The time that a victory with restarted voters waits for the other members. A voter cannot know that its whole
-/// directory is an old copy.
+/// The time that a victory with restarted voters waits for the other members.
+/// A voter cannot know that its whole directory is an old copy.
 const LATE_VOTERS_MS: u64 = 2000;
 /// The time after which an election does without a voter that does not deliver its data, if it can.
 const FETCH_START_MS: u64 = 3000;
@@ -80,7 +80,8 @@ impl Campaign {
             && own.voter.members().is_none_or(|members| members.all().any(|member| is_absent(member.id)))
     }
 
-    /// Takes the best data of the voters, even if they lack writes. At this time, the node continues without votes.
+    /// Takes the best data of the voters, even if they lack writes.
+    /// At this time, the node continues without votes.
     pub fn force(&mut self, at: Monotonic) {
         self.patient_until = at.plus_ms(PATIENCE_MS);
         self.is_forced = true;
@@ -118,7 +119,8 @@ impl Campaign {
         let verdict =
             own.with_disk(below, |voter, disk| self.candidate.count(voter, &name, facts, others, disk));
         let fetch = if let Verdict::Fetch(id, position) = verdict { Some((id, position)) } else { None };
-        // Keys that come from a member do not show that the shard is new, even if that member then disconnects.
+        // Keys that come from a member do not show that the shard is new, even if that member then
+        // disconnects.
         if fetch.is_some() && self.founding == Founding::IfNew {
             self.founding = Founding::Never;
         }

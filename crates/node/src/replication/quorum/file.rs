@@ -30,7 +30,8 @@ impl MembersFile {
         Self { name, is_presumed: false, receipt: Receipt::default(), error: None, written_at: Monotonic(0) }
     }
 
-    /// Reads the files of the last process, even if that had another port. The state is `None` without a file.
+    /// Reads the files of the last process, even if that had another port.
+    /// The state is `None` without a file.
     pub fn open(below: &mut Below<'_>) -> Result<(Self, Option<Saved>), String> {
         let mut file = Self::new(below.config());
         if !below.is_cluster() {
@@ -119,8 +120,8 @@ impl MembersFile {
     }
 }
 
-/// Whether the last process has acknowledged writes as a member with `durability disk`. Only its append-only file has them all.
-/// `read` returns the content of a file in `dir`.
+/// Whether the last process has acknowledged writes as a member with `durability disk`.
+/// Only its append-only file has them all. `read` returns the content of a file in `dir`.
 pub fn has_confirmed_writes_on_disk(config: &Config, read: impl Fn(&str) -> Option<Vec<u8>>) -> bool {
     let file = MembersFile::new(config);
     let saved = read(&file.name).and_then(|bytes| Stored::parse(&bytes).ok()).map(|stored| stored.saved);

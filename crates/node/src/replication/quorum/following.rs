@@ -10,10 +10,11 @@ use crate::replication::replica::{Permit, ReplicaLink};
 use shoal_replication::quorum::{Facts, Lead, Notice, Report};
 use shoal_state_machine::Monotonic;
 
-/// A member waits this long for a replica to become the primary. Then it follows that replica, and leaves the shard.
+/// A member waits this long for a replica to become the primary.
+/// Then it follows that replica, and leaves the shard.
 const PROMOTION_MS: u64 = 10_000;
-/// A stream that is behind and silent during this number of heartbeats is connected again. TCP retries rarely after a
-/// long partition. Time would mislead, because this node may have been busy.
+/// A stream that is behind and silent during this number of heartbeats is connected again.
+/// TCP retries rarely after a long partition. Time would mislead, because this node may have been busy.
 const STALLED_BEATS: u32 = 10;
 /// The same number for a gap that exceeds the backlog. A new connection then needs a full synchronisation.
 const STALLED_FAR_BEATS: u32 = 100;
@@ -61,7 +62,8 @@ impl Following {
         self.ack.is_some()
     }
 
-    /// Handles the last notice and the progress of the stream. With `hands_over`, the server must become the primary.
+    /// Handles the last notice and the progress of the stream.
+    /// With `hands_over`, the server must become the primary.
     pub fn advance(
         &mut self,
         below: &mut Below<'_>,
@@ -119,7 +121,8 @@ impl Following {
         self.reads.advance(below, news);
     }
 
-    /// The primary's statement about the safety of the data. `None` while this replica does not receive its stream.
+    /// The primary's statement about the safety of the data.
+    /// `None` while this replica does not receive its stream.
     fn news_of_safety(&self, base: &Base, own: &Own, replica_link: &ReplicaLink) -> Option<Safe> {
         if !base.is_durable() {
             return Some(Safe::All);
@@ -193,7 +196,8 @@ impl Following {
     }
 }
 
-/// Accepts the state of the leader whose stream arrives, as soon as possible. Returns the acknowledged offset.
+/// Accepts the state of the leader whose stream arrives, as soon as possible.
+/// Returns the acknowledged offset.
 fn acknowledge(below: &mut Below<'_>, own: &mut Own, lead: &Lead, facts: Facts) -> Option<u64> {
     if own.voter.members().is_some_and(|members| members.shard != lead.members.shard) {
         own.leave(below, "it follows the primary of another shard");

@@ -16,7 +16,8 @@ const STALL_MS: u64 = 500;
 /// The longest time that members get to repeat a slow command, beyond the usual limits.
 const REPEAT_MAX_MS: u64 = 60_000;
 
-/// The shortest time without a confirmation after which a leader is stuck. Otherwise it is twice `durability-timeout`.
+/// The shortest time without a confirmation after which a leader is stuck.
+/// Otherwise it is twice `durability-timeout`.
 const STUCK_MIN_MS: u64 = 10_000;
 
 #[derive(Debug)]
@@ -84,7 +85,8 @@ impl Leading {
         self.stalled_ms() > 2 * PATIENCE_MS
     }
 
-    /// Whether the stall has lasted so long that another member should lead. A link may drop only large packets.
+    /// Whether the stall has lasted so long that another member should lead.
+    /// A link may drop only large packets.
     pub fn is_stuck(&self) -> bool {
         self.is_stuck
     }
@@ -221,7 +223,8 @@ impl Leading {
         self.held.release(below, |_| true);
     }
 
-    /// Sends the confirmed output, and disconnects the clients with other output. Another leader decides their outcome.
+    /// Sends the confirmed output, and disconnects the clients with other output.
+    /// Another leader decides their outcome.
     pub fn abdicate(mut self, below: &mut Below<'_>) {
         if !Rule::DropHeldReplies.applies() {
             return self.release_all(below);
@@ -241,7 +244,8 @@ impl Leading {
         self.safe_slots.as_ref().is_none_or(|(_, word)| saved == Some(word))
     }
 
-    /// Members cannot answer while this node stands still. After a slow write, they need about as long for it.
+    /// Members cannot answer while this node stands still.
+    /// After a slow write, they need about as long for it.
     fn excuse_stall(&mut self, turn: Need) {
         let last = std::mem::replace(&mut self.last_turn, turn);
         let stall_ms = turn.at.ms_since(last.at);
@@ -333,7 +337,8 @@ impl Leading {
     }
 }
 
-/// A cluster that heals forgets an absent leader without an operator. Half of the members can then confirm new writes.
+/// A cluster that heals forgets an absent leader without an operator.
+/// Half of the members can then confirm new writes.
 fn reads_need_majority(below: &Below<'_>) -> bool {
     below.config().joins_cluster()
 }

@@ -7,8 +7,8 @@
 //!                                 ▲────── outvoted ──────┘
 //! ```
 //!
-//! The cluster, the Sentinels or an operator give a node its role. For them a candidate is a primary already, but it serves no
-//! data. With `durability async` the role is `Off`.
+//! The cluster, the Sentinels or an operator give a node its role. For them a candidate is a primary already,
+//! but it serves no data. With `durability async` the role is `Off`.
 
 mod campaign;
 mod file;
@@ -42,8 +42,8 @@ use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Vo
 use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 
-/// The time for which commands wait for an election or a majority before they are refused. A forced promotion and a primary
-/// without a saved state wait as long for the other members.
+/// The time for which commands wait for an election or a majority before they are refused.
+/// A forced promotion and a primary without a saved state wait as long for the other members.
 const PATIENCE_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
@@ -76,7 +76,8 @@ pub(crate) struct Quorum {
     own: Option<Own>,
     peers: Peers,
     process: u64,
-    /// The time at which this primary gives up the other members, because an operator has forced its promotion.
+    /// The time at which this primary gives up the other members, because an operator has forced its
+    /// promotion.
     force_at: Option<Monotonic>,
     /// This node was a primary with a promise, before it was told to follow its present one.
     was_replaced: bool,
@@ -120,7 +121,8 @@ impl Quorum {
         }
     }
 
-    /// Whether this replica has writes that no majority is known to have, and cannot wait for their confirmation.
+    /// Whether this replica has writes that no majority is known to have, and cannot wait for their
+    /// confirmation.
     pub fn is_in_doubt(&self) -> bool {
         matches!(&self.role, Role::Follower(following) if following.reads.is_in_doubt())
     }
@@ -139,7 +141,8 @@ impl Quorum {
         self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
     }
 
-    /// Whether this primary and the members that answer it are a majority, if the forgotten members do not count.
+    /// Whether this primary and the members that answer it are a majority, if the forgotten members do not
+    /// count.
     pub fn hears_most_remaining_members(&self, base: &Base) -> bool {
         let Some((own, members)) = self.own.as_ref().zip(self.members()) else { return false };
         let forgotten = own.forgotten_nodes(base, &self.peers);
@@ -189,7 +192,8 @@ impl Quorum {
         self.own.as_ref().is_some_and(|own| own.voter.owed().is_some())
     }
 
-    /// Whether this node cannot do its part: as a primary without its members, or in any role without its disk.
+    /// Whether this node cannot do its part: as a primary without its members, or in any role without its
+    /// disk.
     pub(super) fn is_unable(&self) -> bool {
         match self.role {
             Role::Off => false,
@@ -299,7 +303,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Makes this node a replica, or the replica of another server. Returns the permit for its first connection.
+    /// Makes this node a replica, or the replica of another server.
+    /// Returns the permit for its first connection.
     pub(super) fn follow(&mut self, below: &mut Below<'_>, primary: &mut Primary) -> Permit {
         if matches!(self.role, Role::Starting | Role::Stopped) {
             return Permit::Nothing;
@@ -494,7 +499,8 @@ impl Quorum {
         self.peers.record_ack(handle, offset);
     }
 
-    /// Accepts the connection that [`crate::Action::ConnectMember`] asked for. Returns `None` if it is not needed any more.
+    /// Accepts the connection that [`crate::Action::ConnectMember`] asked for.
+    /// Returns `None` if it is not needed any more.
     pub fn link_opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {
         self.uplink()?.opened(below, ticket, identity)
     }
@@ -533,7 +539,8 @@ impl Quorum {
         if let Role::Follower(following) = &mut self.role { Some(&mut following.link) } else { None }
     }
 
-    /// Whether all changes must be on the disk at the end of a turn. A member also serves a leader with `disk`.
+    /// Whether all changes must be on the disk at the end of a turn.
+    /// A member also serves a leader with `disk`.
     fn must_sync(&self, config: &Config) -> bool {
         let mut members =
             self.members().into_iter().chain(self.notice().and_then(Notice::lead).map(|lead| &lead.members));
@@ -684,7 +691,8 @@ impl Quorum {
     }
 }
 
-/// Turns `durability` on in a member that starts without it. As a primary, it would replace the data of the other members.
+/// Turns `durability` on in a member that starts without it.
+/// As a primary, it would replace the data of the other members.
 fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool) {
     let level =
         if needs_disk && below.config().appendonly { Durability::Disk } else { Durability::Replicated };
@@ -706,7 +714,8 @@ fn facts_of(below: &Below<'_>, aof: &Aof) -> Facts {
 
 /// Brings all changes and the offset after them to the disk.
 fn sync_files(below: &mut Below<'_>, aof: &mut Aof) {
-    // Messages advance the offset without a command in the file, and a restart must find each acknowledged offset.
+    // Messages advance the offset without a command in the file, and a restart must find each acknowledged
+    // offset.
     if below.stream().has_backlog() {
         below.changes_mut().note_place();
     }

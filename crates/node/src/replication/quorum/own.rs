@@ -109,8 +109,8 @@ impl Own {
         }
     }
 
-    /// Begins a new shard with the present data. Its only member is this node, under a new ID. With `is_presumed`, it
-    /// gives way to an older shard.
+    /// Begins a new shard with the present data. Its only member is this node, under a new ID.
+    /// With `is_presumed`, it gives way to an older shard.
     pub fn found(
         &mut self,
         below: &mut Below<'_>,
@@ -135,7 +135,8 @@ impl Own {
         members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
     }
 
-    /// The nodes that an operator or the cluster has forgotten, and those that are in another shard of the cluster.
+    /// The nodes that an operator or the cluster has forgotten, and those that are in another shard of the
+    /// cluster.
     pub fn forgotten_nodes(&self, base: &Base, peers: &Peers) -> Vec<MemberId> {
         let mut ids = self.forgotten.clone();
         let Some((view, members)) = base.view().zip(self.voter.members()) else { return ids };

@@ -8,7 +8,8 @@ use shoal_state_machine::Monotonic;
 
 /// The interval between two notices. A leader's notice is its heartbeat.
 pub(super) const BEAT_MS: u64 = 100;
-/// A node is silent after this number of notices without a report. Time would mislead, because this node may have been busy.
+/// A node is silent after this number of notices without a report.
+/// Time would mislead, because this node may have been busy.
 const SILENT_BEATS: u32 = 5;
 /// The link of a node is closed after this number. A machine without power closes no connection itself.
 const ABSENT_BEATS: u32 = 50;
@@ -84,7 +85,8 @@ impl Peers {
         if running.is_some_and(|(other, _)| other.name != report.name) || own_id == Some(report.id) {
             return write(session, &Notice::Twin);
         }
-        // In a cluster, a copy also has the name of the member. The link of an ended process soon falls silent.
+        // In a cluster, a copy also has the name of the member.
+        // The link of an ended process soon falls silent.
         if running.is_some() && base.is_cluster() {
             return session.output.extend(b"-TRYAGAIN Another process of this member is still connected\r\n");
         }
@@ -156,7 +158,8 @@ impl Peers {
         self.has_newcomer = true;
     }
 
-    /// Sends a notice to all nodes if one is due, or if it `has_changed`. `notice` receives the target of a link.
+    /// Sends a notice to all nodes if one is due, or if it `has_changed`.
+    /// `notice` receives the target of a link.
     pub fn notify(
         &mut self,
         base: &mut Base,
@@ -184,7 +187,8 @@ impl Peers {
         }
     }
 
-    /// Tells the replicas whose reads wait for it. A node that does not read gets the offset with a later notice.
+    /// Tells the replicas whose reads wait for it.
+    /// A node that does not read gets the offset with a later notice.
     pub fn announce_confirmed(&self, base: &mut Base, offset: u64) {
         let waiting = self.links.iter().zip(&self.reports).filter(|(_, report)| report.awaits_confirmations);
         for (link, _) in waiting {
@@ -201,7 +205,8 @@ impl Peers {
     }
 }
 
-/// The name that this node reports: its ID in a cluster, otherwise its port, behind the announced host if there is one.
+/// The name that this node reports: its ID in a cluster, otherwise its port, behind the announced host if
+/// there is one.
 pub(super) fn announced_name(base: &Base) -> String {
     let config = base.config();
     let port =

@@ -1,7 +1,8 @@
 //! The reads at a replica. They show no write that a failover could take back.
 //!
-//! A replica that is a majority together with its leader has only confirmed data. Any other one holds its replies until the
-//! leader confirms their offset. If that cannot happen, the replica is *in doubt*, and refuses commands on data.
+//! A replica that is a majority together with its leader has only confirmed data. Any other one holds its
+//! replies until the leader confirms their offset. If that cannot happen, the replica is *in doubt*, and
+//! refuses commands on data.
 
 use super::held::{HELD_MAX_BYTES, HeldReplies, Need};
 use crate::base::Below;
@@ -49,8 +50,8 @@ impl Reads {
         self.held.size_bytes()
     }
 
-    /// Runs at the end of each turn, before output is sent. `news` is `None` while no primary feeds this replica. Returns true
-    /// if replies were dropped.
+    /// Runs at the end of each turn, before output is sent.
+    /// `news` is `None` while no primary feeds this replica. Returns true if replies were dropped.
     pub fn advance(&mut self, below: &mut Below<'_>, news: Option<Safe>) -> bool {
         let now = below.now.monotonic;
         let offset = below.stream().offset();

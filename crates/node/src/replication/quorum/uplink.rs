@@ -23,7 +23,8 @@ enum State {
         ticket: u64,
     },
     Open(Handle),
-    /// The server does not know the protocol. The connection stays open to show that it is still the same one.
+    /// The server does not know the protocol. The connection stays open to show that it is still the same
+    /// one.
     Idle(Handle),
 }
 

@@ -7,10 +7,11 @@
 //!    └────────────── broken, timed out, refused ◀──────────┴───────┘
 //! ```
 //!
-//! `snapshot_receive.rs` describes the old dataset during a transfer. `dual_channel.rs` describes the separate snapshot connection.
+//! `snapshot_receive.rs` describes the old dataset during a transfer.
+//! `dual_channel.rs` describes the separate snapshot connection.
 //!
-//! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before the shell reports
-//! the result.
+//! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before
+//! the shell reports the result.
 
 use super::dual_channel::{DualChannel, Fault, Joined, converse};
 use super::guard::{Guard, Standing};
@@ -54,7 +55,8 @@ enum Link {
     Transfer(Box<Single>),
     /// A snapshot is arriving on a separate connection.
     Dual(Box<DualChannel>),
-    /// The connection has ended while a complete snapshot is loaded from its file. The old dataset is deleted already.
+    /// The connection has ended while a complete snapshot is loaded from its file.
+    /// The old dataset is deleted already.
     Loading(Box<SnapshotReceiver>),
     /// The stream is arriving.
     Up(Box<Incoming>),
@@ -65,8 +67,8 @@ enum Link {
 struct Single {
     handle: Handle,
     receiver: SnapshotReceiver,
-    /// The beginning of the stream, if it arrived together with the end of the snapshot. The connection is not read again until
-    /// the snapshot is loaded.
+    /// The beginning of the stream, if it arrived together with the end of the snapshot.
+    /// The connection is not read again until the snapshot is loaded.
     early: Vec<u8>,
 }
 
@@ -188,7 +190,8 @@ impl PrimaryConnection {
         converse(below, handle, outputs);
     }
 
-    /// Continues the stream after a partial synchronisation. `id` is the replication ID, if the primary has named it.
+    /// Continues the stream after a partial synchronisation.
+    /// `id` is the replication ID, if the primary has named it.
     pub(super) fn continue_stream(
         &mut self,
         below: &mut Below<'_>,
@@ -233,7 +236,8 @@ impl PrimaryConnection {
         dual.is_connecting(ticket).then_some(dual)
     }
 
-    /// Loads the next piece of a snapshot file, and returns its progress. Or passes on the next piece of the buffered stream.
+    /// Loads the next piece of a snapshot file, and returns its progress.
+    /// Or passes on the next piece of the buffered stream.
     pub(super) fn load_piece(&mut self, below: &mut Below<'_>) -> Option<Result<Arrival, String>> {
         if let Link::Up(incoming) = &mut self.link {
             incoming.feed_kept();
@@ -246,8 +250,8 @@ impl PrimaryConnection {
         self.link.snapshot_receiver_mut().map_or(Ok(()), SnapshotReceiver::load_queued)
     }
 
-    /// Lends the reader of the stream, if it has commands that can run. The caller runs them for this handle, reports them to
-    /// [`Self::applied`], and ends with [`super::ReplicaLink::return_reader`].
+    /// Lends the reader of the stream, if it has commands that can run. The caller runs them for this handle,
+    /// reports them to [`Self::applied`], and ends with [`super::ReplicaLink::return_reader`].
     pub fn lend_reader(&mut self, below: &mut Below<'_>, aof: &Aof) -> Option<(Handle, RequestReader)> {
         let Link::Up(incoming) = &mut self.link else { return None };
         let lent = (incoming.handle(), incoming.lend_reader(below.pauses().kind().is_some())?);
@@ -290,7 +294,8 @@ impl PrimaryConnection {
         }
     }
 
-    /// Prevents a timeout at the primary. While a snapshot is loaded, an empty line replaces the acknowledgement.
+    /// Prevents a timeout at the primary. While a snapshot is loaded, an empty line replaces the
+    /// acknowledgement.
     pub(super) fn keep_alive(&self, base: &mut Base, aof: &Aof) {
         match &self.link {
             Link::Transfer(single) if single.receiver.has_arrived() => {
@@ -343,7 +348,8 @@ impl PrimaryConnection {
         below.ask(Action::DisconnectPrimary);
     }
 
-    /// Handles the end of a connection that this node did not close. Returns true if it was a connection to the primary.
+    /// Handles the end of a connection that this node did not close.
+    /// Returns true if it was a connection to the primary.
     pub(super) fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) -> bool {
         if let Link::Dual(dual) = &mut self.link
             && dual.has_connection(handle)
@@ -420,8 +426,8 @@ impl PrimaryConnection {
         }
     }
 
-    /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
-    /// `results` gets the results of the handshake.
+    /// Takes the bytes that belong to the current state of the link.
+    /// Returns their number, and the progress of the snapshot. `results` gets the results of the handshake.
     pub(super) fn consume(
         &mut self,
         below: &mut Below<'_>,

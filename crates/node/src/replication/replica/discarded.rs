@@ -1,4 +1,5 @@
-//! Saves the writes of a former primary or member that the new primary lacks, before a full synchronisation drops them.
+//! Saves the writes of a former primary or member that the new primary lacks, before a full synchronisation
+//! drops them.
 
 use crate::base::Below;
 use crate::change_log::encoded;
@@ -21,7 +22,8 @@ struct Script {
     is_in_transaction: bool,
 }
 
-/// `from` is the first offset that the new primary lacks. Returns whether the file has all writes from there on.
+/// `from` is the first offset that the new primary lacks.
+/// Returns whether the file has all writes from there on.
 pub(super) fn save(below: &mut Below<'_>, from: u64) -> bool {
     let stream = below.stream();
     let missing_bytes = stream.bytes().kept_from().saturating_sub(from);

@@ -5,9 +5,9 @@
 //!  snapshot  connecting ─▶ handshake ─┴─▶ snapshot ─▶ loaded ─────────────────────┴─▶ stream applied, link up
 //! ```
 //!
-//! The replica buffers the stream while the snapshot arrives. When the buffer is full, the replica stops reading the main
-//! connection. The rest of the stream then waits at the primary, as it does with a single connection. If a connection ends
-//! too early, the synchronisation fails and is retried from the beginning.
+//! The replica buffers the stream while the snapshot arrives. When the buffer is full, the replica stops
+//! reading the main connection. The rest of the stream then waits at the primary, as it does with a single
+//! connection. If a connection ends too early, the synchronisation fails and is retried from the beginning.
 
 use super::snapshot_receive::{Arrival, LoadKind, Loaded, SnapshotReceiver};
 use crate::base::{Base, Below};
@@ -146,7 +146,8 @@ impl DualChannel {
         matches!(self.channel, Channel::Connecting { ticket: awaited } if awaited == ticket)
     }
 
-    /// Whether a connection has been silent for too long. `main_io` is `None` while the node does not read the main connection.
+    /// Whether a connection has been silent for too long.
+    /// `main_io` is `None` while the node does not read the main connection.
     pub fn is_silent(&self, main_io: Option<Monotonic>, now: Monotonic, timeout_ms: u64) -> bool {
         let main_io = if matches!(self.stream, MainStream::Parked) { None } else { main_io };
         let channel_io = self.awaits_snapshot().then_some(self.channel_io);
@@ -161,8 +162,8 @@ impl DualChannel {
         converse(below, handle, outputs);
     }
 
-    /// Handles bytes from either connection. Returns the number of consumed bytes, and the progress of the snapshot.
-    /// `main_io` is the start of the main connection's timeout.
+    /// Handles bytes from either connection. Returns the number of consumed bytes, and the progress of the
+    /// snapshot. `main_io` is the start of the main connection's timeout.
     pub fn input(
         &mut self,
         below: &mut Below<'_>,

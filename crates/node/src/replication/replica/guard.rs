@@ -23,7 +23,8 @@ pub(crate) enum Standing {
     Up,
 }
 
-/// The servers whose stream a replica may ask for. With `durability`, only an elected leader may change its data.
+/// The servers whose stream a replica may ask for.
+/// With `durability`, only an elected leader may change its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Permit {
     Any,
@@ -53,7 +54,8 @@ impl Permit {
 pub(crate) struct Guard {
     /// A random number by which this process recognises itself at the other end of a link.
     process: u64,
-    /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
+    /// The files had keys when the process started.
+    /// Sentinels tell from it whether a primary has lost its data.
     has_started_with_keys: bool,
     /// The name of the primary in the cluster.
     node: Option<NodeId>,
@@ -130,7 +132,8 @@ impl Guard {
         self.objection
     }
 
-    /// Whether a user has chosen the server of the present attempt with REPLICAOF, and has thus given up the old data.
+    /// Whether a user has chosen the server of the present attempt with REPLICAOF, and has thus given up the
+    /// old data.
     pub fn has_consent_of_user(&self) -> bool {
         matches!(self.consent, Consent::Next | Consent::Process(_)) && !self.is_sent_by_sentinel
     }
@@ -152,7 +155,8 @@ impl Guard {
         self.vouched_until = Some(offset);
     }
 
-    /// Whether the server of the present attempt may lack writes that were confirmed with the help of this node.
+    /// Whether the server of the present attempt may lack writes that were confirmed with the help of this
+    /// node.
     pub fn risks_confirmed_writes(&self) -> bool {
         self.vouched_until.is_some_and(|offset| self.common_end.is_none_or(|from| from <= offset))
     }
@@ -168,7 +172,8 @@ impl Guard {
         *self = Self { consent: Consent::Next, was_primary, sentinel_seen_at, ..self.reset() };
     }
 
-    /// Limits the consent if a Sentinel has given it. Its client name ends with the replication ID that it means.
+    /// Limits the consent if a Sentinel has given it.
+    /// Its client name ends with the replication ID that it means.
     pub fn record_caller(&mut self, now: Monotonic, client_name: &[u8]) {
         let name = std::str::from_utf8(client_name).unwrap_or_default();
         self.is_sent_by_sentinel = name.starts_with("sentinel-");

@@ -9,8 +9,8 @@ use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, ReplicationId, Successor, Verdict, compare};
 use shoal_store::Keyspace;
 
-/// A dataset with more than this many times the keys of the new one is set aside, even with a proof or the user's consent.
-/// A mistaken FLUSHALL or REPLICAOF can be the cause.
+/// A dataset with more than this many times the keys of the new one is set aside, even with a proof or the
+/// user's consent. A mistaken FLUSHALL or REPLICAOF can be the cause.
 const LOSS_FACTOR: u64 = 10;
 
 /// The parts that protect the old dataset while a new one replaces it, and that record the change.
@@ -30,8 +30,8 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
     }
 }
 
-/// Sets the dataset aside, unless the new one provably contains it, or the user has given it up. A primary that has lost its data,
-/// for example after a start without its files, would otherwise delete the last copy.
+/// Sets the dataset aside, unless the new one provably contains it, or the user has given it up. A primary
+/// that has lost its data, for example after a start without its files, would otherwise delete the last copy.
 ///
 /// # Errors
 /// The dataset cannot be saved, so it must stay.
@@ -76,8 +76,8 @@ pub(super) fn keep_old_dataset(
     Ok(())
 }
 
-/// The slots with keys that the new dataset must contain. A primary that continues this stream protects the keys of foreign
-/// slots itself. So these count only if no other slot can show that it continues the stream.
+/// The slots with keys that the new dataset must contain. A primary that continues this stream protects the
+/// keys of foreign slots itself. So these count only if no other slot can show that it continues the stream.
 fn compared_slots(below: &Below<'_>) -> SlotRanges {
     let Some(view) = below.view() else { return SlotRanges::all() };
     let unreleased = SlotRanges::all().minus(below.stream().lineage.released());

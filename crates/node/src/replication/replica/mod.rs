@@ -1,7 +1,8 @@
 //! The replica side of replication. It decides which server to follow, and when to connect to it.
 //!
-//! If a link that was up breaks, the node reconnects immediately. After other failures, the periodic tasks reconnect within
-//! a second, unless `retries.rs` has begun a pause. `connection.rs` has the states of the link.
+//! If a link that was up breaks, the node reconnects immediately. After other failures, the periodic tasks
+//! reconnect within a second, unless `retries.rs` has begun a pause. `connection.rs` has the states of the
+//! link.
 
 mod connection;
 mod discarded;
@@ -140,7 +141,8 @@ impl ReplicaLink {
         Some(handle)
     }
 
-    /// Accepts the connection that [`Action::ConnectSnapshotChannel`] asked for. Returns `None` for an abandoned attempt.
+    /// Accepts the connection that [`Action::ConnectSnapshotChannel`] asked for.
+    /// Returns `None` for an abandoned attempt.
     pub fn channel_connected(
         &mut self,
         below: &mut Below<'_>,
@@ -154,7 +156,8 @@ impl ReplicaLink {
         Some(handle)
     }
 
-    /// Handles a failed connection that [`Action::ConnectSnapshotChannel`] asked for. `reason` is the error text of the system.
+    /// Handles a failed connection that [`Action::ConnectSnapshotChannel`] asked for.
+    /// `reason` is the error text of the system.
     pub fn channel_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         if self.connection.awaiting_channel(ticket).is_some() {
             let text = format!("Error condition on socket for dual channel replication: {reason}");
@@ -162,7 +165,8 @@ impl ReplicaLink {
         }
     }
 
-    /// Handles bytes of the handshake, the snapshot or the stream. Returns the end of the handshake, if they contain it.
+    /// Handles bytes of the handshake, the snapshot or the stream.
+    /// Returns the end of the handshake, if they contain it.
     pub(super) fn input(
         &mut self,
         below: &mut Below<'_>,
@@ -193,8 +197,8 @@ impl ReplicaLink {
         }
     }
 
-    /// Takes the reader back. `outcome` says whether a pause has delayed its next command, or why the link must end. Then the next
-    /// synchronisation is a full one.
+    /// Takes the reader back. `outcome` says whether a pause has delayed its next command, or why the link
+    /// must end. Then the next synchronisation is a full one.
     pub fn return_reader(
         &mut self,
         below: &mut Below<'_>,
@@ -231,7 +235,8 @@ impl ReplicaLink {
         }
     }
 
-    /// Handles the end of a connection that this node did not close. Returns true if it was a connection to the primary.
+    /// Handles the end of a connection that this node did not close.
+    /// Returns true if it was a connection to the primary.
     pub(super) fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) -> bool {
         let was_up = self.is_up();
         let is_own = self.connection.disconnected(below, handle, session);

@@ -1,7 +1,7 @@
 //! The consequences of failed attempts to follow the primary.
 //!
-//! A pause follows a command or a snapshot of the primary that has failed at this replica. Then comes a full synchronisation. So
-//! the pause protects the primary if the same command fails again and again.
+//! A pause follows a command or a snapshot of the primary that has failed at this replica. Then comes a full
+//! synchronisation. So the pause protects the primary if the same command fails again and again.
 
 use super::dual_channel::Fault;
 use crate::base::{Base, Below};
@@ -44,8 +44,8 @@ impl Retries {
         !self.refuses_dual_channel
     }
 
-    /// Each attempt costs the primary a snapshot, so the attempts pause after the second snapshot in a row that this node cannot
-    /// use. If the primary refuses two connections permanently, later attempts use one.
+    /// Each attempt costs the primary a snapshot, so the attempts pause after the second snapshot in a row
+    /// that this node cannot use. If the primary refuses two connections permanently, later attempts use one.
     pub fn record_fault(&mut self, below: &mut Below<'_>, fault: &Fault) {
         self.refuses_dual_channel |= matches!(fault, Fault::Handshake(Failure::Refused));
         if matches!(fault, Fault::Snapshot(_)) && std::mem::replace(&mut self.has_rejected_snapshot, true) {

@@ -1,5 +1,5 @@
-//! Checks a snapshot from the primary while it is written to a file. So a replica keeps its dataset if it cannot load the
-//! snapshot.
+//! Checks a snapshot from the primary while it is written to a file.
+//! So a replica keeps its dataset if it cannot load the snapshot.
 
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_store::snapshot::LINEAGE_AUX;

@@ -6,9 +6,9 @@
 //!                    └ into a file ─▶ old data dropped ─▶ file read ┘
 //! ```
 //!
-//! A snapshot can be loaded in memory next to the old dataset. It replaces the old dataset when it is complete, and is
-//! discarded if the link breaks. This needs memory for both datasets. So with `repl-diskless-load disabled`, the snapshot
-//! goes through a file if there is an old dataset.
+//! A snapshot can be loaded in memory next to the old dataset. It replaces the old dataset when it is
+//! complete, and is discarded if the link breaks. This needs memory for both datasets. So with
+//! `repl-diskless-load disabled`, the snapshot goes through a file if there is an old dataset.
 //!
 //! | `repl-diskless-load` | old data | clients meanwhile | after a failure |
 //! |---|---|---|---|
@@ -31,7 +31,8 @@ use shoal_store::snapshot::{LINEAGE_AUX, LoadOptions, Loader};
 use shoal_store::{Keyspace, snapshot};
 use std::fmt::Write as _;
 
-/// The number of bytes that are loaded from a file at once. This takes one or two milliseconds, during which clients wait.
+/// The number of bytes that are loaded from a file at once.
+/// This takes one or two milliseconds, during which clients wait.
 const FILE_PIECE_BYTES: usize = 256 * 1024;
 
 /// The effect of loading on clients.
@@ -41,15 +42,16 @@ pub(crate) enum LoadKind {
     Hidden,
     /// The node has no dataset. Commands get `-LOADING`.
     Blocking,
-    /// Clients use the old dataset, which has the same history. Commands that would disturb loading get `-LOADING`.
+    /// Clients use the old dataset, which has the same history.
+    /// Commands that would disturb loading get `-LOADING`.
     Async,
 }
 
 /// A snapshot that is being received or loaded.
 #[derive(Debug)]
 pub(crate) struct SnapshotReceiver {
-    /// The replication ID of the stream, and the offset of the last byte before it. `None` if the primary does not support
-    /// offsets.
+    /// The replication ID of the stream, and the offset of the last byte before it.
+    /// `None` if the primary does not support offsets.
     pub origin: Option<(ReplicationId, u64)>,
     transfer: Transfer,
     sink: Sink,
@@ -80,7 +82,8 @@ enum Sink {
 pub(super) enum Arrival {
     /// There are more bytes to receive or to load.
     Incomplete,
-    /// All bytes have arrived. The caller drops the old dataset, and continues with [`SnapshotReceiver::load_piece`].
+    /// All bytes have arrived. The caller drops the old dataset, and continues with
+    /// [`SnapshotReceiver::load_piece`].
     InFile,
     /// The snapshot is loaded. [`SnapshotReceiver::finish`] returns the dataset.
     Loaded,
@@ -190,7 +193,8 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Whether a mark ends the snapshot. The primary then sends nothing more until the replica has acknowledged the snapshot.
+    /// Whether a mark ends the snapshot. The primary then sends nothing more until the replica has
+    /// acknowledged the snapshot.
     pub fn is_marked(&self) -> bool {
         matches!(self.transfer, Transfer::Mark { .. })
     }
@@ -255,7 +259,8 @@ impl SnapshotReceiver {
         Ok(NewData::of(check.finish()?, check.lineage(), self.origin))
     }
 
-    /// Begins to load the complete file into an empty keyspace. The file replaces the snapshot file of this node.
+    /// Begins to load the complete file into an empty keyspace.
+    /// The file replaces the snapshot file of this node.
     ///
     /// # Errors
     /// Returns a text for the log if the file cannot be renamed.
@@ -330,8 +335,8 @@ fn failed_from_socket(reason: String) -> String {
     format!("Failed trying to load the MASTER synchronization DB from socket, check server logs: {reason}")
 }
 
-/// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key. A negative value means keys per
-/// microsecond.
+/// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key.
+/// A negative value means keys per microsecond.
 fn delay_loading(host: &mut dyn Host, delay_us: i32, keys: usize) {
     let per_unit = u64::from(delay_us.unsigned_abs());
     let keys = keys as u64;

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 
 /// The reason why a stream cannot be applied any further.
 ///
-/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are excepted, because
-/// they fail on both sides. So are commands that a writable replica understands (`replica-read-only no`), because its own clients
-/// change data, too.
+/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are
+/// excepted, because they fail on both sides. So are commands that a writable replica understands
+/// (`replica-read-only no`), because its own clients change data, too.
 pub(crate) enum Stop {
     Malformed(ProtocolError),
     Failed(FailedEffect),

@@ -214,7 +214,8 @@ fn timeouts_do_not_overflow() {
     }
 }
 
-/// A cluster compares this offset with those of the replicas. It must cover each write that has reached the disk completely.
+/// A cluster compares this offset with those of the replicas.
+/// It must cover each write that has reached the disk completely.
 #[test]
 fn a_lost_end_of_the_file_keeps_the_offset_that_was_reached() {
     let mut net = pair(1);

@@ -1,4 +1,5 @@
-//! Long changes of consumer groups. Another thread writes their replies, and replicas get many entries in one claim.
+//! Long changes of consumer groups. Another thread writes their replies, and replicas get many entries in one
+//! claim.
 
 use super::net::Net;
 

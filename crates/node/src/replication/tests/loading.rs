@@ -1,5 +1,5 @@
-//! Tests for `repl-diskless-load`. They check how a snapshot affects the clients of a replica, and which data remains if the
-//! transfer fails.
+//! Tests for `repl-diskless-load`. They check how a snapshot affects the clients of a replica, and which data
+//! remains if the transfer fails.
 
 use super::net::{Net, answer_attempt};
 use super::synchronisation::{assert_equal, fill};

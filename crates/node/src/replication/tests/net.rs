@@ -174,7 +174,8 @@ impl Net {
         self.members[index].fixture = fixture;
     }
 
-    /// Cuts the connections of a replica to its primary. New attempts fail while the primary is not reachable.
+    /// Cuts the connections of a replica to its primary.
+    /// New attempts fail while the primary is not reachable.
     pub fn cut(&mut self, replica: usize) {
         while let Some(at) = self.wires.iter().position(|wire| wire.replica == replica) {
             self.cut_wire(at);

@@ -87,7 +87,8 @@ fn keys_that_stay_for_a_replica_cannot_be_trimmed() {
     source.check(TRIM, STILL_NEEDED);
 }
 
-/// A replaced primary that still has a granted slot does not follow at once. Its deletions would reach the candidate.
+/// A replaced primary that still has a granted slot does not follow at once.
+/// Its deletions would reach the candidate.
 #[test]
 fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
     for (is_same_shard, count) in [(true, 1), (false, 0)] {
@@ -209,7 +210,8 @@ fn a_delayed_target_continues_if_its_replicas_have_all_data() {
     assert_eq!(state(&mut pair.target), "failover-requested");
 }
 
-/// The link is lost after the grant. The source asks the target, which has either given up or taken the slots.
+/// The link is lost after the grant. The source asks the target, which has either given up or taken the
+/// slots.
 #[test]
 fn a_link_lost_after_the_grant_is_opened_again() {
     for is_taken in [false, true] {
@@ -302,7 +304,8 @@ fn a_command_that_fails_ends_the_import() {
     assert_eq!(pair.target.node.keyspace().len(), 0);
 }
 
-/// A replica of the target, or a restarted target, learns about the import from the stream, a snapshot or a file.
+/// A replica of the target, or a restarted target, learns about the import from the stream, a snapshot or a
+/// file.
 #[test]
 fn a_node_promoted_during_an_import_deletes_the_keys() {
     let name = "f".repeat(40);
@@ -344,8 +347,8 @@ fn a_node_promoted_during_an_import_deletes_the_keys() {
     }
 }
 
-/// The primary has taken the slots, and has given some of them away again. This replica does not know yet that the import
-/// has ended.
+/// The primary has taken the slots, and has given some of them away again.
+/// This replica does not know yet that the import has ended.
 #[test]
 fn a_promoted_replica_keeps_the_keys_of_its_remaining_slots() {
     let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);

@@ -1,4 +1,5 @@
-//! Two nodes. The first node moves slots to the second one. The tests carry the bytes between them step by step.
+//! Two nodes. The first node moves slots to the second one.
+//! The tests carry the bytes between them step by step.
 
 use crate::ClientService as _;
 use crate::NodeLink;
