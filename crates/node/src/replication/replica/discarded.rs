@@ -124,24 +124,24 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(shared: &[&str], own: &[&str], expected: &[&str], counts: (u64, u64)) {
+    fn check(shared: &[&str], own: &[&str], expected: &[&str], saved: u64, skipped: u64) {
         let script = read(&stream_of(&[shared, own].concat()), stream_of(shared).end(), 7);
         let expected: Vec<u8> =
             stream_of(expected).slices(1, 9).iter().flat_map(|slice| slice.to_vec()).collect();
         assert_eq!(String::from_utf8(script.bytes), String::from_utf8(expected));
-        assert_eq!((script.saved, script.skipped), counts);
+        assert_eq!((script.saved, script.skipped), (saved, skipped));
     }
 
     #[test]
     fn writes_keep_their_database_and_their_transaction() {
         let own = ["SET b 2", "PING", "SELECT 3", "MULTI", "INCR c", "PUBLISH x y", "EXEC"];
         let expected = ["SELECT 2", "SET b 2", "SELECT 3", "MULTI", "INCR c", "EXEC"];
-        check(&["SELECT 2", "SET a 1"], &own, &expected, (2, 0));
+        check(&["SELECT 2", "SET a 1"], &own, &expected, 2, 0);
     }
 
     #[test]
     fn a_backlog_without_its_beginning_gives_only_valid_commands() {
-        check(&[], &["INCR a", "EXEC", "DEL b"], &["SELECT 7", "INCR a", "DEL b"], (2, 0));
-        check(&[], &["INCR a", "SELECT 1", "DEL b"], &["SELECT 1", "DEL b"], (1, 1));
+        check(&[], &["INCR a", "EXEC", "DEL b"], &["SELECT 7", "INCR a", "DEL b"], 2, 0);
+        check(&[], &["INCR a", "SELECT 1", "DEL b"], &["SELECT 1", "DEL b"], 1, 1);
     }
 }
