@@ -3,7 +3,7 @@
 //! ```text
 //! begin ── a primary of a cluster after SIGTERM or FAILOVER: ask a replica to take over, and wait for it
 //!         ├─ all replicas up to date, or no wait wanted ──────▶ finish ──┬─ saved ──▶ Action::Shutdown
-//!         └─▶ waiting, writes paused ── up to date, or timeout ─▶        └─ failed ─▶ the server continues to run
+//!         └─▶ waiting, writes paused ── up to date, or timeout ─▶        └─ failed ─▶ the server runs on
 //!                    └── SHUTDOWN ABORT ─▶ the server continues to run
 //! ```
 //!

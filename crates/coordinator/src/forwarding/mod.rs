@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  client ─▶ own slot, and no open request could be overtaken ─▶ runs here ─────────────┐
-//!         └▶ otherwise ─▶ Relay ─▶ Upstream ─▶ the ordinary port of the slot's primary ─┴▶ queue ─▶ output ─▶ hold
+//!         └▶ otherwise ─▶ Relay ─▶ Upstream ─▶ the ordinary port of the slot's primary ─┤
+//!                                                              hold ◀─ output ◀─ queue ◀┘
 //! ```
 //!
 //! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and

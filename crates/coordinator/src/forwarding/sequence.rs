@@ -1,12 +1,11 @@
 //! Decides whether a request may leave while earlier ones of its connection are open.
 //!
-//! | the request | meets | and |
-//! |---|---|---|
-//! | is a script on several slots | a waiting script with one of these slots | runs with it |
-//! | goes to another node | a write at this node that a failover could undo | waits for the majority |
-//! | is a script that can publish or be given back | any open request | waits for the replies |
-//! | could overtake an open one, and one of them writes | a client that often does so | is collected for a commit |
-//! | the same | any other client | waits for the replies |
+//! - A script on several slots runs together with a waiting script that has one of these slots.
+//! - A request for another node waits for the majority if a failover could undo an earlier write at this
+//!   node.
+//! - A script that can publish, or that its node can return without running it, waits for all open replies.
+//! - A request that could overtake an open one waits for the replies if one of the two writes.
+//!   If that happens often to a client, its requests are collected for a commit instead.
 
 use super::pipelines::{KeptRequest, REQUEST_MAX_BYTES};
 use super::spans::{has_older_nodes, slots_of};

@@ -7,8 +7,9 @@
 //! ```text
 //!  backlogs   0 ─────────── 1/2 ──── 5/8 ─────────── the room ──────────── still growing, or not shrinking
 //!                            │        │                                     │
-//!                            │        └ writers are slowed (`pace.rs`)      └ the largest holder loses its connection;
-//!                            └ backlogs for other servers go to disk          a snapshot is cancelled last
+//!                            │        └ writers are slowed (`pace.rs`)      └ the largest holder loses its
+//!                            └ backlogs for other servers go to disk          connection; a snapshot is
+//!                                                                             cancelled last
 //! ```
 
 use super::pace::{Pace, Price};

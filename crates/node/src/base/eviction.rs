@@ -2,11 +2,10 @@
 //! If this takes too long, the rest is deleted between commands.
 //!
 //! ```text
-//!  command ──▶ used memory over the limit? ──▶ delete keys, one by one ──┬─ enough memory ──▶ Fine: run the command
-//!                                                                        ├─ time limit ─────▶ Running: run the command, and
-//!                                                                        │                    delete more keys after it
-//!                                                                        └─ no more keys ───▶ Failed: refuse the command if
-//!                                                                                             it needs memory
+//!  command ──▶ used memory over the limit? ──▶ delete keys, one by one
+//!    ├─ enough memory ──▶ Fine: run the command
+//!    ├─ time limit ─────▶ Running: run the command, and delete more keys after it
+//!    └─ no more keys ───▶ Failed: refuse the command if it needs memory
 //! ```
 //!
 //! The memory of housekeeping, clients and Lua does not count. These owners share the budget of `budget.rs`.

@@ -7,8 +7,10 @@
 //!          └── keys in several slots ────────────────────────▶ CROSSSLOT
 //!                └── cluster down, or no recent view ────────▶ CLUSTERDOWN
 //!                      ├── own slot, stable ─────────────────▶ serve
-//!                      ├── own slot, migrating ──────────────▶ all keys here: serve; none: ASK; some: TRYAGAIN
-//!                      ├── importing, after ASKING ──────────▶ serve; TRYAGAIN if some of several keys are missing
+//!                      ├── own slot, migrating ──────────────▶ all keys here: serve; none: ASK;
+//!                      │                                       some: TRYAGAIN
+//!                      ├── importing, after ASKING ──────────▶ serve; TRYAGAIN if some of several keys
+//!                      │                                       are missing
 //!                      ├── slot of the primary, READONLY ────▶ serve reads
 //!                      └── otherwise ────────────────────────▶ MOVED
 //! ```

@@ -1,10 +1,10 @@
 //! The fast paths for key commands of ordinary clients.
 //!
-//! | path | is used | adds |
-//! |---|---|---|
-//! | fast | if no special state applies | nothing |
-//! | guarded | with a memory limit, limited rights, observers of keys, an older node, or on a replica | their own checks |
-//! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded or writers are slowed, and for a client that tracks keys | all checks |
+//! - The *fast* path is used if no special state applies. It adds no checks.
+//! - The *guarded* path is used with a memory limit, limited permissions, observers of keys or an older node,
+//!   and on a replica. It adds only the checks for these.
+//! - The *full* path has all checks. It is used in a transaction, with a pause, MONITOR or HOTKEYS, while
+//!   data is loaded or writers are slowed, and for a client that tracks keys.
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
 //!

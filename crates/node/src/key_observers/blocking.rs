@@ -3,7 +3,8 @@
 //! ```text
 //! run ── finds nothing ──▶ waiting, in a queue for each of its keys
 //!                            │ ▲
-//!    a key has changed ──────▶ retry ── finds something ──▶ reply; propagate the effects; these may change further keys
+//!    a key has changed ──────▶ retry ── finds something ──▶ reply, and propagate the effects;
+//!                            │                              these may change further keys
 //!                            ├── timeout ──▶ the null reply of the command
 //!                            └── CLIENT UNBLOCK, a new role, a slot moved away ──▶ an error
 //! ```

@@ -1,8 +1,9 @@
 //! The connections of other nodes that wait for keys, for a blocking command across shards.
 //!
 //! ```text
-//!  OBSERVE ─▶ waiting ── its turn, and an element is there ─▶ woken, with a reservation ─┬─ OBSERVE: it keeps its turn
-//!                                                                                        └─ OBSERVE without keys: it ends
+//!  OBSERVE ─▶ waiting ── its turn, and an element is there ─▶ woken, with a reservation
+//!                                                               ├─ OBSERVE: it keeps its turn
+//!                                                               └─ OBSERVE without keys: it ends
 //! ```
 //!
 //! Remote waiters take nothing themselves. The node of a woken waiter takes the element in a transaction, and

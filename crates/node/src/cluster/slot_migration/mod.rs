@@ -14,12 +14,12 @@
 //! SYNCSLOTS ESTABLISH begins the import, and CLUSTER SYNCSLOTS FINISH ends it. A snapshot lists the running
 //! imports. So a node that is promoted or restarted during an import knows which keys it must delete.
 //!
-//! | node | recovery |
-//! |---|---|
-//! | promoted replica of the target | It deletes the keys of slots that it does not own. |
-//! | restarted target | It deletes these keys before it serves clients. |
-//! | restarted source | It forgets the migration; nodes.conf has its slots. It deletes the loaded keys of `givenSlots`. |
-//! | elected replica | `givenSlots` names the slots of others. After a crash, the next start deletes their remaining keys. |
+//! - A promoted replica of the target deletes the keys of slots that it does not own.
+//! - A restarted target deletes these keys before it serves clients.
+//! - A restarted source forgets the migration, and nodes.conf has its slots. It deletes the loaded keys of
+//!   `givenSlots`.
+//! - For an elected replica, `givenSlots` names the slots of others. After a crash, the next start deletes
+//!   their remaining keys.
 
 mod export_job;
 mod exports;

@@ -6,7 +6,10 @@
 //!                                       ▼
 //!                                    `invalidate` to each client, once; the key leaves the table
 //!
-//!  any key changes ──▶ Broadcasts: prefix ─▶ changed keys ── end of the turn ──▶ one `invalidate` for each prefix
+//!  any key changes ──▶ Broadcasts: prefix ─▶ changed keys
+//!                         │ the turn ends
+//!                         ▼
+//!                      one `invalidate` for each prefix
 //! ```
 //!
 //! [`Tracking::track`] follows every command. Changes without a command come through

@@ -2,9 +2,12 @@
 //!
 //! ```text
 //! Off ──CONFIG SET appendonly yes──▶ Starting ──the base is written──▶ On
-//!                                       │ commands go to a file that        │ a rewrite opens a new file of commands when the
-//!                                       │ the manifest does not name yet    │ snapshot begins; after the base is written, the
-//!  ◀──────── CONFIG SET appendonly no ──┴───────────────────────────────────┘ older files are deleted
+//!  ▲                                    │                              │
+//!  └──────── CONFIG SET appendonly no ──┴──────────────────────────────┘
+//!
+//! Starting  commands go to a file that the manifest does not name yet
+//! On        a rewrite opens a new file of commands when the snapshot begins; after the base is written,
+//!           the older files are deleted
 //! ```
 //!
 //! The change log buffers the commands. The node flushes the buffer before it sends any reply.

@@ -1,8 +1,8 @@
 //! The replica side of a full synchronisation on two connections.
 //!
 //! ```text
-//!  main      parked ───────── snapshot's end known ─▶ handshake ─▶ stream, kept ──┐
-//!  snapshot  connecting ─▶ handshake ─┴─▶ snapshot ─▶ loaded ─────────────────────┴─▶ stream applied, link up
+//!  main      parked ───────── snapshot's end known ─▶ handshake ─▶ stream, kept ──┬─▶ stream applied,
+//!  snapshot  connecting ─▶ handshake ─┴─▶ snapshot ─▶ loaded ─────────────────────┘   link up
 //! ```
 //!
 //! The replica buffers the stream while the snapshot arrives. When the buffer is full, the replica stops

@@ -12,7 +12,7 @@
 //!
 //! | `repl-diskless-load` | old data | clients meanwhile | after a failure |
 //! |---|---|---|---|
-//! | `disabled` | some | see the old data, then `-LOADING` | old data until the file is complete, then the new data |
+//! | `disabled` | some | see the old data, then `-LOADING` | old data; new data if the file was complete |
 //! | `disabled` | none | see no data | no data |
 //! | `on-empty-db` | some | as `disabled` | as `disabled` |
 //! | `on-empty-db` | none | `-LOADING` | no data |
