@@ -29,12 +29,14 @@ impl Confirmations {
         self.waiting.push_back((waiter, last_survey, now.plus_ms(WAIT_MS)));
     }
 
+    #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
         self.waiting.front().map(|&(.., deadline)| deadline)
     }
 
     /// The next one whose wait has ended. `first_open` is the number of the oldest survey that lacks an
     /// answer.
+    #[inline]
     pub fn take_due(&mut self, now: Monotonic, first_open: u64) -> Option<Waiter> {
         let due = self.waiting.pop_front_if(|(_, last, deadline)| *last < first_open || *deadline <= now);
         due.map(|(waiter, ..)| waiter)

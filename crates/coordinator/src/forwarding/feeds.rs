@@ -72,6 +72,7 @@ impl Feeds {
         self.waiting.push_back((expected, now.plus_ms(WAIT_MS)));
     }
 
+    #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
         let retries = self.feeds.iter().filter_map(|feed| feed.retry_at);
         let sweep_at = (!self.topics.is_empty()).then_some(self.sweep_at);

@@ -37,6 +37,7 @@ impl Looks {
         }
     }
 
+    #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
         self.0.front().map(|&(at, ..)| at)
     }

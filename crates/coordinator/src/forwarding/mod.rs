@@ -351,6 +351,7 @@ impl Forwarding {
 
 /// Whether [`shoal_upstream::PauseCause::Client`] lasts.
 /// The client has many open requests, or a reply that must not leave yet.
+#[inline]
 fn is_busy(core: &ClientCore, upstream: &Upstream, client: Handle, is_holding: bool) -> bool {
     let is_held =
         |session: &Session| session.output.has_withheld() || is_holding && !session.output.is_approved();

@@ -166,6 +166,7 @@ impl Pipelines {
         self.stop_collecting(client);
     }
 
+    #[inline]
     pub fn has_due(&self, core: &ClientCore, upstream: &Upstream) -> bool {
         self.waiting.iter().any(|pipeline| pipeline.is_due(core, upstream))
     }

@@ -121,6 +121,7 @@ impl Surveys {
     }
 
     /// The numbers of the surveys from the first that lacks an answer to the last one.
+    #[inline]
     pub fn open_numbers(&self) -> RangeInclusive<u64> {
         self.open.first_key_value().map_or(self.last_number + 1, |(number, _)| *number)..=self.last_number
     }
@@ -202,6 +203,7 @@ impl Surveys {
             .any(|(_, connection)| connection.asked.front().is_some_and(|asked| asked.survey <= number))
     }
 
+    #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
         self.open.first_key_value().and_then(|(_, survey)| survey.gather.deadline())
     }
