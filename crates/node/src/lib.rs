@@ -9,7 +9,6 @@
 //! only those that `xtask/src/tidy/node_layers.rs` lists below it. ARCHITECTURE.md has the picture.
 
 mod base;
-mod change_log;
 #[cfg(test)]
 mod client_tests;
 mod clients;

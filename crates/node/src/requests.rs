@@ -1,8 +1,8 @@
 //! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the
 //! failure of a command from the primary or a file.
 
-use crate::change_log::FailedEffect;
 use crate::host::Host;
+use shoal_change_log::FailedEffect;
 use shoal_protocol::command::{Flags, Properties, fold_short};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, LogKind, Names, Session};

@@ -5,11 +5,10 @@ use super::{File, Finding};
 const SOURCES: &str = "crates/node/src/";
 
 /// The layers, from the lowest to the highest. ARCHITECTURE.md shows them.
-const LAYERS: [&str; 23] = [
+const LAYERS: [&str; 22] = [
     "host",
     "clients",
     "dataset",
-    "change_log",
     "key_observers",
     "snapshots",
     "hot_keys",

@@ -4,11 +4,11 @@
 //! other parts protect their own state, so subsystems can borrow them for changes.
 
 use super::{Base, Budget, NodeStats, Pauses};
-use crate::change_log::{ChangeLog, StreamLog};
 use crate::dataset::Dataset;
 use crate::hot_keys::HotKeys;
 use crate::key_observers::KeyObservers;
 use crate::snapshots::Snapshots;
+use shoal_change_log::{ChangeLog, StreamLog};
 use shoal_cluster::ClusterView;
 use shoal_config::Config;
 use shoal_server_core::{ClientCore, Handle, Session};

@@ -31,7 +31,6 @@ pub use stats::NodeStats;
 pub(crate) use trial::{Trial, Verdict, Withheld};
 pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
 
-use crate::change_log::{ChangeLog, StreamLog};
 use crate::clients::{Own, session_of};
 use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
@@ -40,6 +39,7 @@ use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
 use budget::Budget;
 use pause::Pauses;
+use shoal_change_log::{ChangeLog, StreamLog};
 use shoal_cluster::{ClusterView, NodeMessage};
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::VERSION;

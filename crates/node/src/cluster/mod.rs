@@ -28,7 +28,6 @@ pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
 
 use crate::base::{Below, Event, end_blocking};
-use crate::change_log::StreamLog;
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
 use crate::replication::{Leading, Reason, Replication};
@@ -39,6 +38,7 @@ use fences::Fences;
 use handovers::Handovers;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
+use shoal_change_log::StreamLog;
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{

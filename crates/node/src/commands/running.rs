@@ -1,7 +1,6 @@
 //! Runs scripts and transactions, until they end or a slow script is suspended.
 
 use super::trials;
-use crate::change_log::Recipients;
 use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
@@ -9,6 +8,7 @@ use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
 use crate::scripts::{Conditions, Rest, Rules, Run, Suspended};
+use shoal_change_log::Recipients;
 use shoal_config::LogLevel;
 use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};

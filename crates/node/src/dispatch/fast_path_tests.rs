@@ -1,8 +1,8 @@
 //! Compares the fast and the guarded path with the full path.
 //! Two nodes run the same random commands, several in each batch. One of them always takes the full path.
 
-use crate::change_log::StreamLog;
 use crate::testing::Fixture;
+use shoal_change_log::StreamLog;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::quoting::split_arguments;
 use shoal_server_core::Handle;

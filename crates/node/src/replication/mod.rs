@@ -28,12 +28,12 @@ pub(crate) use replica::{LoadKind, PrimaryConnection, ReplicaLink, Stop};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
-use crate::change_log::StreamLog;
 use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
 use outdated::Outdated;
 use quorum::Wiring;
 use replica::{Answer, Guard, Keeper, Permit, Standing};
+use shoal_change_log::StreamLog;
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
 use shoal_config::{Config, Durability};
 use shoal_protocol::{ErrorReply, Reply, errors};

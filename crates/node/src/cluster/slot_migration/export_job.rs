@@ -7,9 +7,9 @@
 use super::facts::JobFacts;
 use super::import_job::{NO_ROOM, message_of, word_of};
 use crate::base::{Base, Below, Hold};
-use crate::change_log::encoded;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::snapshots::SNAPSHOT_AHEAD_BYTES;
+use shoal_change_log::encoded;
 use shoal_cluster::slot_migration::{
     Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, PauseLimits, SlotsOf,
 };

@@ -7,8 +7,8 @@
 use super::facts::JobFacts;
 use super::key_deletion::Drops;
 use crate::base::Below;
-use crate::change_log::encoded;
 use crate::clients::Own;
+use shoal_change_log::encoded;
 use shoal_cluster::command::NOT_SAVED;
 use shoal_cluster::slot_migration::{
     EPOCH_IS_OLD, Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage, Outcome,

@@ -12,7 +12,7 @@ use super::JOBS_MAX;
 use super::export_job::connect;
 use super::facts::JobFacts;
 use crate::base::Below;
-use crate::change_log::encoded;
+use shoal_change_log::encoded;
 use shoal_cluster::slot_migration::{ASK_INTERVAL_MS, JobName, Outcome};
 use shoal_cluster::{NodeId, SlotRanges};
 use shoal_coordinator::login;

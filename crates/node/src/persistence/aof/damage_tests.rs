@@ -1,9 +1,9 @@
 //! Tests for files with flipped bits, lost sectors and missing ends.
 
 use super::tests::{FIRST, started};
-use crate::change_log::encoded;
 use crate::host::SnapshotReport;
 use crate::testing::Fixture;
+use shoal_change_log::encoded;
 use shoal_formats::aof::BlockHead;
 use std::collections::BTreeMap;
 

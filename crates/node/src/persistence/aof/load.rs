@@ -3,9 +3,9 @@
 use super::Aof;
 use super::torn_end::is_torn;
 use crate::base::{Base, Below};
-use crate::change_log::FailedEffect;
 use crate::persistence::FileRefusal;
 use crate::persistence::saves::Saves;
+use shoal_change_log::FailedEffect;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{CommandReader, Flaw, MalformedCommand, Manifest, ShortBlock};
 use shoal_formats::rdb::is_snapshot;

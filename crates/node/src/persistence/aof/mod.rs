@@ -238,7 +238,7 @@ impl Aof {
         }
         self.current_size += bytes.len() as u64;
         self.increment_size += bytes.len() as u64;
-        below.changes_mut().aof.written(bytes, &health);
+        below.changes_mut().aof.written(bytes, health.queued_bytes, health.memory_bytes);
         self.delayed_syncs = health.delayed_syncs;
         self.is_sync_pending = health.is_sync_pending;
 

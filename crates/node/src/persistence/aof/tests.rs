@@ -598,7 +598,7 @@ fn functions_and_old_scripts_are_loaded() {
         &["SCRIPT", "FLUSH"],
     ]
     .iter()
-    .flat_map(|words| crate::change_log::encoded(words))
+    .flat_map(|words| shoal_change_log::encoded(words))
     .collect();
     fixture.host.aof.files.get_mut(FIRST).unwrap().extend_from_slice(&old);
     let mut next = restarted(&fixture, &[]);

@@ -3,7 +3,7 @@
 use super::replicas::ReplicaTable;
 use super::spool::StreamSpool;
 use crate::base::{Base, Below};
-use crate::change_log::StreamLog;
+use shoal_change_log::StreamLog;
 use shoal_replication::{Continuable, ReplicationId};
 use shoal_state_machine::Monotonic;
 

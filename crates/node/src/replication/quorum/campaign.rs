@@ -4,8 +4,8 @@ use super::info::DAMAGED_MAJORITY;
 use super::peers::{Peers, address_of};
 use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
-use crate::change_log::StreamLog;
 use crate::replication::replica::{Permit, ReplicaLink};
+use shoal_change_log::StreamLog;
 use shoal_config::{Durability, ProtectData};
 use shoal_replication::quorum::{
     Candidate, Leader, MemberId, Members, Others, Position, Report, Verdict, Victory,

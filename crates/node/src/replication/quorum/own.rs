@@ -4,8 +4,8 @@ use super::facts_of;
 use super::file::MembersFile;
 use super::peers::Peers;
 use crate::base::{Base, Below};
-use crate::change_log::StreamLog;
 use crate::persistence::Aof;
+use shoal_change_log::StreamLog;
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_replication::quorum::{

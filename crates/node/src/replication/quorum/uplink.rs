@@ -1,8 +1,8 @@
 //! The connection on which a replica reports to its primary, beside that of the stream.
 
 use crate::base::Below;
-use crate::change_log::encoded;
 use crate::host::Action;
+use shoal_change_log::encoded;
 use shoal_coordinator::login;
 use shoal_replication::quorum::{MESSAGE_MAX_BYTES, Notice, Report};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};

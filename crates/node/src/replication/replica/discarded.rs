@@ -2,7 +2,7 @@
 //! drops them.
 
 use crate::base::Below;
-use crate::change_log::encoded;
+use shoal_change_log::encoded;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::request::{Limits, RequestReader};
 use shoal_replication::Stream;

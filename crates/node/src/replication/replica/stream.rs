@@ -1,8 +1,8 @@
 //! The stream of the primary, from its arrival until its commands are applied.
 
 use crate::base::Base;
-use crate::change_log::{FailedEffect, encoded};
 use crate::persistence::Aof;
+use shoal_change_log::{FailedEffect, encoded};
 use shoal_protocol::request::{ProtocolError, RequestReader};
 use shoal_server_core::Handle;
 use std::collections::VecDeque;

@@ -13,11 +13,12 @@ mod failed_effect;
 mod marks;
 mod stream;
 
-pub(crate) use failed_effect::FailedEffect;
-pub(crate) use stream::StreamLog;
+pub use aof_buffer::AofBuffer;
+pub use exported::{ExportedChange, ExportedChanges};
+pub use failed_effect::FailedEffect;
+pub use marks::Marks;
+pub use stream::StreamLog;
 
-use aof_buffer::AofBuffer;
-use exported::ExportedChanges;
 use shoal_config::Config;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, OwnedRequest, Request};
@@ -31,7 +32,7 @@ const SCRATCH_KEPT_BYTES: usize = 64 * 1024;
 
 /// The receivers of an effect. A script can exclude some of them with `redis.set_repl`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Recipients {
+pub struct Recipients {
     /// The append-only file.
     pub aof: bool,
     /// Replicas, and nodes that receive slots from this node.
@@ -52,8 +53,9 @@ struct Collected {
     recipients: Recipients,
 }
 
+/// Passes the effects of commands to their receivers, and groups them into transactions.
 #[derive(Debug)]
-pub(crate) struct ChangeLog {
+pub struct ChangeLog {
     pub stream: StreamLog,
     pub aof: AofBuffer,
     pub exported: ExportedChanges,
@@ -270,7 +272,7 @@ impl ChangeLog {
 }
 
 /// Encodes a command in the format of client requests.
-pub(crate) fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+pub fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode_request(words, &mut bytes);
     bytes

@@ -1,7 +1,6 @@
 //! The commands for the append-only file that the shell has not received yet.
 
 use super::encoded;
-use crate::host::AofHealth;
 use shoal_config::Config;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{BlockHead, PREVIOUS_SIZE_PREFIX};
@@ -12,7 +11,7 @@ use shoal_state_machine::Now;
 const BUFFER_KEPT_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct AofBuffer {
+pub struct AofBuffer {
     /// A file is open and receives the effects.
     is_open: bool,
     buffer: Vec<u8>,
@@ -123,9 +122,9 @@ impl AofBuffer {
     }
 
     /// Reuses the memory of bytes that the shell has received.
-    pub fn written(&mut self, mut bytes: Vec<u8>, health: &AofHealth) {
-        self.queued_bytes = health.queued_bytes;
-        self.queue_memory_bytes = health.memory_bytes;
+    pub fn written(&mut self, mut bytes: Vec<u8>, queued_bytes: u64, queue_memory_bytes: u64) {
+        self.queued_bytes = queued_bytes;
+        self.queue_memory_bytes = queue_memory_bytes;
         if bytes.capacity() <= BUFFER_KEPT_BYTES {
             bytes.clear();
             self.buffer = bytes;

@@ -29,7 +29,7 @@ use shoal_state_machine::Rng;
 use shoal_store::snapshot::{LINEAGE_AUX, Loaded};
 
 #[derive(Debug)]
-pub(crate) struct StreamLog {
+pub struct StreamLog {
     pub marks: Marks,
     /// The history of the data before the present stream.
     pub lineage: Lineage,

@@ -10,7 +10,7 @@ use shoal_state_machine::{Monotonic, Now};
 use std::sync::Arc;
 
 #[derive(Debug, Default)]
-pub(crate) struct Marks {
+pub struct Marks {
     /// The end of the lease.
     until: Option<Monotonic>,
     lease_s: u64,

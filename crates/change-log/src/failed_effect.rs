@@ -11,7 +11,7 @@ const NAME_MAX_BYTES: usize = 128;
 
 /// A failed command that should have changed data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FailedEffect {
+pub struct FailedEffect {
     name: String,
     /// The command exists here.
     is_known: bool,

@@ -6,7 +6,7 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, Request, block_bytes, keys};
 
 #[derive(Debug, Default)]
-pub(crate) struct ExportedChanges {
+pub struct ExportedChanges {
     slots: Option<Box<SlotSet>>,
     changes: Vec<ExportedChange>,
     /// The memory of the encoded commands.
@@ -14,7 +14,7 @@ pub(crate) struct ExportedChanges {
 }
 
 #[derive(Debug)]
-pub(crate) struct ExportedChange {
+pub struct ExportedChange {
     pub slot: u16,
     pub database: usize,
     /// The encoded command.
@@ -76,7 +76,7 @@ impl ExportedChanges {
 
 #[cfg(test)]
 mod tests {
-    use crate::change_log::ChangeLog;
+    use crate::ChangeLog;
     use shoal_protocol::slot::key_slot;
     use shoal_protocol::{CommandId, OwnedRequest};
     use shoal_replication::ReplicationId;
