@@ -5,11 +5,10 @@
 //!        ◀───────────── Host: immediate calls ──────────      ── actions, performed later ──────────▶
 //! ```
 //!
-//! The node uses no socket, file or clock directly, so the simulator can run the same code. A module uses only those that
-//! `xtask/src/tidy/node_layers.rs` lists below it. ARCHITECTURE.md has the picture.
+//! The node uses no socket, file or clock directly, so the simulator can run the same code. A module uses
+//! only those that `xtask/src/tidy/node_layers.rs` lists below it. ARCHITECTURE.md has the picture.
 
 mod base;
-mod change_log;
 #[cfg(test)]
 mod client_tests;
 mod clients;
@@ -32,7 +31,6 @@ mod requests;
 mod scripts;
 mod shutdown;
 mod snapshots;
-mod spanning;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod turn;

@@ -1,16 +1,20 @@
-//! The replies that are still being written (`shoal_store::long_read`). Each fills a gap in the output of its client.
+//! The replies that are still being written (`shoal_store::long_read`).
+//! Each fills a gap in the output of its client.
 //!
 //! ```text
 //!  output:  [ earlier replies │ first slices │ gap │ later replies and messages │ gap │ … ]
 //!                                               ▲ the next slice, when little is left before it
 //! ```
 //!
-//! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets no further slices.
+//! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets
+//! no further slices.
 //!
-//! Changes leave old values to a read. If these exceed the limits of its client, the read hurries: it writes the whole rest, and
-//! frees them. So the limits disconnect a client only for the size of its replies, as in Redis.
+//! Changes leave old values to a read. If these exceed the limits of its client, the read hurries: it writes
+//! the whole rest, and frees them. So the limits disconnect a client only for the size of its replies, as in
+//! Redis.
 
 use crate::base::{Base, Below};
+use shoal_coordinator::search::ENDED_SEARCHERS_MAX;
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request};
 use shoal_server_core::{Close, Handle, Session};
@@ -22,8 +26,6 @@ use std::collections::{BTreeMap, VecDeque};
 const TURN_US: u64 = 250;
 /// The time between two measurements of the memory that reads hold.
 const REVIEW_MS: u64 = 10;
-/// The most clients without further input whose searches continue. Most such clients have given up, but TCP does not show that.
-pub(crate) const ENDED_SEARCHERS_MAX: usize = 4;
 /// A client that holds less is not hurried for the total of all clients.
 const SMALL_BYTES: u64 = 64 * 1024;
 
@@ -42,7 +44,8 @@ pub(crate) struct Running {
 /// A client with unfinished replies.
 #[derive(Debug, Default)]
 struct Reader {
-    /// The reads in the order of their gaps. Each has cost a first slice or a request, so the limits of clients bound the list.
+    /// The reads in the order of their gaps. Each has cost a first slice or a request, so the limits of
+    /// clients bound the list.
     reads: VecDeque<Running>,
     /// The replies are written whether the client reads or not.
     is_hurried: bool,
@@ -56,15 +59,19 @@ pub(crate) struct LongReads {
     reviewed_at: Monotonic,
 }
 
+/// A command whose handler has written the first slice of its reply.
+#[derive(Clone, Copy)]
+pub(crate) struct FirstSlice<'a> {
+    pub command: &'static Command,
+    pub request: Request<'a>,
+    pub duration_us: u64,
+    pub reply_bytes: usize,
+}
+
 impl Running {
-    /// `first` has the microseconds and the bytes that the command has used so far.
-    pub fn new(
-        read: LongRead,
-        session: &Session,
-        (command, request): (&'static Command, &Request<'_>),
-        (first_us, reply_bytes): (u64, usize),
-    ) -> Self {
-        let request = OwnedRequest::copy(request);
+    pub fn new(read: LongRead, session: &Session, first: FirstSlice<'_>) -> Self {
+        let FirstSlice { command, request, duration_us: first_us, reply_bytes } = first;
+        let request = OwnedRequest::copy(&request);
         Self { read, command, request, is_resp3: session.is_resp3, first_us, later_us: 0, reply_bytes }
     }
 
@@ -80,8 +87,10 @@ impl Running {
     }
 
     fn step(&mut self, below: &mut Below<'_>, output: &mut OutputBuffer) -> Progress {
-        let (began_us, before_bytes) = (below.host.stopwatch_us(), output.len());
-        let (mut reply, slice_bytes) = (Reply::new(output, self.is_resp3), slice_bytes(below));
+        let began_us = below.host.stopwatch_us();
+        let before_bytes = output.len();
+        let mut reply = Reply::new(output, self.is_resp3);
+        let slice_bytes = slice_bytes(below);
         let progress = self.read.step(below.keys(), (self.command, &self.request), &mut reply, slice_bytes);
         if let (_, Some(code)) = reply.errors() {
             below.core_mut().stats.count_error(code);
@@ -97,7 +106,8 @@ impl Running {
 
     /// Records the command with its whole cost, and frees its views.
     fn end(self, below: &mut Below<'_>, session: &Session) {
-        let (core, request) = (below.base.core_mut(), self.request.as_request());
+        let core = below.base.core_mut();
+        let request = self.request.as_request();
         core.stats.command(self.command.id).duration_us += self.later_us;
         core.stats.command_us += self.later_us;
         core.record_if_slow(below.now, session, (self.command, &request), self.first_us + self.later_us);
@@ -111,7 +121,7 @@ impl Running {
 
 impl LongReads {
     /// Leaves a gap for the rest of a reply.
-    pub fn begin(&mut self, (handle, session): (Handle, &mut Session), running: Running) {
+    pub fn begin(&mut self, handle: Handle, session: &mut Session, running: Running) {
         session.output.leave_gap();
         self.readers.entry(handle).or_default().reads.push_back(running);
     }
@@ -161,10 +171,8 @@ impl LongReads {
 
     fn write_slice(&mut self, below: &mut Below<'_>, handle: Handle) {
         let Some(Reader { reads, .. }) = self.readers.get_mut(&handle) else { return };
-        let (Some(running), Some(mut session)) = (reads.front_mut(), below.core_mut().clients.take(handle))
-        else {
-            return;
-        };
+        let Some(running) = reads.front_mut() else { return };
+        let Some(mut session) = below.core_mut().clients.take(handle) else { return };
         // A client that takes its reply, or waits for it, is not idle.
         session.last_input_at = below.now.monotonic;
         let mut slice = OutputBuffer::new();

@@ -14,9 +14,9 @@ use crate::replication::{PrimaryConnection, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
-use crate::spanning::Spanning;
 use shoal_cluster::ClusterConfig;
 use shoal_config::Config;
+use shoal_coordinator::Spanning;
 use shoal_server_core::ServerIdentity;
 use shoal_state_machine::Now;
 use shoal_store::Keyspace;
@@ -106,7 +106,8 @@ impl Node {
             return;
         }
         let housekeeping = self.housekeeping();
-        let (primary, migrations) = (&mut self.replication.primary, &mut self.cluster.migrations);
+        let primary = &mut self.replication.primary;
+        let migrations = &mut self.cluster.migrations;
         let below = &mut self.base.below(now, host);
         let backlogs = Backlogs {
             replica_bytes: primary.backlog.lag_bytes(below, &primary.replicas),

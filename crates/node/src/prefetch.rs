@@ -1,5 +1,5 @@
-//! Prefetches the memory that the next requests will probably use, so that the CPU waits for several addresses at the same
-//! time.
+//! Prefetches the memory that the next requests will probably use, so that the CPU waits for several
+//! addresses at the same time.
 
 use crate::base::Base;
 use shoal_protocol::RequestReader;
@@ -22,7 +22,8 @@ pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut R
         reader.look_ahead(PREFETCHED_REQUESTS);
         let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
         let requests = look_ahead(session, reader, &mut requests);
-        let (database, last) = (session.database, session.last_command);
+        let database = session.database;
+        let last = session.last_command;
         prefetch_and_count(base, database, last, requests);
     }
 }
@@ -69,7 +70,8 @@ fn look_ahead<'r, 'a>(
     reader: &'a RequestReader,
     requests: &'r mut [UpcomingWords<'a>],
 ) -> &'r [UpcomingWords<'a>] {
-    // After a script, the next request is probably a script too. Its first key follows the hash and the number of keys.
+    // After a script, the next request is probably a script too.
+    // Its first key follows the hash and the number of keys.
     let runs_scripts = session.last_command.is_some_and(|command| command.has(Properties::SCRIPT));
     let mut count = 0;
     reader.upcoming(requests.len(), |words| {

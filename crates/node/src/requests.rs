@@ -1,8 +1,8 @@
-//! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the failure of a
-//! command from the primary or a file.
+//! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the
+//! failure of a command from the primary or a file.
 
-use crate::change_log::FailedEffect;
 use crate::host::Host;
+use shoal_change_log::FailedEffect;
 use shoal_protocol::command::{Flags, Properties, fold_short};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, LogKind, Names, Session};
@@ -39,10 +39,13 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Starts the batch of a client, or ends the batch. The next request does not directly follow the previous one.
+    /// Starts the batch of a client, or ends the batch.
+    /// The next request does not directly follow the previous one.
     #[inline]
     pub fn set_batch(&mut self, client: Option<Handle>) {
-        (self.client, self.path, self.stopwatch_us) = (client, Path::Full, None);
+        self.client = client;
+        self.path = Path::Full;
+        self.stopwatch_us = None;
     }
 
     /// The client whose batch is running.
@@ -55,7 +58,8 @@ impl Requests {
     }
 
     pub fn set_path(&mut self, core: &ClientCore, path: Path) {
-        (self.path, self.recorded_from_us) = (path, core.recorded_from_us());
+        self.path = path;
+        self.recorded_from_us = core.recorded_from_us();
         self.recorded_from_bytes =
             LogKind::LargeRequest.threshold(&core.config).min(LogKind::LargeReply.threshold(&core.config));
     }
@@ -98,12 +102,16 @@ impl Requests {
         name: &[u8],
         folded: Option<u64>,
     ) -> Option<&'static Command> {
-        if let Some(command) = self.recent_other.filter(|_| self.recent_other_name == name) {
+        if let Some(command) = self.recent_other
+            && self.recent_other_name == name
+        {
             return Some(command);
         }
         let command = names.lookup(name).filter(|command| may_use_fast_path(command))?;
         // The folded name is exact only if the name consists of letters.
-        if let Some(folded) = folded.filter(|_| name.iter().all(u8::is_ascii_alphabetic)) {
+        if let Some(folded) = folded
+            && name.iter().all(u8::is_ascii_alphabetic)
+        {
             self.recent = Some((folded, command));
         } else {
             self.recent_other = Some(command);

@@ -3,11 +3,12 @@
 //! ```text
 //! begin ── a primary of a cluster after SIGTERM or FAILOVER: ask a replica to take over, and wait for it
 //!         ├─ all replicas up to date, or no wait wanted ──────▶ finish ──┬─ saved ──▶ Action::Shutdown
-//!         └─▶ waiting, writes paused ── up to date, or timeout ─▶        └─ failed ─▶ the server continues to run
+//!         └─▶ waiting, writes paused ── up to date, or timeout ─▶        └─ failed ─▶ the server runs on
 //!                    └── SHUTDOWN ABORT ─▶ the server continues to run
 //! ```
 //!
-//! A forwarding port first ends the commands of its waiting workers. Otherwise they would take jobs while this node saves.
+//! A forwarding port first ends the commands of its waiting workers.
+//! Otherwise they would take jobs while this node saves.
 
 use crate::base::{Base, Below, PauseKind, PauseReason};
 use crate::cluster::ClusterState;
@@ -70,8 +71,8 @@ impl Shutdown {
         self.asked.take()
     }
 
-    /// Starts a shutdown, or finishes a waiting one if this request does not want to wait. `client` is the client that sent
-    /// SHUTDOWN. The caller blocks it while the shutdown waits.
+    /// Starts a shutdown, or finishes a waiting one if this request does not want to wait.
+    /// `client` is the client that sent SHUTDOWN. The caller blocks it while the shutdown waits.
     pub fn start(
         &mut self,
         below: &mut Below<'_>,
@@ -120,9 +121,11 @@ impl Shutdown {
             below.notice(&format!("Waiting for {awaited} before shutting down."));
             below.now.monotonic.plus_ms(timeout_ms)
         };
-        // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
+        // The pause has no end of its own. So no client can write between the end of the wait and the last
+        // snapshot.
         below.begin_pause(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
-        let (clients, aof_deadline) = (client.into_iter().collect(), below.now.monotonic.plus_ms(timeout_ms));
+        let clients = client.into_iter().collect();
+        let aof_deadline = below.now.monotonic.plus_ms(timeout_ms);
         let recall_deadline = below.now.monotonic.plus_ms(RECALL_MS);
         self.pending = Some(PendingShutdown {
             request,
@@ -167,7 +170,8 @@ impl Shutdown {
         if pending.is_handing_over && is_replica && !is_over {
             below.notice("A replica has taken over before the shutdown.");
             pending.is_handing_over = false;
-            // Clients with deferred writes are now redirected to the new primary. The next tick ends the server.
+            // Clients with deferred writes are now redirected to the new primary.
+            // The next tick ends the server.
             below.end_pause(PauseReason::Shutdown);
             return;
         }
@@ -178,7 +182,8 @@ impl Shutdown {
         if is_over || is_up_to_date {
             self.finish(below, persistence, replication, request);
         } else if !pending.is_handing_over {
-            // During a handover, this request could miss the new primary. This node would then need a full synchronisation.
+            // During a handover, this request could miss the new primary.
+            // This node would then need a full synchronisation.
             below.stream_mut().ask_replicas();
         }
     }
@@ -253,8 +258,8 @@ impl Shutdown {
         ShutdownProgress::Failed
     }
 
-    /// Lets the server continue after a cancelled or failed shutdown. Ends the pause of writes, and sends an error to the
-    /// clients that wait for SHUTDOWN.
+    /// Lets the server continue after a cancelled or failed shutdown.
+    /// Ends the pause of writes, and sends an error to the clients that wait for SHUTDOWN.
     fn resume(&mut self, below: &mut Below<'_>) {
         below.ask(Action::ShutdownAborted);
         let Some(pending) = self.pending.take() else { return };
@@ -271,15 +276,18 @@ impl Shutdown {
     }
 }
 
-/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise. A replica writes
-/// one after each full synchronisation, which can also follow a handover.
+/// Whether SIGTERM must wait for the first base of the append-only file, because it would fail otherwise.
+/// A replica writes one after each full synchronisation, which can also follow a handover.
 fn awaits_aof(persistence: &Persistence, request: ShutdownRequest) -> bool {
     (request.hand_over || request.failover) && !request.force && persistence.aof.is_writing_first_base()
 }
 
 /// Returns whether a forwarded command could still take a job.
 fn recall_workers(below: &mut Below<'_>, cluster: &mut ClusterState) -> bool {
-    cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.recall_workers(below))
+    cluster
+        .forwarding
+        .as_mut()
+        .is_some_and(|forwarding| forwarding.recall_workers(&mut below.for_forwarding()))
 }
 
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {
@@ -296,9 +304,10 @@ mod tests {
     fn a_shutdown_without_replicas_saves_and_ends_the_process() {
         let mut ground = Ground::new("save 60 1");
         let below = &mut ground.below();
-        let (mut persistence, mut replication) =
-            (Persistence::new(below, below.now), Replication::new(below.base, below.now.monotonic));
-        let (request, cluster) = (ShutdownRequest::default(), &mut ClusterState::default());
+        let mut persistence = Persistence::new(below, below.now);
+        let mut replication = Replication::new(below.base, below.now.monotonic);
+        let request = ShutdownRequest::default();
+        let cluster = &mut ClusterState::default();
         below.dataset_mut().count_changes(1);
         let progress =
             Shutdown::default().start(below, &mut persistence, &mut replication, cluster, request, None);

@@ -1,7 +1,8 @@
-//! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
+//! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster
+//! messages.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking};
-use crate::cluster::{ClusterState, Forwarding, Healing, SharedSettings, heal};
+use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
 use crate::commands::{info, is_implemented};
 use crate::cron::Cron;
 use crate::host::{Action, Host, NodeLink, SnapshotReport, SnapshotTarget};
@@ -13,9 +14,8 @@ use crate::replication::{Primary, PrimaryConnection, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
-use crate::spanning::Spanning;
-use crate::spanning::awaits_shards;
 use shoal_cluster::MachineMessage;
+use shoal_coordinator::{Forwarding, Spanning, awaits_shards};
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
 use shoal_server_core::{
@@ -55,7 +55,10 @@ impl Service for Node {
             below.base.core_mut().evict_clients(now, below.host, None);
         }
         let is_holding = self.replication.quorum.holding().is_some();
-        self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below, is_holding));
+        self.cluster
+            .forwarding
+            .iter_mut()
+            .for_each(|forwarding| forwarding.work(&mut below.for_forwarding(), is_holding));
         // A planned failover needs a stream that has ended.
         if !below.pauses().awaits_replica() {
             self.cluster.migrations.drop_keys(below);
@@ -186,8 +189,8 @@ impl ClientService for Node {
         self.check_fast_path(handle);
     }
 
-    /// Commands on the fast path raise no events. Their garbage and their changes wait for [`Service::work`], except for the limits
-    /// of replicas.
+    /// Commands on the fast path raise no events.
+    /// Their garbage and their changes wait for [`Service::work`], except for the limits of replicas.
     #[inline]
     fn requests_end(&mut self, host: &mut Self::Host) {
         if let Some(handle) = self.requests.batch() {
@@ -248,7 +251,7 @@ impl ClientService for Node {
         self.base.dataset_mut().spans.end_connection(handle.0);
         self.spanning.iter_mut().for_each(|spanning| spanning.link_ended(handle));
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.disconnected(&mut self.base.below(now, host), handle, &session);
+            forwarding.disconnected(&mut self.base.below(now, host).for_forwarding(), handle, &session);
         }
         self.with_parts(now, host, |parts| match session.kind {
             ClientKind::Import | ClientKind::Export => {
@@ -261,7 +264,8 @@ impl ClientService for Node {
         });
     }
 
-    /// The client still gets the replies that wait for another node or for a majority, and those that are not complete.
+    /// The client still gets the replies that wait for another node or for a majority, and those that are not
+    /// complete.
     fn input_ended(&mut self, handle: Handle) -> bool {
         if self.cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.input_ended(handle)) {
             return true;
@@ -318,7 +322,11 @@ impl ClientService for Node {
         identity: Identity,
     ) -> Option<Handle> {
         if let NodeLink::Span(ticket) = link {
-            return self.spanning.as_mut()?.link_opened(&mut self.base.below(now, host), ticket, identity);
+            return self.spanning.as_mut()?.link_opened(
+                &mut self.base.below(now, host).for_spanning(),
+                ticket,
+                identity,
+            );
         }
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
             NodeLink::Span(_) => None,
@@ -331,7 +339,9 @@ impl ClientService for Node {
                 cluster.record_member_port(below, ticket, true);
                 replication.quorum.link_opened(below, ticket, identity)
             }
-            NodeLink::Peer(link) => cluster.forwarding.as_mut()?.link_opened(below, link, identity),
+            NodeLink::Peer(link) => {
+                cluster.forwarding.as_mut()?.link_opened(&mut below.for_forwarding(), link, identity)
+            }
         })
     }
 
@@ -353,7 +363,10 @@ impl ClientService for Node {
                 replication.quorum.link_failed(below, ticket);
             }
             NodeLink::Peer(link) => {
-                cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason));
+                cluster
+                    .forwarding
+                    .iter_mut()
+                    .for_each(|own| own.link_failed(&mut below.for_forwarding(), link, &failure.reason));
             }
         });
     }
@@ -377,10 +390,10 @@ impl ClientService for Node {
             session.last_input_at = now.monotonic;
         }
         if let (NodeLink::Peer(link), Some(forwarding)) = (link, &mut self.cluster.forwarding) {
-            return forwarding.link_input(&mut self.base.below(now, host), link, bytes);
+            return forwarding.link_input(&mut self.base.below(now, host).for_forwarding(), link, bytes);
         }
         if let (NodeLink::Span(ticket), Some(spanning)) = (link, &mut self.spanning) {
-            return spanning.link_input(&mut self.base.below(now, host), ticket, bytes);
+            return spanning.link_input(&mut self.base.below(now, host).for_spanning(), ticket, bytes);
         }
         if matches!(link, NodeLink::Member(_)) {
             return self.replication.quorum.link_input(&mut self.base.below(now, host), handle, bytes);
@@ -438,12 +451,14 @@ impl Node {
         })
     }
 
-    /// Gives the buffer of the append-only file to the shell. Returns when the data is as safe as `appendfsync` requires.
+    /// Gives the buffer of the append-only file to the shell.
+    /// Returns when the data is as safe as `appendfsync` requires.
     pub fn flush_aof(&mut self, host: &mut dyn Host) {
         self.with_parts(host.now(), host, |parts| parts.persistence.aof.flush(&mut parts.below));
     }
 
-    /// Whether the node can take more bytes of the snapshot. Returns false while a receiver has too much waiting output.
+    /// Whether the node can take more bytes of the snapshot.
+    /// Returns false while a receiver has too much waiting output.
     pub fn wants_snapshot_bytes(&self) -> bool {
         self.cluster.migrations.exports.wants_snapshot_bytes(&self.base)
             && self.replication.primary.wants_snapshot_bytes(&self.base)
@@ -476,7 +491,8 @@ impl Node {
         });
     }
 
-    /// The number of waiting bytes in a client's own output, without the stream. `None` if the client does not exist.
+    /// The number of waiting bytes in a client's own output, without the stream.
+    /// `None` if the client does not exist.
     pub fn output_waiting_bytes(&self, handle: Handle) -> Option<usize> {
         self.base.waiting_bytes(handle)
     }
@@ -486,12 +502,14 @@ impl Node {
         self.base.write_to(handle, &mut None, bytes);
     }
 
-    /// Handles the end of the snapshot file. [`Node::file_chunk`] has received the whole file, or the file could not be read.
+    /// Handles the end of the snapshot file. [`Node::file_chunk`] has received the whole file, or the file
+    /// could not be read.
     pub fn file_sent(&mut self, now: Now, host: &mut dyn Host, handle: Handle, result: Result<(), String>) {
         self.replication.primary.file_sent(&mut self.base.below(now, host), handle, result);
     }
 
-    /// Handles the waiting messages of the cluster state machine. They change the data, so they wait for the end of a slow script.
+    /// Handles the waiting messages of the cluster state machine.
+    /// They change the data, so they wait for the end of a slow script.
     pub fn take_cluster_messages(&mut self, host: &mut dyn Host) {
         while !self.base.is_script_running()
             && let Some(message) = host.cluster_bus().next_message()
@@ -512,8 +530,8 @@ impl Node {
         self.base.resume_deferred();
     }
 
-    /// Requests a shutdown after a signal. The shutdown starts with the next tick. If the dataset cannot be saved, the server
-    /// continues to run, unless `request.force` is set.
+    /// Requests a shutdown after a signal. The shutdown starts with the next tick.
+    /// If the dataset cannot be saved, the server continues to run, unless `request.force` is set.
     pub fn begin_shutdown(&mut self, request: ShutdownRequest) {
         self.shutdown.ask(request);
     }
@@ -571,8 +589,8 @@ impl Node {
         self.next_deadline().map_or(regular, |deadline| deadline.min(regular))
     }
 
-    /// Decides which output may leave. No output must follow in this turn, because it would not be held. So its events wait
-    /// for the next turn.
+    /// Decides which output may leave. No output must follow in this turn, because it would not be held.
+    /// So its events wait for the next turn.
     #[inline(never)]
     fn advance_quorum(&mut self, host: &mut dyn Host) {
         let (observers, mut audience) = self.base.observers_with(None);
@@ -628,7 +646,10 @@ impl Node {
         self.cron.sample(&mut self.base.below(now, host), &mut self.eviction);
         self.look_after_clients(now, host);
         self.indexer.tick(&mut self.base.below(now, host));
-        self.spanning.iter_mut().for_each(|spanning| spanning.tick(&mut self.base.below(now, host)));
+        if let Some(spanning) = &mut self.spanning {
+            self.base.end_silent_branches(now);
+            spanning.tick(&mut self.base.below(now, host).for_spanning());
+        }
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
             persistence.aof.replace_deleted(below);
             persistence.aof.rewrite_if_due(below);

@@ -55,8 +55,8 @@ by_role! {
 }
 
 fn run(context: &mut KeyContext<'_, '_>, id: CommandId, arguments: Arguments<'_>) -> Outcome {
-    let (catalogue, name) =
-        (DatabaseIndexes::catalogue_of(context.database()), arguments.peek().unwrap_or_default());
+    let catalogue = DatabaseIndexes::catalogue_of(context.database());
+    let name = arguments.peek().unwrap_or_default();
     match Role::of(id.row()) {
         Some(Role::Query(kind)) => {
             let cursors =
@@ -103,12 +103,11 @@ pub(crate) fn merge(
 ) -> Option<OwnedRequest> {
     records.first()?;
     let now = context.now;
-    let dropped = context.keyspace.with_indexes(
-        context.database_index,
-        |indexes: &mut DatabaseIndexes, indexing, keys| {
-            indexes.merge((indexing, keys), &mut records, age, now)
-        },
-    );
+    let dropped = context
+        .keyspace
+        .with_indexes(context.database_index, |indexes: &mut DatabaseIndexes, indexing, keys| {
+            indexes.merge(indexing, keys, &mut records, age, now)
+        });
     context.discard_removed(Some(dropped));
     records.first()?;
     context.effects.propagate_always();

@@ -19,7 +19,8 @@ const NESTED: ErrorReply = ErrorReply::new(
 /// # Errors
 /// The request is invalid, or the cursor does not exist.
 pub fn read_cursor(
-    (cursors, catalogue): (&Cursors, &Catalogue),
+    cursors: &Cursors,
+    catalogue: &Catalogue,
     mut arguments: Arguments<'_>,
     now: Monotonic,
     reply: &mut Reply<'_>,
@@ -50,8 +51,9 @@ pub fn cursor_prefixes(
 }
 
 pub(crate) fn read(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let ((cursors, catalogue), now_ms) = (find(context), context.now.unix_ms());
-    let Some(plan) = read_cursor((&cursors, &catalogue), arguments, context.now.monotonic, context.reply)?
+    let (cursors, catalogue) = find(context);
+    let now_ms = context.now.unix_ms();
+    let Some(plan) = read_cursor(&cursors, &catalogue, arguments, context.now.monotonic, context.reply)?
     else {
         return Ok(());
     };
@@ -84,7 +86,8 @@ fn find(context: &KeyContext<'_, '_>) -> (Cursors, Arc<Catalogue>) {
     (cursors.unwrap_or_default(), DatabaseIndexes::catalogue_of(context.database()))
 }
 
-/// The index and the id. A node can have a cursor before it knows its index, and an alias can have moved to another one.
+/// The index and the id. A node can have a cursor before it knows its index, and an alias can have moved to
+/// another one.
 fn take_name(
     cursors: &Cursors,
     catalogue: &Catalogue,
@@ -93,5 +96,6 @@ fn take_name(
     let name = arguments.take()?;
     let id = arguments.take_count(0, ErrorReply::new("Bad cursor ID"))? as u64;
     let index = catalogue.resolve(name).unwrap_or(name);
-    Ok((cursors.index_of(id).filter(|_| index != name).unwrap_or_else(|| index.to_vec()), id))
+    let of_cursor = if index == name { None } else { cursors.index_of(id) };
+    Ok((of_cursor.unwrap_or_else(|| index.to_vec()), id))
 }

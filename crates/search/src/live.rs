@@ -93,7 +93,7 @@ impl LiveIndex {
     pub fn begin_scan(&mut self, age: Age, old_fields: Option<usize>) {
         let has_skipped = self.index.definition().skips_initial_scan;
         let complete_fields =
-            self.scan.map_or(old_fields, |scan| scan.complete_fields).filter(|_| !has_skipped);
+            if has_skipped { None } else { self.scan.map_or(old_fields, |scan| scan.complete_fields) };
         self.scan = Some(Scan { position: Position::default(), complete_fields });
         let first_bytes = self.build.map_or(self.index.size_bytes(), |build| build.first_bytes);
         self.build = Some(Build { age, first_bytes, is_paused: false });
@@ -209,10 +209,14 @@ impl LiveIndex {
         // Other queries have waited for most of this work, but FT.INFO does not wait.
         let work_ns = if question.is_some_and(Question::reads_documents) { usize::MAX } else { SLICE_NS };
         _ = self.refresh_due(keys, now, &mut Budget::of_ns(work_ns));
-        (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
+        self.uses += 1;
+        self.used_at = now.monotonic;
         let share = |scan: Scan| (scan.position.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
         let reads = |first| question.is_none_or(|question| question.reads_fields_from(first));
-        let scanned = self.scan.filter(|_| self.is_incomplete_for(reads)).map(share);
+        let scanned = match self.scan {
+            Some(scan) if self.is_incomplete_for(reads) => Some(share(scan)),
+            _ => None,
+        };
         Condition { scanned, lacks_memory: self.lacks_memory(), uses: self.uses }
     }
 
@@ -227,7 +231,7 @@ impl LiveIndex {
 
     /// The position of a scan that does not pause.
     pub fn scan_position(&self) -> Option<Position> {
-        self.scan.filter(|_| !self.is_paused()).map(|scan| scan.position)
+        if self.is_paused() { None } else { self.scan.map(|scan| scan.position) }
     }
 
     pub fn move_scan(&mut self, next: Option<Position>) {
@@ -235,7 +239,8 @@ impl LiveIndex {
         self.end_finished_build();
     }
 
-    /// Whether a query could miss documents. After FT.ALTER, `reads_fields_from` gets the position of the first new field.
+    /// Whether a query could miss documents. After FT.ALTER, `reads_fields_from` gets the position of the
+    /// first new field.
     pub fn is_incomplete_for(&self, reads_fields_from: impl FnOnce(usize) -> bool) -> bool {
         self.scan.is_some_and(|scan| scan.complete_fields.is_none_or(reads_fields_from))
     }
@@ -259,7 +264,9 @@ impl LiveIndex {
     }
 
     fn end_finished_build(&mut self) {
-        self.build = self.build.filter(|_| self.is_scanning() || self.index.has_work());
+        if self.build.is_some() && !self.is_scanning() && !self.index.has_work() {
+            self.build = None;
+        }
     }
 
     fn next_due_key(&self, now_ms: u64) -> Option<Vec<u8>> {

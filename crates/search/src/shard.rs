@@ -1,4 +1,5 @@
-//! `FT._SHARD`: the requests of other nodes. The node chooses the slots for ASK and PURGE, and begins their replies.
+//! `FT._SHARD`: the requests of other nodes. The node chooses the slots for ASK and PURGE, and begins their
+//! replies.
 
 use crate::catalogue::{Catalogue, Decision, Page};
 use crate::commands::apply;
@@ -56,7 +57,8 @@ pub fn answer(
     context: &mut KeyContext<'_, '_>,
     subject: &Subject,
     asked: &Asked<'_>,
-    (slots, skipped_keys): (SlotSet, Vec<Vec<u8>>),
+    slots: SlotSet,
+    skipped_keys: Vec<Vec<u8>>,
 ) -> Outcome {
     let scope = Scope { now_ms: context.now.unix_ms(), slots: Some(Arc::new(slots)), skipped_keys };
     running::begin(context, &subject.name, scope, asked.goal(subject)?)
@@ -116,7 +118,7 @@ pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
 pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let age = arguments.take_choice([("NEW", Age::New), ("OLD", Age::Old)]).ok_or(errors::SYNTAX)?;
     let records = take_records(arguments)?;
-    let indexes = DatabaseIndexes::of(context.database()).filter(|_| !context.access.from_primary);
+    let indexes = if context.access.from_primary { None } else { DatabaseIndexes::of(context.database()) };
     if indexes.is_some_and(|indexes| records.iter().any(|record| indexes.was_just_flushed(record))) {
         return Err(ErrorReply::new("TRYAGAIN A flush has just removed these records"));
     }
@@ -125,7 +127,8 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-/// The reply has that of the command, and then the records. The digest of the emptied index follows `FT.DROPINDEX … DD`.
+/// The reply has that of the command, and then the records.
+/// The digest of the emptied index follows `FT.DROPINDEX … DD`.
 pub(crate) fn change(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let mut arguments = arguments;
     let command = Command::lookup(arguments.take()?).ok_or(errors::SYNTAX)?;

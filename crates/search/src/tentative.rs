@@ -1,4 +1,5 @@
-//! The indexes as a transaction across shards sees them before its commit. Its changes go to a private copy of the index.
+//! The indexes as a transaction across shards sees them before its commit.
+//! Its changes go to a private copy of the index.
 
 use crate::catalogue::Catalogue;
 use crate::indexes::{Age, DatabaseIndexes};
@@ -93,7 +94,8 @@ impl Tentative<'_> {
             Vec::from_iter(self.records.iter().filter(|record| record.name.owner == *name).cloned());
         keys.with_indexes(self.database, |shared: &mut DatabaseIndexes, indexing, keys| {
             shared.catch_up(indexing, keys, self.now);
-            let (ground, age) = (self.ground(keys), if self.is_flushed { Age::Old } else { Age::New });
+            let ground = self.ground(keys);
+            let age = if self.is_flushed { Age::Old } else { Age::New };
             let indexes = if self.is_flushed {
                 &mut DatabaseIndexes::default()
             } else if changed.is_empty() && records.is_empty() {
@@ -102,7 +104,7 @@ impl Tentative<'_> {
                 &mut shared.copy_for(name)
             };
             if !records.is_empty() {
-                indexes.merge((&mut Indexing::default(), ground), &mut records, age, self.now);
+                indexes.merge(&mut Indexing::default(), ground, &mut records, age, self.now);
             }
             let live = indexes.live_mut(name).expect("each definition has an index");
             if completes_scan {

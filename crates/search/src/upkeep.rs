@@ -83,15 +83,18 @@ pub fn catch_up(keys: &mut Keys<'_>, now: Now, frees_at_once: bool) {
     });
 }
 
-/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true. Returns the indexes whose builds now pause for lack of memory.
+/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true.
+/// Returns the indexes whose builds now pause for lack of memory.
 pub fn work(
     keys: &mut Keys<'_>,
     now: Now,
     room: Room,
     may_continue: &mut dyn FnMut() -> bool,
 ) -> Vec<Vec<u8>> {
-    let (mut budget, mut paused) = (Budget::renewed_by(may_continue), Vec::new());
-    // The databases take turns in being the first. Each has two milliseconds, because its indexes take turns too.
+    let mut budget = Budget::renewed_by(may_continue);
+    let mut paused = Vec::new();
+    // The databases take turns in being the first.
+    // Each has two milliseconds, because its indexes take turns too.
     let count = keys.indexed().len();
     for place in (0..count).map(|step| (now.monotonic.as_ms() as usize / 2 + step) % count) {
         keys.with_indexes(keys.indexed()[place], |indexes: &mut DatabaseIndexes, _, database| {
@@ -153,7 +156,8 @@ pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
     for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }
 
-/// Empties a catalogue that does not belong to the cluster of its node. It would change the indexes there when the node gets slots.
+/// Empties a catalogue that does not belong to the cluster of its node.
+/// It would change the indexes there when the node gets slots.
 pub fn forget(context: &mut KeyContext<'_, '_>, database: usize) {
     let old: DatabaseIndexes =
         context.keyspace.with_indexes(database, |indexes, _, _| std::mem::take(indexes));
@@ -182,7 +186,8 @@ pub fn drop_overdue(context: &mut KeyContext<'_, '_>) -> Vec<Vec<u8>> {
 
 /// Creates the indexes of a snapshot, after its keys. Returns the warnings.
 pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
-    let (mut warnings, mut databases) = (Vec::new(), BTreeMap::<usize, Vec<&Stored>>::new());
+    let mut warnings = Vec::new();
+    let mut databases = BTreeMap::<usize, Vec<&Stored>>::new();
     loaded.search.iter().for_each(|(number, stored)| databases.entry(*number).or_default().push(stored));
     for number in databases.split_off(&keys.database_count()).into_keys() {
         warnings.push(format!("The search indexes of database {number} were not loaded {MORE_DATABASES}"));
@@ -238,14 +243,15 @@ fn take_over(keys: &mut Keys<'_>, commands: Option<&[Vec<Vec<u8>>]>, now: Now) -
 }
 
 fn decide(database: &Database, request: &OwnedRequest, now: Now) -> Result<Vec<Record>, ErrorReply> {
-    let (request, catalogue) = (request.as_request(), DatabaseIndexes::catalogue_of(database));
+    let request = request.as_request();
+    let catalogue = DatabaseIndexes::catalogue_of(database);
     let command = Command::lookup(request.argument(0)).ok_or(errors::SYNTAX)?;
     Ok(Decision::new(&catalogue, command.id, Arguments::of(command, request), now.unix_us)?.records)
 }
 
 fn add(keys: &mut Keys<'_>, number: usize, mut records: Vec<Record>, now: Now) {
     keys.with_indexes(number, |indexes: &mut DatabaseIndexes, indexing, database| {
-        indexes.merge((indexing, database), &mut records, Age::Old, now)
+        indexes.merge(indexing, database, &mut records, Age::Old, now)
     });
 }
 

@@ -1,4 +1,5 @@
-//! Transactions across shards: two-phase commit with ordered locks. `docs/development/spanning.md` has the protocol.
+//! Transactions across shards: two-phase commit with ordered locks.
+//! `docs/development/spanning.md` has the protocol.
 //!
 //! ```text
 //!  command ─▶ Plan ─▶ calls ─▶ Attempt ── Message ──▶ Participant ── Record ──▶ the shard's stream
@@ -7,9 +8,12 @@
 //!                              Recovery ◀─── orphans ─────┘
 //! ```
 //!
+//! [`gather`] serves the questions for all shards that need no locks.
+//!
 //! The crate knows neither keys nor connections. Its owner carries the messages, and runs the commands.
 
 mod attempt;
+pub mod gather;
 mod ledger;
 mod message;
 mod participant;

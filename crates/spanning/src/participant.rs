@@ -6,7 +6,8 @@
 //!                   └─ ABORT, ASK, LEAVE, silence ───────────▶ ended
 //! ```
 //!
-//! A method that returns a [`Record`] has applied it. The caller must write it to the shard's stream before it replies.
+//! A method that returns a [`Record`] has applied it.
+//! The caller must write it to the shard's stream before it replies.
 
 use crate::ledger::{Changes, Ledger, Record};
 use crate::message::{Claim, SlotCommand, SpanId};
@@ -317,7 +318,8 @@ impl<W> Participant<W> {
         Some(Record::Ended(id))
     }
 
-    /// Returns whether the span is committed. Otherwise it never will be. The caller must own the slot of the home.
+    /// Returns whether the span is committed. Otherwise it never will be.
+    /// The caller must own the slot of the home.
     pub fn ask(&mut self, id: SpanId) -> bool {
         let is_committed = matches!(self.ledger.find(id), Some(Record::Decided { .. }));
         if !is_committed && Rule::AskAborts.applies() {
@@ -376,7 +378,7 @@ impl<W> Participant<W> {
 
 /// Locks.
 impl<W> Participant<W> {
-    /// Whether no request needs a look at the locks.
+    /// Whether no request needs to check the locks.
     #[inline]
     pub fn is_idle(&self) -> bool {
         self.branches.is_empty()
@@ -391,12 +393,12 @@ impl<W> Participant<W> {
         self.locks(true).next().is_some() || !self.reservations.is_empty()
     }
 
-    /// Whether an ordinary command on a key of this slot must wait. `conflicts` tells that from the data of a working branch.
+    /// Whether an ordinary command on a key of this slot must wait.
+    /// `conflicts` tells that from the data of a working branch.
     ///
     /// No node shows the changes of such a branch. So a command without a conflict can come before it.
     pub fn stops(&self, slot: u16, conflicts: impl Fn(&W) -> bool) -> bool {
-        let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
-        let mut ending = prepared.chain(self.held.values().map(|held| &held.slots));
+        let mut ending = self.prepared_locks().chain(self.held.values().map(|held| &held.slots));
         let mut working = self.branches.values().filter(|branch| branch.slots.contains(slot));
         ending.any(|slots| slots.contains(slot))
             || working.any(|branch| branch.work.as_ref().is_none_or(&conflicts))
@@ -470,9 +472,14 @@ impl<W> Participant<W> {
 
     /// The slots of all spans, or only of those that can write.
     fn locks(&self, with_readers: bool) -> impl Iterator<Item = &SlotRanges> {
-        let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
+        let prepared = self.prepared_locks();
         let branches = self.branches.values().filter(move |branch| with_readers || !branch.is_shared);
         branches.map(|branch| &branch.slots).chain(prepared).chain(self.held.values().map(|held| &held.slots))
+    }
+
+    /// The slots of the prepared branches.
+    fn prepared_locks(&self) -> impl Iterator<Item = &SlotRanges> {
+        Rule::KeepLocks.applies().then(|| self.ledger.prepared()).into_iter().flatten()
     }
 
     fn is_reserved(&self, wanted: &SlotRanges) -> bool {
@@ -508,8 +515,8 @@ impl<W> Participant<W> {
         self.has_room = true;
     }
 
-    /// Ends the branches of silent coordinators. Call it at least once a second. Returns the connections whose
-    /// reservations have ended.
+    /// Ends the branches of silent coordinators. Call it at least once a second.
+    /// Returns the connections whose reservations have ended.
     pub fn tick(&mut self, now: Monotonic) -> Vec<Connection> {
         if self.ticked_at.replace(now).is_some_and(|at| now.ms_since(at) > STALL_MS) {
             self.branches.values_mut().for_each(|branch| branch.heard_at = now);
@@ -521,7 +528,7 @@ impl<W> Participant<W> {
         self.reservations.expire(now)
     }
 
-    /// The work for the records that no coordinator cares for.
+    /// The recoveries for the records whose coordinator is silent.
     pub fn orphans(&self) -> impl Iterator<Item = Recovery> {
         self.ledger.iter().filter(|record| self.slots_of(record.id()).is_none()).filter_map(Recovery::of)
     }

@@ -1,10 +1,12 @@
 //! Decides when memory is defragmented, and how much time that gets.
 //!
-//! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the directives. It goes
-//! through all keys, again and again while that helps. Between two slices of a pass, clients are served.
+//! Waste is the free space in the allocator's pages. A run begins when the waste exceeds both limits of the
+//! directives. It goes through all keys, again and again while that helps. Between two slices of a pass,
+//! clients are served.
 //!
-//! Eviction frees blocks, not pages. So a cache whose values change their size would need far more than `maxmemory`. Pages beyond
-//! that limit are the overflow. It begins a run early, and takes time from the writers that cause it.
+//! Eviction frees blocks, not pages. So a cache whose values change their size would need far more than
+//! `maxmemory`. Pages beyond that limit are the overflow. It begins a run early, and takes time from the
+//! writers that cause it.
 
 use super::Below;
 use crate::host::Pages;
@@ -13,21 +15,22 @@ use shoal_state_machine::Monotonic;
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::mover::{DensePages, Mover};
 
-/// The interval between looks at the allocator while the waste is far from the limits.
+/// The interval between checks of the allocator while the waste is far from the limits.
 const CALM_INTERVAL_MS: u64 = 1000;
 /// The waste is far from `active-defrag-ignore-bytes` below this part of it.
 const CALM_SHARE: u64 = 8;
-/// A pass is useless if it moves fewer bytes than this part of the waste. The waste must then grow by `REGROWTH_SHARE` before the
-/// next run.
+/// A pass is useless if it moves fewer bytes than this part of the waste.
+/// The waste must then grow by `REGROWTH_SHARE` before the next run.
 const USEFUL_SHARE: u64 = 32;
 const REGROWTH_SHARE: u64 = 8;
-/// An overflow counts from this part of `maxmemory` (2.5 %), and from `OVERFLOW_MIN_BYTES`. It gets the most time at three times that.
+/// An overflow counts from this part of `maxmemory` (2.5 %), and from `OVERFLOW_MIN_BYTES`.
+/// It gets the most time at three times that.
 const OVERFLOW_SHARE: u64 = 40;
 const OVERFLOW_MIN_BYTES: u64 = 8 * 1024 * 1024;
-/// The interval between looks at the allocator while clients write to a server that is at least half full.
+/// The interval between checks of the allocator while clients write to a server that is at least half full.
 const WRITING_INTERVAL_US: u64 = 10_000;
-/// The longest slice while writers cause an overflow. A slice follows each turn of the clients, and a turn that evicts many keys
-/// takes several milliseconds. Shorter slices would not get their share then.
+/// The longest slice while writers cause an overflow. A slice follows each turn of the clients, and a turn
+/// that evicts many keys takes several milliseconds. Shorter slices would not get their share then.
 const OVERFLOW_SLICE_US: u64 = 25_000;
 
 #[derive(Debug, Default)]
@@ -36,9 +39,9 @@ pub(crate) struct Defragmentation {
     next_look_at: Monotonic,
     /// The waste that the last run could not remove.
     stubborn_bytes: u64,
-    /// The time that slices can take until the next look.
+    /// The time that slices can take until the next check.
     budget_us: u64,
-    /// The time and the counter of changes at the last look for writers.
+    /// The time and the counter of changes at the last check for writers.
     watched: (Monotonic, u64),
     has_writers: bool,
 }
@@ -62,7 +65,8 @@ impl Defragmentation {
         self.budget_us > 0
     }
 
-    /// The share of the CPU time in percent, and the duration of the current run in microseconds. Both are 0 without a run.
+    /// The share of the CPU time in percent, and the duration of the current run in microseconds.
+    /// Both are 0 without a run.
     pub fn state(&self, now: Monotonic) -> (u64, u64) {
         self.run.as_ref().map_or((0, 0), |run| {
             (run.percent.max(run.overflow_percent), now.0.saturating_sub(run.began_at.0))
@@ -84,7 +88,8 @@ impl Defragmentation {
     /// Looks for an overflow between two runs of the regular timer. Writers can fill many pages in that time.
     #[inline]
     pub fn watch_writers(&mut self, below: &mut Below<'_>) {
-        let (now, limit_bytes) = (below.now.monotonic, below.core.config.maxmemory_bytes);
+        let now = below.now.monotonic;
+        let limit_bytes = below.core.config.maxmemory_bytes;
         let elapsed_us = now.0.saturating_sub(self.watched.0.0);
         if elapsed_us < WRITING_INTERVAL_US {
             return;
@@ -100,7 +105,8 @@ impl Defragmentation {
     }
 
     fn look(&mut self, below: &mut Below<'_>, period_us: u64) {
-        let (now, config) = (below.now.monotonic, &below.base.core.config);
+        let now = below.now.monotonic;
+        let config = &below.base.core.config;
         let Pages { active_bytes, empty_bytes } = below.host.process().pages();
         if self.has_writers && empty_bytes > overflow_step_bytes(config) / 2 {
             below.host.process().return_empty_pages(empty_bytes);
@@ -139,14 +145,15 @@ impl Defragmentation {
         }
         // Only writers pay for an overflow. Without them, the run keeps to the usual limit.
         if let Some(run) = &mut self.run {
-            run.overflow_percent = overflow.filter(|_| self.has_writers).unwrap_or(0);
+            run.overflow_percent = if self.has_writers { overflow.unwrap_or(0) } else { 0 };
         }
         self.budget_us = self.state(now).0 * period_us / 100;
     }
 
     fn end(&mut self, below: &mut Below<'_>) {
         below.stats.defragmentation_us += self.state(below.now.monotonic).1;
-        (self.run, self.budget_us) = (None, 0);
+        self.run = None;
+        self.budget_us = 0;
     }
 
     /// Moves blocks for a short time.
@@ -155,14 +162,19 @@ impl Defragmentation {
         // A move would copy each page that a forked child shares.
         let must_wait =
             below.dataset.keys().frozen_pages || below.dataset.is_loading() || below.is_script_running();
-        let Some(run) = self.run.as_mut().filter(|_| budget_us > 0 && !must_wait) else { return };
-        let (Some(pass), Some(heap)) = (&mut run.pass, below.host.process().heap()) else { return };
+        if budget_us == 0 || must_wait {
+            return;
+        }
+        let Some(run) = &mut self.run else { return };
+        let Some(heap) = below.host.process().heap() else { return };
+        let Some(pass) = &mut run.pass else { return };
         let config = &below.core.config;
         let least_us = if run.overflow_percent > run.percent { OVERFLOW_SLICE_US } else { 0 };
-        let (slice_us, blocks_max) =
-            (least_us.max(config.active_defrag_cycle_us.into()), config.active_defrag_max_scan_fields);
-        let (began_us, mut mover, mut keys) =
-            (below.host.stopwatch_us(), Mover::new(heap, &mut run.dense_pages), KeyCounts::default());
+        let slice_us = least_us.max(config.active_defrag_cycle_us.into());
+        let blocks_max = config.active_defrag_max_scan_fields;
+        let began_us = below.host.stopwatch_us();
+        let mut mover = Mover::new(heap, &mut run.dense_pages);
+        let mut keys = KeyCounts::default();
         heap.set_cache(false);
         let is_over = loop {
             let is_over = !below.base.dataset.defragment(pass, &mut mover, blocks_max, &mut keys);
@@ -176,21 +188,24 @@ impl Defragmentation {
         run.pass.take_if(|_| is_over);
         self.budget_us = if is_over { 0 } else { budget_us.saturating_sub(spent_us) };
         let stats = &mut below.base.stats;
-        (stats.moved_blocks, stats.kept_blocks) =
-            (stats.moved_blocks + mover.moved, stats.kept_blocks + mover.kept);
-        (stats.moved_keys, stats.kept_keys) = (stats.moved_keys + keys.moved, stats.kept_keys + keys.kept);
+        stats.moved_blocks += mover.moved;
+        stats.kept_blocks += mover.kept;
+        stats.moved_keys += keys.moved;
+        stats.kept_keys += keys.kept;
         below.base.core.record_latency(below.now, "active-defrag-cycle", spent_us);
     }
 }
 
 impl Run {
     fn new(began_at: Monotonic, percent: u64, active_bytes: u64) -> Self {
-        let (pass, dense_pages) = (Some(Pass::default()), DensePages::new(active_bytes));
+        let pass = Some(Pass::default());
+        let dense_pages = DensePages::new(active_bytes);
         Self { began_at, percent, overflow_percent: 0, pass, dense_pages, moved_bytes: 0 }
     }
 }
 
-/// The share of the CPU time for this waste, or `None` below the lower threshold. It grows evenly up to the upper threshold.
+/// The share of the CPU time for this waste, or `None` below the lower threshold.
+/// It grows evenly up to the upper threshold.
 fn effort_percent(config: &Config, used_bytes: u64, waste_bytes: u64) -> Option<u64> {
     let [lower, upper] =
         [config.active_defrag_threshold_lower, config.active_defrag_threshold_upper].map(u64::from);
@@ -204,10 +219,12 @@ fn effort_percent(config: &Config, used_bytes: u64, waste_bytes: u64) -> Option<
 
 /// The share of the CPU time while writers cause this overflow, or `None` if it is too small.
 fn overflow_percent(config: &Config, used_bytes: u64, active_bytes: u64) -> Option<u64> {
-    let (limit_bytes, step) = (config.maxmemory_bytes, overflow_step_bytes(config));
-    let above = active_bytes
-        .checked_sub(limit_bytes.max(used_bytes).saturating_add(step))
-        .filter(|_| limit_bytes > 0)?;
+    let limit_bytes = config.maxmemory_bytes;
+    let step = overflow_step_bytes(config);
+    if limit_bytes == 0 {
+        return None;
+    }
+    let above = active_bytes.checked_sub(limit_bytes.max(used_bytes).saturating_add(step))?;
     Some(between([config.active_defrag_cycle_max, config.active_defrag_cycle_overflow], above, 2 * step))
 }
 

@@ -1,14 +1,17 @@
-//! The parts that all subsystems of a node use: clients, data, the change log, the observers of keys, and pauses.
+//! The parts that all subsystems of a node use: clients, data, the change log, the observers of keys, and
+//! pauses.
 //!
-//! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem above itself. It
-//! raises an [`Event`] instead, or the other one reads the change log.
+//! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem
+//! above itself. It raises an [`Event`] instead, or the other one reads the change log.
 
 mod access;
 mod budget;
+mod coordinator;
 mod defragmentation;
 mod eviction;
 mod expiry;
 mod indexing;
+mod needs;
 mod pace;
 mod pause;
 mod record;
@@ -21,15 +24,13 @@ pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use indexing::{Indexer, may_change_catalogue};
-pub(crate) use pause::{
-    Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, is_paused, may_write, needed_access,
-};
+pub(crate) use needs::{Needs, Runs};
+pub(crate) use pause::{Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys};
 pub(crate) use record::Cause;
 pub use stats::NodeStats;
 pub(crate) use trial::{Trial, Verdict, Withheld};
 pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
 
-use crate::change_log::{ChangeLog, StreamLog};
 use crate::clients::{Own, session_of};
 use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
@@ -38,6 +39,7 @@ use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
 use budget::Budget;
 use pause::Pauses;
+use shoal_change_log::{ChangeLog, StreamLog};
 use shoal_cluster::{ClusterView, NodeMessage};
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::VERSION;
@@ -61,7 +63,8 @@ pub(crate) enum Event {
     Acknowledged,
     /// The replicas of this node cannot continue its stream, or must learn its new ID.
     HistoryChanged,
-    /// A snapshot begins to arrive. The cluster must know it at once, because the node sends no reports while it loads.
+    /// A snapshot begins to arrive. The cluster must know it at once, because the node sends no reports while
+    /// it loads.
     SynchronisationBegan,
     /// This primary has begun or ceased to write to its stream, because of `durability`.
     LeadChanged,
@@ -188,6 +191,14 @@ impl Base {
         }
     }
 
+    /// Ends the branches of spans whose coordinator is silent.
+    pub fn end_silent_branches(&mut self, now: Now) {
+        for connection in self.dataset.spans.tick(now.monotonic) {
+            let (observers, mut audience) = self.observers_with(None);
+            observers.remote_waiters.give_up(&mut audience, Handle(connection));
+        }
+    }
+
     /// Lets the shell run the deferred request of a client again.
     fn resume(&mut self, handle: Handle) {
         if let Some(session) = self.core.clients.session_mut(handle) {
@@ -210,7 +221,8 @@ impl Base {
     pub fn rank_keys(&mut self, command: &Command, request: &Request<'_>, slot: Option<u16>, cost: Cost) {
         let mut key_count = 0;
         keys::for_each(command, request, |_| key_count += 1);
-        if let Some(hot_keys) = self.hot_keys.as_mut().filter(|_| key_count > 0)
+        if let Some(hot_keys) = self.hot_keys.as_mut()
+            && key_count > 0
             && hot_keys.count(cost, slot, &mut self.rng)
         {
             let hasher = self.dataset.keys().hasher();
@@ -231,7 +243,8 @@ impl Base {
         self.core.config.import_mode || self.dataset.destination.is_closed()
     }
 
-    /// Whether the data change only through the stream of another node. This includes a primary before its election.
+    /// Whether the data change only through the stream of another node.
+    /// This includes a primary before its election.
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.changes.stream.is_following()
@@ -349,12 +362,14 @@ impl Base {
         }
     }
 
-    /// The number of waiting bytes in a client's own output, without the stream. `None` if the client does not exist.
+    /// The number of waiting bytes in a client's own output, without the stream.
+    /// `None` if the client does not exist.
     pub fn waiting_bytes(&self, handle: Handle) -> Option<usize> {
         self.core.clients.session(handle).map(|session| session.output.len())
     }
 
-    /// The size of the stream that is kept without a reader. The budget cuts only the default size for a backup.
+    /// The size of the stream that is kept without a reader.
+    /// The budget cuts only the default size for a backup.
     pub fn backlog_bytes(&self) -> u64 {
         self.chosen_backlog_bytes().max(self.backup_backlog_bytes().min(self.budget.buffer_max_bytes()))
     }
@@ -477,8 +492,8 @@ impl Below<'_> {
             _ => AccessNotes::None,
         };
         let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);
-        let (method, sync_often) =
-            (self.core.config.snapshot_method, self.core.config.rdb_save_incremental_fsync);
+        let method = self.core.config.snapshot_method;
+        let sync_often = self.core.config.rdb_save_incremental_fsync;
         SnapshotContext { method, options, key_delay_us, sync_often }
     }
 
@@ -502,7 +517,8 @@ impl Below<'_> {
             context,
         )?;
         if let Some(fork_us) = start.fork_us {
-            (self.stats.forks, self.stats.last_fork_us) = (self.stats.forks + 1, fork_us);
+            self.stats.forks += 1;
+            self.stats.last_fork_us = fork_us;
         }
         Ok(start)
     }

@@ -1,8 +1,9 @@
 //! Slows the clients whose writes make the memory beside `maxmemory` grow.
 //!
-//! Each byte that a command adds costs its client some time, and the client's next write waits until this time has passed. The
-//! price doubles with each small step of the memory. So the writers together settle at the speed of the disk or the receiver.
-//! A client that writes less than the others does not wait, and neither do reads.
+//! Each byte that a command adds costs its client some time, and the client's next write waits until this
+//! time has passed. The price doubles with each small step of the memory. So the writers together settle at
+//! the speed of the disk or the receiver. A client that writes less than the others does not wait, and
+//! neither do reads.
 
 use super::Base;
 use crate::host::Action;
@@ -12,8 +13,8 @@ use std::collections::BTreeSet;
 
 /// The price of a byte at the start of a range. It allows a client 2 GB per second.
 const LEAST_PICOSECONDS: u64 = 500;
-/// The number of times that the price doubles within a range. At its end, a client gets 120 kB per second. Thousands of
-/// clients need more, so the price rises further for half a range.
+/// The number of times that the price doubles within a range. At its end, a client gets 120 kB per second.
+/// Thousands of clients need more, so the price rises further for half a range.
 const DOUBLINGS: u64 = 14;
 /// A client can be this far ahead of its time. The timers of the event loop are not finer.
 const AHEAD_US: u64 = 1000;
@@ -30,7 +31,8 @@ impl Price {
     /// The price while the memory has this size. `None` below the range.
     pub fn within(range: std::ops::Range<u64>, bytes: u64, command_max_us: u64) -> Option<Self> {
         const STEPS: u64 = 256;
-        let (above, width) = (bytes.checked_sub(range.start)?, (range.end - range.start).max(1));
+        let above = bytes.checked_sub(range.start)?;
+        let width = (range.end - range.start).max(1);
         let steps = (u128::from(above.min(width.saturating_add(width / 2))) * u128::from(DOUBLINGS * STEPS)
             / u128::from(width)) as u64;
         let byte_picoseconds = (LEAST_PICOSECONDS << (steps / STEPS)) * (STEPS + steps % STEPS) / STEPS;
@@ -46,11 +48,13 @@ impl Price {
 pub(crate) struct Pace {
     /// The price that protects the budget.
     pub(super) of_budget: Option<Price>,
-    /// The price that keeps a snapshot small although memory is plentiful. The stream of a primary does not pay it.
+    /// The price that keeps a snapshot small although memory is plentiful.
+    /// The stream of a primary does not pay it.
     pub(super) of_snapshot: Option<Price>,
     /// The clients whose write is deferred, with the end of their wait. A client has at most one entry.
     waiting: BTreeSet<(Monotonic, Handle)>,
-    /// The link to the primary while its stream waits, and the end of that wait. The link is not read meanwhile.
+    /// The link to the primary while its stream waits, and the end of that wait.
+    /// The link is not read meanwhile.
     stream: Option<(Handle, Monotonic)>,
 }
 
@@ -63,7 +67,7 @@ impl Pace {
     /// Records that a command has added this much memory.
     pub fn charge(&self, now: Monotonic, session: &mut Session, bytes: u64) {
         let is_stream = session.kind == ClientKind::Primary;
-        let prices = [self.of_budget, self.of_snapshot.filter(|_| !is_stream)];
+        let prices = [self.of_budget, if is_stream { None } else { self.of_snapshot }];
         let cost_us = prices.into_iter().flatten().map(|price| price.cost_us(bytes)).max().unwrap_or(0);
         let at = &mut session.memory.next_write_at;
         *at = Monotonic(at.0.max(now.0) + cost_us);
@@ -117,7 +121,8 @@ impl Base {
         }
     }
 
-    /// Lets the shell read the link to the primary again, if possible. `is_delayed` tells whether received commands still wait.
+    /// Lets the shell read the link to the primary again, if possible.
+    /// `is_delayed` tells whether received commands still wait.
     pub fn release_stream(&mut self, is_delayed: bool) {
         let is_over = !is_delayed || !self.budget.pace.is_slowing();
         if let Some((link, _)) = self.budget.pace.stream.take_if(|_| is_over) {
@@ -139,7 +144,8 @@ mod tests {
             [None, Some(500), Some(1000), Some(8_192_000), Some(9_000_000)]
         );
         for bytes in 1000..2400 {
-            let (low, high) = (cost_us(bytes).unwrap(), cost_us(bytes + 1).unwrap());
+            let low = cost_us(bytes).unwrap();
+            let high = cost_us(bytes + 1).unwrap();
             assert!((low..=low + low / 50).contains(&high), "{bytes}");
         }
         assert_eq!(Price::within(0..1, 1, 7).unwrap().cost_us(u64::MAX), 7);

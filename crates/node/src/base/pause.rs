@@ -1,11 +1,11 @@
-//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots, slow scripts and a missing majority.
+//! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots, slow scripts and a
+//! missing majority.
 
 use super::Base;
 use crate::clients::{Own, session_of};
 use shoal_cluster::SlotSet;
-use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
-use shoal_server_core::{Handle, Session};
+use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 
 /// The commands that a pause defers.
@@ -67,7 +67,8 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// Starts or extends a pause. The new pause cannot shorten or narrow an existing pause with the same reason.
+    /// Starts or extends a pause. The new pause cannot shorten or narrow an existing pause with the same
+    /// reason.
     fn begin(&mut self, reason: PauseReason, kind: PauseKind, until: Monotonic) {
         let entry = &mut self.entries[reason as usize];
         let (kind, until) =
@@ -190,7 +191,8 @@ impl Base {
 
     /// Sets the moving slots for which writes must wait, and those for which all commands must wait.
     pub fn hold_slots(&mut self, writes: Option<Box<SlotSet>>, all: Option<Box<SlotSet>>) {
-        (self.pauses.held_writes, self.pauses.held_all) = (writes, all);
+        self.pauses.held_writes = writes;
+        self.pauses.held_all = all;
     }
 
     /// Sets the own slots that the other primaries have not confirmed yet.
@@ -218,33 +220,12 @@ impl Base {
         }
     }
 
-    /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
+    /// Resumes the clients whose command was deferred.
+    /// If another pause still applies, their commands are deferred again.
     pub fn resume_deferred(&mut self) {
         std::mem::take(&mut self.pauses.deferred).into_iter().for_each(|handle| self.resume(handle));
     }
 }
-
-/// Whether a pause of this kind defers a command.
-pub fn is_paused(kind: PauseKind, session: &Session, command: &Command, flags: Flags) -> bool {
-    let has_write = || session.transaction.as_ref().is_some_and(|transaction| transaction.has_write);
-    kind == PauseKind::All || may_write(command, flags) && (command.id != CommandId::Exec || has_write())
-}
-
-/// Whether a pause of writes defers a command. `flags` are the flags of this request (see `Dataset::flags_of`).
-pub fn may_write(command: &Command, flags: Flags) -> bool {
-    flags.contains(Flags::WRITE)
-        || command.has(Properties::PROPAGATES)
-        || command.has(Properties::SCRIPT) && !flags.contains(Flags::READONLY)
-}
-
-/// The commands that show keys or libraries, although their flags do not say so.
-const UNFLAGGED_READS: [CommandId; 5] = [
-    CommandId::ClusterCountkeysinslot,
-    CommandId::ClusterGetkeysinslot,
-    CommandId::ClusterSlotStats,
-    CommandId::FunctionDump,
-    CommandId::FunctionList,
-];
 
 /// Whether a request is a subcommand of DEBUG that shows keys.
 pub(crate) fn inspects_keys(command: &Command, request: &Request<'_>) -> bool {
@@ -252,28 +233,6 @@ pub(crate) fn inspects_keys(command: &Command, request: &Request<'_>) -> bool {
         ["DIGEST", "DIGEST-VALUE", "HTSTATS", "HTSTATS-KEY", "LISTPACK", "OBJECT", "QUICKLIST"];
     let is_listed = |word: &[u8]| NAMES.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(word));
     command.id == CommandId::Debug && request.iter().nth(1).is_some_and(is_listed)
-}
-
-/// The smallest gate that stops a command. `None` if its reply shows no data. Messages of Pub/Sub are not data.
-pub(crate) fn needed_access(session: &Session, command: &Command, flags: Flags) -> Option<Hold> {
-    let of = |command: &Command, flags: Flags| {
-        if command.id == CommandId::Publish || command.has(Properties::SHARD_CHANNELS) {
-            None
-        } else if may_write(command, flags) {
-            Some(Hold::Writes)
-        } else {
-            (flags.contains(Flags::READONLY)
-                || !command.key_specs.is_empty()
-                || UNFLAGGED_READS.contains(&command.id))
-            .then_some(Hold::All)
-        }
-    };
-    if command.id != CommandId::Exec {
-        return of(command, flags);
-    }
-    let queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
-    let watches = (!session.watches.keys.is_empty()).then_some(Hold::All);
-    queue.filter_map(|(command, _)| of(command, command.flags)).chain(watches).min()
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
-//! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its orders. Outside a
-//! cluster it only remembers the targets of MIGRATE, and the imports of a primary or a file.
+//! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its
+//! orders. Outside a cluster it only remembers the targets of MIGRATE, and the imports of a primary or a
+//! file.
 
 mod claims;
 mod events;
 mod failover_pause;
 mod fences;
-mod forwarding;
+#[cfg(test)]
+mod forwarding_tests;
 mod handovers;
 mod healing;
 mod leftovers;
@@ -17,12 +19,8 @@ mod stray_copies;
 mod taken_slots;
 mod targets;
 
-pub(crate) use forwarding::{
-    Arrival, Forwarding, Majority, Order, OrderKind, Origin, Pipeline, Place, Question, SCRIPTS_MAX,
-    ShippedResults, SpanInput, address_of, all_keep_order,
-};
 pub(crate) use healing::{Healing, drop_old_libraries, heal};
-pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key, selected_by};
+pub(crate) use routing::{Misroute, RequestKeys, client_network};
 pub use shared::apply_saved_directives;
 pub(crate) use shared::{Knowledge, SharedSettings, UNINFORMED};
 pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
@@ -30,7 +28,6 @@ pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
 
 use crate::base::{Below, Event, end_blocking};
-use crate::change_log::StreamLog;
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
 use crate::replication::{Leading, Reason, Replication};
@@ -41,6 +38,7 @@ use fences::Fences;
 use handovers::Handovers;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
+use shoal_change_log::StreamLog;
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{
@@ -48,6 +46,7 @@ use shoal_cluster::{
     NodeOrder, NodeStatus, SlotRanges, SlotSet,
 };
 use shoal_config::Config;
+use shoal_coordinator::Forwarding;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_replication::Lineage;
 use shoal_server_core::{Channel, ClientCore};
@@ -201,7 +200,8 @@ impl ClusterState {
         }
     }
 
-    /// Runs a CLUSTER command that changes state. Handles the messages that the cluster state machine sends meanwhile.
+    /// Runs a CLUSTER command that changes state.
+    /// Handles the messages that the cluster state machine sends meanwhile.
     pub fn run_command(
         &mut self,
         below: &mut Below<'_>,
@@ -218,7 +218,8 @@ impl ClusterState {
         }
     }
 
-    /// Runs the commands that migrations have for the cluster state machine. Returns false if there were none.
+    /// Runs the commands that migrations have for the cluster state machine.
+    /// Returns false if there were none.
     #[inline]
     pub fn run_migration_commands(
         &mut self,
@@ -259,7 +260,8 @@ impl ClusterState {
         }
     }
 
-    /// Reports the replication status to the cluster state machine, if the status has changed or a report is due.
+    /// Reports the replication status to the cluster state machine, if the status has changed or a report is
+    /// due.
     pub fn report(&mut self, below: &mut Below<'_>, replication: &Replication) {
         if !below.is_cluster() {
             return;
@@ -292,8 +294,8 @@ impl ClusterState {
         self.report(below, replication);
     }
 
-    /// Runs the orders that arrived while the dataset was being loaded. Then reports the slots that have keys. The cluster
-    /// state machine checks whether these keys match the slots of this node.
+    /// Runs the orders that arrived while the dataset was being loaded. Then reports the slots that have
+    /// keys. The cluster state machine checks whether these keys match the slots of this node.
     pub fn data_loaded(
         &mut self,
         below: &mut Below<'_>,
@@ -319,7 +321,10 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) {
-        let Some(view) = below.view().filter(|_| !replication.is_replica()) else { return };
+        let Some(view) = below.view() else { return };
+        if replication.is_replica() {
+            return;
+        }
         let leading = replication.quorum.leading_mut().filter(|leading| !leading.has_passed_slots());
         if view.role != ViewRole::Primary {
             return leading.into_iter().for_each(|leading| claims::reserve_epoch(view, leading));
@@ -362,7 +367,8 @@ impl ClusterState {
             self.events.record(below.now, &old, &view);
             self.handovers.see_view(below, &self.migrations, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);
-            if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
+            if let Some(stats) = self.slot_stats.as_mut()
+                && !Arc::ptr_eq(&old.owners, &view.owners)
             {
                 stats.reset(|slot| !view.owns(slot));
             }
@@ -476,7 +482,8 @@ fn redirect_blocked(below: &mut Below<'_>, view: &ClusterView) {
     for (handle, error) in lost.collect::<Vec<_>>() {
         let is_clear = below.session(handle).is_some_and(|session| session.output.is_approved());
         end_blocking(below, handle, Some(error));
-        // The error shows no data. If it waited for a majority, a replaced primary would close the connection instead.
+        // The error shows no data. If it waited for a majority, a replaced primary would close the connection
+        // instead.
         if is_clear && let Some(session) = below.session_mut(handle) {
             session.output.approve_new();
         }
@@ -493,7 +500,8 @@ fn end_lost_subscriptions(core: &mut ClientCore, view: &ClusterView) {
     let lost: Vec<Vec<u8>> = names.filter(is_lost).map(<[u8]>::to_vec).collect();
     for name in &lost {
         for handle in core.subscribers.listeners(Channel::Shard, name) {
-            // The client of the running CLUSTER command is not in the table. It is informed with the next view.
+            // The client of the running CLUSTER command is not in the table.
+            // It is informed with the next view.
             let Some(session) = core.clients.session_mut(handle) else { continue };
             core.subscribers.unsubscribe(Channel::Shard, name, handle, &mut session.subscriptions);
             let count = session.subscriptions.count(Channel::Shard);
@@ -514,16 +522,19 @@ mod tests {
     use shoal_cluster::NodeFlags;
     use shoal_cluster::view::SlotOwners;
 
-    /// The first copy for several replicas does not wait for `repl-diskless-sync-delay`, nor for a failed replica.
+    /// The first copy for several replicas does not wait for `repl-diskless-sync-delay`, nor for a failed
+    /// replica.
     #[test]
     fn a_copy_begins_when_all_replicas_of_the_shard_wait() {
-        let (up, down) = (NodeFlags::REPLICA, NodeFlags::REPLICA | NodeFlags::FAILED);
+        let up = NodeFlags::REPLICA;
+        let down = NodeFlags::REPLICA | NodeFlags::FAILED;
         for (replicas, wanted) in [([up, up], 2), ([up, down], 1)] {
             let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
             let mut view = cluster_view(3, SlotOwners::none());
             view.published_at = fixture.host.clock.monotonic;
             for (node, flags) in view.nodes[1..].iter_mut().zip(replicas) {
-                (node.flags, node.primary) = (flags, Some(view.myself));
+                node.flags = flags;
+                node.primary = Some(view.myself);
             }
             let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
             fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);

@@ -1,5 +1,5 @@
-//! Routing: decides whether this node can serve the keys of a request. The decision uses the last view of the cluster state
-//! machine.
+//! Routing: decides whether this node can serve the keys of a request.
+//! The decision uses the last view of the cluster state machine.
 //!
 //! ```text
 //!  keys ── none ─────────────────────────────────────────────▶ serve
@@ -7,30 +7,34 @@
 //!          └── keys in several slots ────────────────────────▶ CROSSSLOT
 //!                └── cluster down, or no recent view ────────▶ CLUSTERDOWN
 //!                      ├── own slot, stable ─────────────────▶ serve
-//!                      ├── own slot, migrating ──────────────▶ all keys here: serve; none: ASK; some: TRYAGAIN
-//!                      ├── importing, after ASKING ──────────▶ serve; TRYAGAIN if some of several keys are missing
+//!                      ├── own slot, migrating ──────────────▶ all keys here: serve; none: ASK;
+//!                      │                                       some: TRYAGAIN
+//!                      ├── importing, after ASKING ──────────▶ serve; TRYAGAIN if some of several keys
+//!                      │                                       are missing
 //!                      ├── slot of the primary, READONLY ────▶ serve reads
 //!                      └── otherwise ────────────────────────▶ MOVED
 //! ```
 //!
-//! The rules are those of Redis 7.2 (`getNodeByQuery`), with two stricter exceptions. If the cluster state machine has been
-//! silent for too long, the cluster counts as down. If a cluster that is down serves reads, a transaction with a write
-//! counts as a write.
+//! The rules are those of Redis 7.2 (`getNodeByQuery`), with two stricter exceptions. If the cluster state
+//! machine has been silent for too long, the cluster counts as down. If a cluster that is down serves reads,
+//! a transaction with a write counts as a write.
 //!
-//! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and COPY into another
-//! database, get TRYAGAIN, as in Valkey 9. With `durability`, and for forwarding nodes, a transaction gets ASK only
-//! at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a [stray copy](super::stray_copies) at the target.
+//! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and
+//! COPY into another database, get TRYAGAIN, as in Valkey 9. With `durability`, and for forwarding nodes, a
+//! transaction gets ASK only at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a
+//! [stray copy](super::stray_copies) at the target.
 
 use super::stray_copies::StrayCopies;
-use crate::base::{Base, may_write};
+use crate::base::{Base, Needs, Runs};
 use shoal_cluster::view::{NodeFacts, NodeKey};
-use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
+use shoal_cluster::{ClientNetwork, ClusterView, NodeFlags, SlotSet};
 use shoal_config::Config;
+use shoal_coordinator::{database_named, endpoint, has_one_key, selected_by};
 use shoal_protocol::address::host_of;
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, SlotCursor, errors, keys};
+use shoal_script_store::may_write;
 use shoal_server_core::Session;
 use shoal_state_machine::{Monotonic, Now, record_situation};
 use shoal_store::{Database, Keyspace};
@@ -91,8 +95,9 @@ struct Presence {
 
 #[derive(Debug, Default)]
 pub(crate) struct Router {
-    /// The slots that this node serves under all circumstances: it owns them, they do not move, and the cluster is up. They are
-    /// in a form that is fast to read, with the time after which their view is too old.
+    /// The slots that this node serves under all circumstances: it owns them, they do not move, and the
+    /// cluster is up. They are in a form that is fast to read, with the time after which their view is too
+    /// old.
     settled_slots: Option<(Arc<SlotSet>, Monotonic)>,
     pub stray_copies: StrayCopies,
 }
@@ -127,6 +132,31 @@ impl Router {
     }
 }
 
+impl shoal_coordinator::Router<Base> for Router {
+    #[inline]
+    fn slot(
+        &self,
+        base: &Base,
+        session: &Session,
+        command: &'static Command,
+        request: Request<'_>,
+    ) -> Option<u16> {
+        RequestKeys::new(command, request).slot(base, session)
+    }
+
+    #[inline]
+    fn serves(
+        &self,
+        base: &Base,
+        now: Now,
+        session: &Session,
+        command: &'static Command,
+        request: Request<'_>,
+    ) -> bool {
+        self.check(base, now, session, &RequestKeys::new(command, request), command.flags).is_ok()
+    }
+}
+
 impl Misroute {
     /// The error for a client. Without an address of the other node, the client must try again later.
     pub fn reply(self, base: &Base, session: &Session) -> ErrorReply {
@@ -137,7 +167,8 @@ impl Misroute {
                 };
                 let place = base.view().and_then(|view| Some((view, view.node(node).filter(has_address)?)));
                 let Some((view, node)) = place else { return errors::CLUSTER_DOWN_UNBOUND };
-                let (word, network) = (if is_ask { "ASK" } else { "MOVED" }, client_network(session));
+                let word = if is_ask { "ASK" } else { "MOVED" };
+                let network = client_network(session);
                 let port = node.port_for(network, view.config.tls_cluster);
                 ErrorReply::from(format!("{word} {slot} {}:{port}", endpoint(node, view, network)))
             }
@@ -167,22 +198,24 @@ impl<'a> RequestKeys<'a> {
         self.summary(base, session).slot
     }
 
-    /// Whether the command writes. For EXEC, whether a queued command writes.
-    pub fn writes(&self, session: &Session, flags: Flags) -> bool {
-        let transaction = session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec);
-        flags.contains(Flags::WRITE)
-            || transaction.is_some_and(|transaction| transaction.any_flags.contains(Flags::WRITE))
+    /// The needs of the request. `flags` are those of `Dataset::flags_of`.
+    #[inline]
+    pub fn needs(&self, session: &Session, flags: Flags) -> Needs<'a> {
+        Needs::new(session, self.command, self.request, flags)
     }
 
     /// Whether the request may write a key that also exists at the target of its slot.
-    fn may_write_stray_copy(&self, session: &Session, flags: Flags, slot: u16, copies: &StrayCopies) -> bool {
-        let writes = match &session.transaction {
-            Some(transaction) if self.command.id == CommandId::Exec => {
-                transaction.queue.iter().any(|(command, _)| may_write(command, command.flags))
-            }
-            // A queued command is checked at EXEC.
-            Some(_) => false,
-            None => may_write(self.command, flags),
+    fn may_write_stray_copy(
+        &self,
+        session: &Session,
+        needs: &Needs<'_>,
+        slot: u16,
+        copies: &StrayCopies,
+    ) -> bool {
+        let writes = match needs.runs {
+            Runs::Itself => needs.may_write,
+            Runs::Queue => needs.commands(session).any(|(command, _)| may_write(command, command.flags)),
+            Runs::Nothing => false,
         };
         let mut has_copy = false;
         self.for_each(session, |key| has_copy |= copies.may_exist(slot, key));
@@ -192,7 +225,8 @@ impl<'a> RequestKeys<'a> {
     fn summary(&self, base: &Base, session: &Session) -> &Summary {
         self.summary.get_or_init(|| {
             let database = base.keys().database(session.database);
-            let (mut summary, mut first) = (Summary::default(), None);
+            let mut summary = Summary::default();
+            let mut first = None;
             self.for_each(session, |key| summary.add(&mut first, key, database));
             summary
         })
@@ -200,50 +234,49 @@ impl<'a> RequestKeys<'a> {
 
     /// Visits the keys. For EXEC, these are the keys of all queued commands. Shard channels have slots too.
     fn for_each<'k>(&'k self, session: &'k Session, mut visit: impl FnMut(&'k [u8])) {
-        if self.command.id == CommandId::Exec {
-            for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
+        let needs = self.needs(session, self.command.flags);
+        // Each forwarded request comes here, so a single command avoids the loop.
+        if needs.runs == Runs::Queue {
+            for (command, request) in needs.commands(session) {
                 if needs_slot(command, session) {
-                    for_each_key(command, &request.as_request(), &mut visit);
+                    for_each_key(command, &request, &mut visit);
                 }
             }
         } else if !self.command.has(Properties::SHARD_CHANNELS) || needs_slot(self.command, session) {
             for_each_key(self.command, &self.request, visit);
         }
     }
+}
 
-    /// Whether the request, or the transaction that it runs, names shard channels instead of keys.
-    fn are_channels(&self, session: &Session) -> bool {
-        let has_no_keys =
-            |command: &Command| command.has(Properties::SHARD_CHANNELS) || command.key_specs.is_empty();
-        match session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec) {
-            Some(transaction) => transaction.queue.iter().all(|(command, _)| has_no_keys(command)),
-            None => self.command.has(Properties::SHARD_CHANNELS),
-        }
+/// Whether a request that has a slot names only shard channels, and no keys.
+fn are_channels(session: &Session, needs: &Needs<'_>) -> bool {
+    if needs.runs != Runs::Queue {
+        return needs.command.has(Properties::SHARD_CHANNELS);
     }
-
-    /// Looks for the keys, each in the database in which its command will run.
-    fn presence(&self, keyspace: &Keyspace, now: Now, session: &Session) -> Presence {
-        let (mut presence, mut database) = (Presence::default(), session.database);
-        match &session.transaction {
-            Some(transaction) if self.command.id == CommandId::Exec => {
-                for (command, request) in &transaction.queue {
-                    let request = request.as_request();
-                    if let Some(selected) = selected_by(keyspace, command, &request) {
-                        (database, presence.selects) = (selected, true);
-                    }
-                    presence.add(keyspace, database, now, command, &request);
-                }
-            }
-            transaction => {
-                let queued = transaction.as_ref().and_then(|transaction| transaction.database);
-                presence.add(keyspace, queued.unwrap_or(database), now, self.command, &self.request);
-            }
-        }
-        presence
-    }
+    needs
+        .commands(session)
+        .all(|(command, _)| command.has(Properties::SHARD_CHANNELS) || command.key_specs.is_empty())
 }
 
 impl Presence {
+    /// Looks for the keys, each in the database in which its command will run.
+    fn of(keyspace: &Keyspace, now: Now, session: &Session, needs: &Needs<'_>) -> Self {
+        let mut presence = Self::default();
+        let mut database = session.database;
+        if needs.runs == Runs::Nothing {
+            let selected = session.transaction.as_ref().and_then(|transaction| transaction.database);
+            database = selected.unwrap_or(database);
+        }
+        for (command, request) in needs.commands(session) {
+            if let Some(selected) = selected_by(keyspace, command, &request) {
+                database = selected;
+                presence.selects = true;
+            }
+            presence.add(keyspace, database, now, command, &request);
+        }
+        presence
+    }
+
     /// Expired keys count as missing. Shard channels and cursors do not count, because the owner of a slot
     /// serves them until the whole slot has moved. Only a cursor for the target of the move is missing.
     fn add(&mut self, keyspace: &Keyspace, index: usize, now: Now, command: &Command, request: &Request<'_>) {
@@ -300,7 +333,8 @@ fn check_route(
     };
     let summary = keys.summary(base, session);
     let Some(slot) = summary.slot else {
-        // DBSIZE and similar commands concern all shards there. For SCRIPT EXISTS, this node asks the others itself.
+        // DBSIZE and similar commands concern all shards there.
+        // For SCRIPT EXISTS, this node asks the others itself.
         let is_for_all = session.identity.is_forwarding
             && command.id != CommandId::ScriptExists
             && matches!(Route::of(command), Some(Route::All(_) | Route::Scan));
@@ -311,8 +345,9 @@ fn check_route(
     if summary.crosses_slots {
         return Err(Misroute::Split);
     }
-    check_view(base.config(), view, now, command, keys.writes(session, flags))?;
-    let target = route.migrating_to.filter(|_| route.is_mine);
+    let needs = keys.needs(session, flags);
+    check_view(base.config(), view, now, command, needs.writes())?;
+    let target = if route.is_mine { route.migrating_to } else { None };
     let is_importing = target.is_none() && route.importing_from.is_some();
     let is_open = target.is_some() || is_importing;
     // MIGRATE can move keys in both directions while a slot is migrating.
@@ -320,7 +355,7 @@ fn check_route(
         return Ok(());
     }
     let Presence { here, missing, selects, crosses_databases } =
-        if is_open { keys.presence(base.keys(), now, session) } else { Presence::default() };
+        if is_open { Presence::of(base.keys(), now, session, &needs) } else { Presence::default() };
     let is_asked = is_importing && (session.is_asking || command.flags.contains(Flags::ASKING));
     if crosses_databases && (target.is_some() || is_asked) {
         return Err(Misroute::HalfMoved);
@@ -329,7 +364,7 @@ fn check_route(
         && missing > 0
     {
         return match here {
-            0 if asks_only_at_exec(base, session, command) => {
+            0 if asks_only_at_exec(base, session, &needs) => {
                 record_situation("a queued command names a key that has moved", || true);
                 Ok(())
             }
@@ -340,7 +375,7 @@ fn check_route(
     if target.is_some()
         && here > 0
         && base.is_durable()
-        && keys.may_write_stray_copy(session, flags, slot, stray_copies)
+        && keys.may_write_stray_copy(session, &needs, slot, stray_copies)
     {
         record_situation("a write meets a key whose MIGRATE was interrupted", || true);
         return Err(Misroute::StrayCopy);
@@ -349,8 +384,8 @@ fn check_route(
         let has_several = summary.has_several || selects && here + missing > 1;
         return if has_several && missing > 0 { Err(Misroute::HalfMoved) } else { Ok(()) };
     }
-    let may_read_here = session.choices.is_readonly || keys.are_channels(session);
-    if route.is_mine || route.is_my_primarys && may_read_here && !keys.writes(session, flags) {
+    let may_read_here = session.choices.is_readonly || are_channels(session, &needs);
+    if route.is_mine || route.is_my_primarys && may_read_here && !needs.writes() {
         return Ok(());
     }
     Err(Misroute::Elsewhere { slot, node: owner.key, is_ask: false })
@@ -358,14 +393,13 @@ fn check_route(
 
 /// Whether a queued command gets no ASK. The target can have an old copy of a key that a later command names,
 /// after a MIGRATE that has failed. A write to that copy would be lost.
-fn asks_only_at_exec(base: &Base, session: &Session, command: &Command) -> bool {
-    session.transaction.is_some()
-        && command.id != CommandId::Exec
-        && (session.takes_trials() || base.is_durable())
+fn asks_only_at_exec(base: &Base, session: &Session, needs: &Needs<'_>) -> bool {
+    needs.runs == Runs::Nothing && (session.takes_trials() || base.is_durable())
 }
 
-/// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also receives an
-/// error when the cluster is down, even if the cluster still serves reads. No write could end its wait.
+/// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also
+/// receives an error when the cluster is down, even if the cluster still serves reads. No write could end its
+/// wait.
 pub(super) fn refusal_to_wait(
     view: &ClusterView,
     now: Now,
@@ -415,17 +449,8 @@ fn check_view(
     if writes { Err(Misroute::DownForWrites) } else { Ok(()) }
 }
 
-/// The database that a request selects, if it is a valid SELECT.
-pub(crate) fn selected_by(keyspace: &Keyspace, command: &Command, request: &Request<'_>) -> Option<usize> {
-    (command.id == CommandId::Select).then(|| database_named(keyspace, request.argument(1)))?
-}
-
-fn database_named(keyspace: &Keyspace, word: &[u8]) -> Option<usize> {
-    usize::try_from(parse_i64(word)?).ok().filter(|&index| index < keyspace.database_count())
-}
-
-/// Whether the keys or channels of a command decide which node runs it. SUNSUBSCRIBE changes only the connection, so each
-/// node runs it, as in Redis 8. The forwarding port keeps the usual rules.
+/// Whether the keys or channels of a command decide which node runs it. SUNSUBSCRIBE changes only the
+/// connection, so each node runs it, as in Redis 8. The forwarding port keeps the usual rules.
 fn needs_slot(command: &Command, session: &Session) -> bool {
     command.id != CommandId::Sunsubscribe || session.identity.is_forwarding
 }
@@ -440,33 +465,11 @@ fn for_each_key<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
     }
 }
 
-/// Whether the only key of a request is its first argument.
-#[inline]
-pub(crate) fn has_one_key(command: &Command, request: &Request<'_>) -> bool {
-    (command.first_key, command.last_key) == (1, 1)
-        && !command.flags.contains(Flags::MOVABLEKEYS)
-        && request.len() > 1
-}
-
 /// The kind of a client's network. It determines which node addresses the client receives.
 pub(crate) fn client_network(session: &Session) -> ClientNetwork {
     // The address is `[address]:port` or `address:port`. An IPv6 address contains colons itself.
     let host = host_of(&session.identity.address);
     ClientNetwork { is_ipv6: host.contains(':'), is_tls: session.identity.is_tls }
-}
-
-/// The address or hostname by which clients reach a node. If it is empty, the client uses the address that it is already
-/// connected to.
-pub(crate) fn endpoint<'a>(
-    node: &'a NodeFacts,
-    view: &ClusterView,
-    client_network: ClientNetwork,
-) -> &'a str {
-    match view.config.preferred_endpoint {
-        EndpointKind::Ip => node.host_for(client_network),
-        EndpointKind::Hostname => node.hostname.as_deref().unwrap_or("?"),
-        EndpointKind::Unknown => "",
-    }
 }
 
 #[cfg(test)]

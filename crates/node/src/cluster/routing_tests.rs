@@ -1,5 +1,5 @@
-//! Tests of routing with constructed views of three nodes. Node 0 is the node under test. It owns slot `{a}`, and node 1
-//! owns slot `{b}`. Slot `{n}` has no owner.
+//! Tests of routing with constructed views of three nodes. Node 0 is the node under test.
+//! It owns slot `{a}`, and node 1 owns slot `{b}`. Slot `{n}` has no owner.
 
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners, ViewRole};
@@ -178,7 +178,8 @@ fn transactions() {
         ("MULTI", "+OK"),
         ("SET {a}1 v", "+QUEUED"),
     ]);
-    // The node loses the slot between queuing and EXEC. The client receives the original error, and the transaction ends.
+    // The node loses the slot between queuing and EXEC.
+    // The client receives the original error, and the transaction ends.
     let mut lost = view();
     let owners = Arc::make_mut(&mut lost.owners);
     owners.set(slot("a"), Some(OTHER));
@@ -406,7 +407,8 @@ fn announced_names() {
     }
 }
 
-/// Clients receive the announced addresses for clients. The address family is the same as that of the client's connection.
+/// Clients receive the announced addresses for clients.
+/// The address family is the same as that of the client's connection.
 #[test]
 fn addresses_for_clients() {
     let with = |client: ClientAddress| {
@@ -456,7 +458,8 @@ fn addresses_for_clients() {
 #[test]
 fn the_router_names_the_reason_without_a_text() {
     use super::{Misroute, RequestKeys, Router};
-    let (mut ground, router) = (crate::testing::Ground::new("cluster-enabled yes"), Router::default());
+    let mut ground = crate::testing::Ground::new("cluster-enabled yes");
+    let router = Router::default();
     let now = ground.host.clock;
     ground.base.set_view(Arc::new(ClusterView { published_at: now.monotonic, ..view() }));
     let session = shoal_server_core::Session::new(1, Default::default(), now);

@@ -1,16 +1,17 @@
-//! The requests of connections: clients, the links between primaries and replicas, and the sources of slot migrations.
+//! The requests of connections: clients, the links between primaries and replicas, and the sources of slot
+//! migrations.
 //!
-//! The replies on links are not sent. An error reply means that the datasets may differ. A reply to a replica would corrupt the
-//! stream.
+//! The replies on links are not sent. An error reply means that the datasets may differ.
+//! A reply to a replica would corrupt the stream.
 
-use crate::base::{Base, inspects_keys, needed_access};
+use crate::base::{Base, Needs, inspects_keys};
 use crate::context::{Caller, Source};
-use crate::dataset::Libraries;
 use crate::host::{Crash, Host};
 use crate::node::Node;
 use crate::requests::Path;
 use shoal_config::{LogLevel, PropagationErrorBehavior};
 use shoal_protocol::{CommandId, Request};
+use shoal_script_store::Libraries;
 use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session, held_bytes};
 use shoal_state_machine::Now;
 
@@ -42,7 +43,7 @@ impl Node {
                 Err(returned) => session = returned,
             }
         } else if let Some(command) = key_command
-            && self.run_guarded(now, host, (handle, &mut session), command, request)
+            && self.run_guarded(now, host, handle, &mut session, command, request)
         {
             let is_closing = self.base.core_mut().end_request(now, host, handle, session, false);
             if is_closing || self.base.observers().has_ready() {
@@ -52,7 +53,7 @@ impl Node {
             return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
         }
         if session.identity.is_forwarding {
-            return self.forward(now, host, (handle, session), request, None);
+            return self.forward(now, host, handle, session, request, None);
         }
         self.execute_on_full_path(now, host, handle, session, request)
     }
@@ -72,14 +73,16 @@ impl Node {
             ClientKind::Normal => match self.replication.quorum.holding() {
                 None => self.dispatch(now, host, connection(handle, &mut session), request),
                 Some(abdications) => {
-                    self.process_at_member(now, host, (handle, &mut session), request, abdications)
+                    self.process_at_member(now, host, handle, &mut session, request, abdications)
                 }
             },
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
             _ => self.process_link(now, host, handle, &mut session, request),
         };
         // The entry of a deferred request has the present time of its client.
-        if let Some(earlier_bytes) = grown_bytes.filter(|_| status != RequestStatus::Deferred) {
+        if let Some(earlier_bytes) = grown_bytes
+            && status != RequestStatus::Deferred
+        {
             let bytes = self.base.backlog_growth_bytes().saturating_sub(earlier_bytes);
             self.base.budget().pace.charge(now.monotonic, &mut session, bytes);
         }
@@ -89,21 +92,23 @@ impl Node {
         if is_closing { RequestStatus::Blocked } else { status }
     }
 
-    /// Runs the request of a client while replies are held. A reply that shows no data need not wait, so that PING, INFO and
-    /// CONFIG work without a majority.
+    /// Runs the request of a client while replies are held.
+    /// A reply that shows no data need not wait, so that PING, INFO and CONFIG work without a majority.
     #[inline(never)]
     fn process_at_member(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         request: Request<'_>,
         abdications: u64,
     ) -> RequestStatus {
         let command = self.base.core().names.find(&request).ok();
         let is_free = session.output.is_approved()
             && command.is_none_or(|command| {
-                needed_access(session, command, command.flags).is_none() && !inspects_keys(command, &request)
+                let needs = Needs::new(session, command, request, command.flags);
+                needs.access(session).is_none() && !inspects_keys(command, &request)
             });
         let changed_until = self.base.stream().changed_until();
         let status = self.dispatch(now, host, connection(handle, session), request);
@@ -192,7 +197,9 @@ impl Node {
             session.output.truncate(mark);
         }
 
-        if let Some(error) = error.as_ref().filter(|_| is_library) {
+        if let Some(error) = error.as_ref()
+            && is_library
+        {
             host.log(
                 LogLevel::Warning,
                 &format!("A library of slot migration {name} cannot be loaded: {error}"),
@@ -201,7 +208,7 @@ impl Node {
             let text = format!("A command of slot migration {name} has failed: {error}");
             host.log(LogLevel::Warning, &text);
             let reason = if error.starts_with("OOM") { OUT_OF_MEMORY } else { FAILED_COMMAND };
-            self.cluster.migrations.abort_import(&mut self.base.below(now, host), (handle, session), reason);
+            self.cluster.migrations.abort_import(&mut self.base.below(now, host), handle, session, reason);
         }
         status
     }

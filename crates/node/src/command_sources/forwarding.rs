@@ -1,11 +1,12 @@
-//! The requests on the forwarding port that the short paths have not served.
+//! The requests on the forwarding port that the fast paths have not served.
 
-use crate::base::is_paused;
-use crate::cluster::{Arrival, Knowledge, Majority, Place, Question, UNINFORMED, has_one_key};
+use crate::base::Needs;
+use crate::cluster::{Knowledge, UNINFORMED};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
 use crate::requests::Path;
+use shoal_coordinator::{Arrival, Majority, Placement, Question, has_one_key};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, Request};
 use shoal_server_core::{Handle, RequestStatus, Session};
@@ -18,13 +19,15 @@ impl Node {
         self.cluster.forwarding.as_ref().is_some_and(|forwarding| !forwarding.is_idle(handle))
     }
 
-    /// Sends a request to the nodes of its keys, or runs it here. Puts the session back. `slot` is that of its keys, if it is known.
+    /// Sends a request to the nodes of its keys, or runs it here. Puts the session back.
+    /// `slot` is that of its keys, if it is known.
     #[inline(never)]
     pub(crate) fn forward(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, mut session): (Handle, Box<Session>),
+        handle: Handle,
+        mut session: Box<Session>,
         request: Request<'_>,
         slot: Option<u16>,
     ) -> RequestStatus {
@@ -48,13 +51,18 @@ impl Node {
         core.clients.put_back(handle, session);
         if let (Some(command), Some(forwarding)) = (plain, &mut self.cluster.forwarding)
             && let slot = slot.unwrap_or_else(|| key_slot(request.argument(1)))
-            && let Some(status) =
-                forwarding.send_plain(&mut self.base.below(now, host), handle, (command, request), slot)
+            && let Some(status) = forwarding.send_plain(
+                &mut self.base.below(now, host).for_forwarding(),
+                handle,
+                command,
+                request,
+                slot,
+            )
         {
             self.requests.leave_short_paths();
             return status;
         }
-        self.forward_with_checks(now, host, handle, (known, request), has_unconfirmed_write)
+        self.forward_with_checks(now, host, handle, known, request, has_unconfirmed_write)
     }
 
     #[inline(never)]
@@ -63,7 +71,8 @@ impl Node {
         now: Now,
         host: &mut dyn Host,
         handle: Handle,
-        (known, request): (Option<&'static Command>, Request<'_>),
+        known: Option<&'static Command>,
+        request: Request<'_>,
         has_unconfirmed_write: bool,
     ) -> RequestStatus {
         let knowledge = self.cluster.knowledge();
@@ -73,7 +82,8 @@ impl Node {
             && let (Ok(command), Some(session)) =
                 (self.base.core().names.find(&request), self.base.session(handle))
         {
-            lacks_settings = needs_shared_settings(session, command, &request);
+            let needs = Needs::new(session, command, request, command.flags);
+            lacks_settings = needs_shared_settings(session, &needs);
             if lacks_settings && knowledge != Knowledge::Overdue {
                 self.base.defer(handle, &mut None);
                 return RequestStatus::Deferred;
@@ -87,13 +97,13 @@ impl Node {
         let is_holding = self.replication.quorum.holding().is_some();
         let below = &mut self.base.below(now, host);
         if lacks_settings {
-            return forwarding.refuse(below, handle, &request, &UNINFORMED);
+            return forwarding.refuse(&mut below.for_forwarding(), handle, &request, &UNINFORMED);
         }
         let router = &self.cluster.router;
-        let arrival = Arrival { client: handle, request, known, router, is_holding, has_unconfirmed_write };
-        let command = match forwarding.take_request(below, arrival) {
-            Place::Here(command) => command,
-            Place::Elsewhere(status) => {
+        let arrival = Arrival { client: handle, request, known, is_holding, has_unconfirmed_write };
+        let command = match forwarding.take_request(&mut below.for_forwarding(), router, arrival) {
+            Placement::Here(command) => command,
+            Placement::Elsewhere(status) => {
                 if self.is_forwarded(handle) {
                     self.requests.leave_short_paths();
                 }
@@ -106,20 +116,27 @@ impl Node {
         let earlier_output = forwarding.begin_here(&mut self.base, handle);
         let status = self.run_here(now, host, handle, request);
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.end_here(&mut self.base.below(now, host), handle, command, earlier_output);
+            forwarding.end_here(
+                &mut self.base.below(now, host).for_forwarding(),
+                handle,
+                command,
+                earlier_output,
+            );
         }
         self.take_back_script(now, host, handle, command, &request);
         status
     }
 
-    /// Whether CLIENT PAUSE defers a request here. At its primary, it would stop the reads behind it on a shared connection.
+    /// Whether CLIENT PAUSE defers a request here.
+    /// At its primary, it would stop the reads behind it on a shared connection.
     fn is_paused_by_client(&self, handle: Handle, request: &Request<'_>) -> bool {
         let Some((kind, session)) = self.base.pauses().by_client().zip(self.base.session(handle)) else {
             return false;
         };
         let command = self.base.core().names.find(request);
         command.is_ok_and(|command| {
-            is_paused(kind, session, command, self.base.dataset().flags_of(command, request))
+            let flags = self.base.dataset().flags_of(command, request);
+            Needs::new(session, command, *request, flags).is_paused_by(kind)
         })
     }
 
@@ -135,7 +152,13 @@ impl Node {
         if let (Some(verdict), Some(forwarding)) =
             (self.scripts.given_back.take(), &mut self.cluster.forwarding)
         {
-            forwarding.take_back(&mut self.base.below(now, host), handle, command, request, verdict);
+            forwarding.take_back(
+                &mut self.base.below(now, host).for_forwarding(),
+                handle,
+                command,
+                request,
+                verdict,
+            );
             self.requests.leave_short_paths();
         }
     }
@@ -150,7 +173,7 @@ impl Node {
             has_confirmed: &|offset| quorum.has_confirmed(offset),
         };
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.release_messages(&mut self.base.below(host.now(), host), &majority);
+            forwarding.release_messages(&mut self.base.below(host.now(), host).for_forwarding(), &majority);
         }
     }
 
@@ -169,7 +192,7 @@ impl Node {
             && let Some(forwarding) = &mut self.cluster.forwarding
         {
             let own = std::mem::replace(output, earlier).to_vec();
-            forwarding.ask_others(&mut self.base.below(now, host), handle, question, &own);
+            forwarding.ask_others(&mut self.base.below(now, host).for_forwarding(), handle, question, &own);
         }
         self.requests.leave_short_paths();
         status
@@ -186,8 +209,7 @@ impl Node {
         let is_fast = self.requests.is_in_batch(handle) && self.path_for(&session) == Path::Fast;
         let command =
             is_fast.then(|| self.requests.fast_path_command(&self.base.core().names, &request)).flatten();
-        let run =
-            |command| self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
+        let run = |command| self.run_on_fast_path::<false>(now, host, handle, &mut session, command, request);
         if !command.is_some_and(run) {
             return self.execute_on_full_path(now, host, handle, session, request);
         }

@@ -12,14 +12,15 @@ use shoal_state_machine::Now;
 impl Node {
     #[cold]
     pub(super) fn apply_shared_settings(&mut self, now: Now, host: &mut dyn Host) {
-        let Some(shared) = self.cluster.shared.as_mut().filter(|_| !self.base.is_script_running()) else {
+        let Some(shared) = &mut self.cluster.shared else { return };
+        if self.base.is_script_running() {
             return;
-        };
+        }
         // Some directives cannot change during a load.
         let directives = if self.base.is_loading() { Vec::new() } else { shared.take_directives() };
         if !directives.is_empty() {
-            let (session, command) =
-                (&mut Session::new(0, Identity::default(), now), CommandId::ConfigSet.row());
+            let session = &mut Session::new(0, Identity::default(), now);
+            let command = CommandId::ConfigSet.row();
             let dispatch = Self::dispatch;
             apply_directives(
                 &mut NodeContext { node: self, session, handle: NOBODY, host, now, command, dispatch },

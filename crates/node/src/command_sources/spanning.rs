@@ -1,12 +1,11 @@
-//! Runs the coordinator of transactions across shards, its requests to this node, and its commands that use no keys.
+//! Runs the coordinator of transactions across shards, its requests to this node, and its commands that use
+//! no keys.
 
-use crate::base::Below;
 use crate::clients::NOBODY;
-use crate::cluster::{Forwarding, Order};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use crate::spanning::Surroundings;
+use shoal_coordinator::{Below, CrossShardOrder, Forwarding, Surroundings};
 use shoal_protocol::Command;
 use shoal_protocol::request::Limits;
 use shoal_server_core::{ClientService, Close, Identity, RequestStatus, Session};
@@ -87,16 +86,17 @@ impl Node {
 
 impl Surroundings for Coordinating<'_> {
     fn below(&mut self) -> Below<'_> {
-        self.node.base.below(self.now, self.host)
+        Below { base: &mut self.node.base, host: &mut self.host, now: self.now }
     }
 
     fn forwarding(&mut self) -> Option<(&mut Forwarding, Below<'_>)> {
-        Some((self.node.cluster.forwarding.as_mut()?, self.node.base.below(self.now, self.host)))
+        let below: Below<'_> = Below { base: &mut self.node.base, host: &mut self.host, now: self.now };
+        Some((self.node.cluster.forwarding.as_mut()?, below))
     }
 
     fn run_here(
         &mut self,
-        order: &Order,
+        order: &CrossShardOrder,
         now: Now,
         command: &'static Command,
         step: &SlotCommand,
@@ -105,7 +105,7 @@ impl Surroundings for Coordinating<'_> {
         let is_connected = order.session(&node.base).is_some();
         let clients = &mut node.base.core_mut().clients;
         let handle = if is_connected { order.client } else { NOBODY };
-        // The messages of a committed transaction go out also if its client has left.
+        // The messages of a committed transaction go out even if its client has left.
         let mut session =
             clients.take(handle).unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));
         let is_resp3 = std::mem::replace(&mut session.is_resp3, step.is_resp3);

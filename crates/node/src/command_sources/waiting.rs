@@ -1,6 +1,6 @@
 //! Continues commands that have waited: blocked clients whose keys have changed, and slow scripts.
 
-use crate::base::is_paused;
+use crate::base::Needs;
 use crate::clients::{NOBODY, end_asking};
 use crate::commands::continue_script;
 use crate::context::{Caller, NodeContext, Source};
@@ -34,20 +34,22 @@ impl Node {
         }
     }
 
-    /// Serves the clients of one key in their order, up to the first one of another node. Returns false if one is held.
+    /// Serves the clients of one key in their order, up to the first one of another node.
+    /// Returns false if one is held.
     fn serve_key(&mut self, now: Now, host: &mut dyn Host, place: &(usize, Vec<u8>)) -> bool {
         let all = self.base.observers().blocking.places();
         let mut first = all.start;
         let mut is_served = true;
         while !self.base.observers().remote_waiters.is_reserved(place) {
             let observers = self.base.observers();
-            let remote = observers
-                .remote_waiters
-                .next_to_serve(self.keyspace(), place)
-                .filter(|_| !self.base.is_replica());
+            let remote = if self.base.is_replica() {
+                None
+            } else {
+                observers.remote_waiters.next_to_serve(self.keyspace(), place)
+            };
             let mut places = first..remote.map_or(all.end, |(turn, _)| turn.clamp(first, all.end));
             if let Some(handle) =
-                observers.blocking.next_to_serve(self.keyspace(), now, (place.0, &place.1), &mut places)
+                observers.blocking.next_to_serve(self.keyspace(), now, place.0, &place.1, &mut places)
             {
                 first = places.start;
                 is_served &= self.retry(now, host, handle);
@@ -76,23 +78,19 @@ impl Node {
             self.retry(now, host, handle);
         }
         if let Some(forwarding) = &mut self.cluster.forwarding {
-            forwarding.users_changed(&mut self.base.below(now, host));
+            forwarding.users_changed(&mut self.base.below(now, host).for_forwarding());
         }
     }
 
     /// Runs the command of a waiting client again. Returns false if a pause forbids it.
     fn retry(&mut self, now: Now, host: &mut dyn Host, handle: Handle) -> bool {
-        let (Some(waiter), Some(session)) =
-            (self.base.observers().blocking.waiter(handle), self.base.session(handle))
-        else {
-            return true;
-        };
-        let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
-        let is_held = self
-            .base
-            .pauses()
-            .kind()
-            .is_some_and(|kind| is_paused(kind, session, command, command.flags))
+        let Some(waiter) = self.base.observers().blocking.waiter(handle) else { return true };
+        let Some(session) = self.base.session(handle) else { return true };
+        let command = waiter.command;
+        let request = Arc::clone(&waiter.retry);
+        let spent_us = waiter.spent_us;
+        let needs = Needs::new(session, command, request.as_request(), command.flags);
+        let is_held = self.base.pauses().kind().is_some_and(|kind| needs.is_paused_by(kind))
             || self.base.has_locks()
                 && !self.base.dataset().taken_slots(now, command, &request.as_request(), false).is_empty();
         if is_held || session.close != Close::No {
@@ -114,7 +112,9 @@ impl Node {
     /// Continues the suspended script for a short time, if there is one.
     pub(crate) fn resume_script(&mut self, host: &mut dyn Host) {
         let Some(script) = self.scripts.resume(&mut self.base) else { return };
-        let (handle, now, command) = (script.run.caller, script.run.now, script.command);
+        let handle = script.run.caller;
+        let now = script.run.now;
+        let command = script.command;
         let taken = self.base.core_mut().clients.take(handle);
         let mut session = taken.unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));
         let mark = session.output.mark();
@@ -129,7 +129,8 @@ impl Node {
             command,
             dispatch: Self::dispatch,
         };
-        let (has_ended, base) = (continue_script(&mut context, script), &mut self.base);
+        let has_ended = continue_script(&mut context, script);
+        let base = &mut self.base;
         if !has_ended {
             return if handle == NOBODY {
             } else {

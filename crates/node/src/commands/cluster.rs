@@ -1,7 +1,7 @@
 //! CLUSTER: commands that change state go to the cluster state machine. Commands that only read use the view.
 
 use crate::base::Cause;
-use crate::cluster::{client_network, endpoint};
+use crate::cluster::client_network;
 use crate::context::NodeContext;
 use crate::host::BusTraffic;
 use crate::node::Parts;
@@ -12,6 +12,7 @@ use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
     ResetKind, SlotSet, command,
 };
+use shoal_coordinator::endpoint;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
@@ -72,7 +73,8 @@ fn slot_ranges(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resu
     }
     let mut slots = Vec::new();
     while let (Some(first), Some(last)) = (arguments.take_optional(), arguments.take_optional()) {
-        let (first, last) = (parse_slot(first)?, parse_slot(last)?);
+        let first = parse_slot(first)?;
+        let last = parse_slot(last)?;
         if first > last {
             return Err(command::range_error(first, last).into());
         }
@@ -194,7 +196,8 @@ pub(super) fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     };
     let gives_up_member = context.node.replication.quorum.lacks_majority() && is_member(&*context.view()?);
     run(context, ClusterCommand::Forget { node })?;
-    // A primary that still lacks its majority may only be cut off. A higher epoch would take the slots from its successor.
+    // A primary that still lacks its majority may only be cut off.
+    // A higher epoch would take the slots from its successor.
     let continues =
         gives_up_member && context.node.replication.quorum.hears_most_remaining_members(&context.node.base);
     record_situation("a primary forgets a member, and still lacks its majority", || {
@@ -264,7 +267,10 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
             .change(context.now, Cause::Server, own, |keys| shoal_search::upkeep::forget(keys, database));
     }
     let Parts { below, cluster, .. } = &mut context.parts();
-    cluster.healing.as_mut().and_then(|healing| healing.turn(below, Default::default(), Coordination::reset));
+    cluster
+        .healing
+        .as_mut()
+        .and_then(|healing| healing.turn(below, Default::default(), None, Coordination::reset));
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())
 }
@@ -362,7 +368,8 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
         .keys()
         .database(context.session.database)
         .slot_entries(slot, count, |entry| keys.push(entry.key().to_vec()));
-    // redis-cli would take an empty list for the end of the move, and the keys of the other databases would be lost.
+    // redis-cli would take an empty list for the end of the move, and the keys of the other databases would
+    // be lost.
     let is_moving = context.view()?.migrating.contains_key(&slot);
     if is_moving
         && !context.session.choices.knows_databases
@@ -395,8 +402,9 @@ pub(super) fn scan(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     context.with_store(|store| cluster_scan(store, arguments, &served))
 }
 
-/// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without alternative
-/// addresses, a RESP2 reply has only three elements, as in Redis 6. Old clients such as go-redis v8 reject a fourth element.
+/// Writes a node for CLUSTER SLOTS: its address, its port, its name, and its alternative addresses. Without
+/// alternative addresses, a RESP2 reply has only three elements, as in Redis 6. Old clients such as go-redis
+/// v8 reject a fourth element.
 fn reply_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, network: ClientNetwork) {
     let mut facts: Vec<(&str, &str)> = Vec::new();
     if view.config.preferred_endpoint != EndpointKind::Ip {

@@ -123,7 +123,8 @@ impl Reconfigure for NodeContext<'_> {
 
     fn memory_limit(&mut self, config: &Config) -> Reconfigured {
         self.node.eviction.limit_changed(config);
-        let (limit, used) = (config.maxmemory_bytes, self.host.process().stats().used_memory_bytes);
+        let limit = config.maxmemory_bytes;
+        let used = self.host.process().stats().used_memory_bytes;
         if limit != 0 && limit < used {
             let text = format!(
                 "WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than the current memory usage \
@@ -148,8 +149,8 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
     match persistence.config_file.rewrite(below, false).and_then(|()| save_password(context)) {
         Ok(()) => {
             let core = context.node.base.core();
-            if let Some(shared) =
-                context.node.cluster.shared.as_mut().filter(|_| core.config.aclfile.is_empty())
+            if let Some(shared) = context.node.cluster.shared.as_mut()
+                && core.config.aclfile.is_empty()
             {
                 shared.users_saved(core);
             }
@@ -244,7 +245,8 @@ mod tests {
             ),
             ("CONFIG GET port", "[\"port\", \"6379\"]"),
         ]);
-        let (limit, port) = (Consequence::file_limit, Consequence::tcp_port);
+        let limit = Consequence::file_limit;
+        let port = Consequence::tcp_port;
         assert_eq!(fixture.host.applied, [(limit, 7000), (port, 7000), (limit, 6379), (port, 6379)]);
     }
 

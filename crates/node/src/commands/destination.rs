@@ -1,4 +1,5 @@
-//! DESTINATION: the requests of `shoal copy` to the servers that it writes. `docs/development/copy.md` has the protocol.
+//! DESTINATION: the requests of `shoal copy` to the servers that it writes.
+//! `docs/development/copy.md` has the protocol.
 
 use crate::base::{Base, ROLE_CHANGED, end_blocking};
 use crate::context::NodeContext;
@@ -67,7 +68,8 @@ fn claim(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     }
     base.dataset_mut().destination.set_writer(token);
     // A batch can exceed `maxmemory-clients` of a small server, and the copy would repeat it without end.
-    (context.session.choices.copy_token, context.session.no_evict) = (token, true);
+    context.session.choices.copy_token = token;
+    context.session.no_evict = true;
     context.reply_ok()
 }
 
@@ -108,7 +110,8 @@ fn set(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     context.reply_ok()
 }
 
-/// Takes the record that arrives with moving slots. If this shard has another batch, the copy notices the slots that its record lacks.
+/// Takes the record that arrives with moving slots.
+/// If this shard has another batch, the copy notices the slots that its record lacks.
 fn merge(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     let mut record = parse(text)?;
     let has_slots = !context.view()?.shard_slots().is_empty();
@@ -137,7 +140,8 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     }
     let Parts { below, replication, .. } = &mut context.parts();
     replication.primary.begin_marked_stream(below, lease_s);
-    let (id, offset) = (below.stream().id().to_string(), below.stream().offset());
+    let id = below.stream().id().to_string();
+    let offset = below.stream().offset();
     let mut reply = context.reply();
     reply.array(2);
     reply.bulk(id.as_bytes());
@@ -145,8 +149,8 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     Ok(())
 }
 
-/// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of the file. The name
-/// is empty if the server has no keys, or if `set-aside-files` is 0.
+/// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of
+/// the file. The name is empty if the server has no keys, or if `set-aside-files` is 0.
 fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
     let base = &context.node.base;
     base.dataset().destination.check_writer(context.session)?;
@@ -170,7 +174,10 @@ fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
 }
 
 fn parse(text: &[u8]) -> Result<CopyRecord, ErrorReply> {
-    CopyRecord::parse(text).filter(|_| text.len() <= RECORD_MAX_BYTES).ok_or(INVALID_RECORD)
+    if text.len() > RECORD_MAX_BYTES {
+        return Err(INVALID_RECORD);
+    }
+    CopyRecord::parse(text).ok_or(INVALID_RECORD)
 }
 
 fn store(base: &mut Base, record: CopyRecord) {

@@ -4,12 +4,11 @@ use super::running::run_script;
 use super::scripting::show_to_monitors;
 use crate::clients::is_obeyed;
 use crate::context::NodeContext;
-use crate::dataset::{Function, Joining, Libraries, Library, configured_limit};
-use crate::scripts::ScriptName;
 use shoal_formats::function_payload;
 use shoal_protocol::glob::Case;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, glob};
 use shoal_script::MemoryLimit;
+use shoal_script_store::{Function, Joining, Libraries, Library, ScriptName, configured_limit};
 
 pub(super) fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);
@@ -42,7 +41,8 @@ pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     Ok(())
 }
 
-/// The memory for a library that this client loads. Then its time is limited too. What a primary or a file has accepted is accepted here.
+/// The memory for a library that this client loads. Then its time is limited too.
+/// What a primary or a file has accepted is accepted here.
 fn memory_limit(context: &NodeContext<'_>) -> Option<MemoryLimit> {
     (!is_obeyed(context.session)).then(|| configured_limit(context.node.base.config()))
 }
@@ -131,7 +131,8 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 }
 
 pub(super) fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (mut with_code, mut pattern) = (false, None);
+    let mut with_code = false;
+    let mut pattern = None;
     while let Some(option) = arguments.take_optional() {
         if !with_code && option.eq_ignore_ascii_case(b"withcode") {
             with_code = true;

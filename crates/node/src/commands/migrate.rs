@@ -1,5 +1,5 @@
-//! MIGRATE: moves keys to another server. As in Redis, all clients wait until the target has replied. The source deletes a
-//! key only after the target has confirmed it.
+//! MIGRATE: moves keys to another server. As in Redis, all clients wait until the target has replied.
+//! The source deletes a key only after the target has confirmed it.
 //!
 //! ```text
 //!  source                                   target
@@ -40,7 +40,7 @@ const NOT_READ: ErrorReply = ErrorReply::new("IOERR error or timeout reading to 
 
 /// MIGRATE's arguments.
 #[derive(Default)]
-struct Order<'a> {
+struct MigrateArguments<'a> {
     host: String,
     port: &'a [u8],
     database: i64,
@@ -52,11 +52,13 @@ struct Order<'a> {
     keys: Vec<&'a [u8]>,
 }
 
-impl<'a> Order<'a> {
+impl<'a> MigrateArguments<'a> {
     fn parse(mut arguments: Arguments<'a>) -> Result<Self, ErrorReply> {
         let host = String::from_utf8_lossy(arguments.take()?).into_owned();
-        let (port, key) = (arguments.take()?, arguments.take()?);
-        let (database, timeout) = (arguments.take()?, arguments.take()?);
+        let port = arguments.take()?;
+        let key = arguments.take()?;
+        let database = arguments.take()?;
+        let timeout = arguments.take()?;
         let mut order = Self { host, port, keys: vec![key], ..Self::default() };
         while !arguments.is_empty() {
             if arguments.take_keyword("COPY") {
@@ -114,15 +116,16 @@ struct Batch {
     keys: Vec<Vec<u8>>,
 }
 
-/// Whether MIGRATE must be deferred until the address of its target is known. In a transaction, it is queued afterwards.
+/// Whether MIGRATE must be deferred until the address of its target is known.
+/// In a transaction, it is queued afterwards.
 pub(crate) fn waits_for_name(host: &mut dyn Host, session: &Session, request: Request<'_>) -> bool {
-    let Ok(order) = Order::parse(Arguments::new(request, 1)) else { return false };
+    let Ok(order) = MigrateArguments::parse(Arguments::new(request, 1)) else { return false };
     let Some(port) = order.port_number() else { return false };
     session.kind == ClientKind::Normal && host.remote().is_looking_up(&order.host, port, order.timeout_ms)
 }
 
 pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    let order = Order::parse(arguments)?;
+    let order = MigrateArguments::parse(arguments)?;
     check_database(context, &order)?;
     let wanted = order.keys.clone();
     let mut keys: Vec<&[u8]> = context
@@ -154,8 +157,9 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 /// RESTORE-ASKING, which MIGRATE sends. A key that would evict others stays on its source.
 pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let is_from_client = context.session.kind == ClientKind::Normal && !context.session.is_internal;
-    if let Some(slot) = arguments.peek().filter(|_| is_from_client).map(key_slot) {
-        let (fences, session) = (&mut context.node.cluster.fences, &mut *context.session);
+    if is_from_client && let Some(slot) = arguments.peek().map(key_slot) {
+        let fences = &mut context.node.cluster.fences;
+        let session = &mut *context.session;
         if session.name == LINK_NAME.as_bytes() && fences.shuts_out(slot, session.id) {
             // A source that still waits tries again on a new connection.
             session.close = Close::Now;
@@ -164,7 +168,8 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
         fences.raise(slot, session.id);
     }
     let room_bytes = if is_from_client && context.node.base.config().maxmemory_bytes > 0 {
-        let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
+        let housekeeping = context.node.housekeeping();
+        let own = (context.handle, &mut *context.session);
         let below = &mut context.node.base.below(context.now, context.host);
         housekeeping.room_bytes(below, Some(own))
     } else {
@@ -173,8 +178,9 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
     context.with_store(|store| restore_within(store, arguments, room_bytes))
 }
 
-/// The further keys that must move to another node of the cluster. A compaction rule needs its two series on one node.
-fn linked_keys(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> BTreeSet<Vec<u8>> {
+/// The further keys that must move to another node of the cluster.
+/// A compaction rule needs its two series on one node.
+fn linked_keys(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> BTreeSet<Vec<u8>> {
     let database = context.keys().database(context.session.database);
     let mut linked: BTreeSet<_> = keys.iter().flat_map(|key| database.linked_keys(key)).collect();
     keys.iter().for_each(|key| _ = linked.remove(*key));
@@ -182,7 +188,7 @@ fn linked_keys(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> 
 }
 
 /// A link with `cluster-secret` has all rights on the target. So this node applies the user's rule `db=`.
-fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
+fn check_database(context: &NodeContext<'_>, order: &MigrateArguments<'_>) -> Outcome {
     let core = context.node.base.core();
     if core.config.link_secrets().is_empty() || !order.is_for_node(context) {
         return Ok(());
@@ -197,7 +203,7 @@ fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
 }
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
-fn versions_to_try(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> Vec<u16> {
+fn versions_to_try(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> Vec<u16> {
     let usual = context.node.base.dataset().options().rdb_version;
     if usual < VERSION {
         return vec![usual];
@@ -229,10 +235,11 @@ struct Failed {
     unreadable: Vec<Vec<u8>>,
 }
 
-/// Makes an attempt. The target may have closed a reused connection. In this case a second attempt uses a new connection.
+/// Makes an attempt. The target may have closed a reused connection.
+/// In this case a second attempt uses a new connection.
 fn attempt_twice(
     context: &mut NodeContext<'_>,
-    order: &Order<'_>,
+    order: &MigrateArguments<'_>,
     keys: &[&[u8]],
     rdb_version: u16,
 ) -> Result<(), Failed> {
@@ -244,7 +251,7 @@ fn attempt_twice(
 
 fn attempt(
     context: &mut NodeContext<'_>,
-    order: &Order<'_>,
+    order: &MigrateArguments<'_>,
     keys: &[&[u8]],
     rdb_version: u16,
 ) -> Result<(), Failed> {
@@ -263,8 +270,8 @@ fn attempt(
         Ok(false) => {}
         Err(_) => return Err(final_error(NOT_CONNECTED)),
     }
-    // After a refused SELECT, the keys behind it would land in another database, and could replace keys there. A node of the
-    // cluster must also accept the connection first, for its fences.
+    // After a refused SELECT, the keys behind it would land in another database, and could replace keys
+    // there. A node of the cluster must also accept the connection first, for its fences.
     if (order.database != 0 || order.is_for_node(context))
         && !keys.is_empty()
         && !context.node.cluster.targets.is_selected(&target, order.database)
@@ -307,7 +314,12 @@ fn attempt(
     Ok(())
 }
 
-fn send(context: &mut NodeContext<'_>, order: &Order<'_>, port: u16, batch: &Batch) -> RemoteReplies {
+fn send(
+    context: &mut NodeContext<'_>,
+    order: &MigrateArguments<'_>,
+    port: u16,
+    batch: &Batch,
+) -> RemoteReplies {
     let mut result = context.host.remote().exchange(RemoteRequest {
         host: &order.host,
         port,
@@ -369,7 +381,7 @@ impl Results {
 /// Encodes the requests for all keys that have not expired in the meantime.
 fn put_together(
     context: &mut NodeContext<'_>,
-    order: &Order<'_>,
+    order: &MigrateArguments<'_>,
     keys: &[&[u8]],
     selects: bool,
     rdb_version: u16,
@@ -390,8 +402,8 @@ fn put_together(
         batch.preamble_count += 1;
     }
     let restore: &[u8] = if is_clustered { b"RESTORE-ASKING" } else { b"RESTORE" };
-    let (now_ms, options) =
-        (context.now.unix_ms(), StoreOptions { rdb_version, ..*context.node.base.dataset().options() });
+    let now_ms = context.now.unix_ms();
+    let options = StoreOptions { rdb_version, ..*context.node.base.dataset().options() };
     let database = context.keys().database(context.session.database);
     for &key in keys {
         let Some(found) = database.find(key) else { continue };

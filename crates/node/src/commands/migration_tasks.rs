@@ -1,4 +1,5 @@
-//! CLUSTER MIGRATION, with the replies of Redis 8.4. Its tasks are the migrations of CLUSTER MIGRATESLOTS, but the target begins them.
+//! CLUSTER MIGRATION, with the replies of Redis 8.4.
+//! Its tasks are the migrations of CLUSTER MIGRATESLOTS, but the target begins them.
 
 use super::cluster::distinct_slots;
 use super::slot_migration::{CANCELLED, takes_slots};
@@ -92,7 +93,8 @@ fn status(context: &mut NodeContext<'_>, name: Option<&[u8]>) {
 }
 
 fn reply_task(reply: &mut Reply<'_>, task: &JobFacts) {
-    let (slots, state) = (task.slots_text(), state_of(task));
+    let slots = task.slots_text();
+    let state = state_of(task);
     let texts = [
         ("id", task.name.as_str()),
         ("slots", &slots),
@@ -119,7 +121,8 @@ fn reply_task(reply: &mut Reply<'_>, task: &JobFacts) {
     }
 }
 
-/// The word of Redis for a state, which has the word of Valkey. A task ends only after the deletion of its keys.
+/// The word of Redis for a state, which has the word of Valkey.
+/// A task ends only after the deletion of its keys.
 fn state_of(task: &JobFacts) -> &'static str {
     match (task.state, task.is_import) {
         ("success", _) => "completed",

@@ -1,10 +1,10 @@
 //! PUBLISH, SPUBLISH and DELIVER.
 
 use crate::base::Withheld;
-use crate::cluster::all_keep_order;
 use crate::context::NodeContext;
 use shoal_cluster::NodeMessage;
 use shoal_cluster::messages::Publication;
+use shoal_coordinator::all_keep_order;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_server_core::ClientKind;
 
@@ -16,7 +16,8 @@ pub(super) fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) 
     take_message(context, arguments, true)
 }
 
-/// A forwarding node sends DELIVER in place of a message on the bus. The reply is the number of receivers here.
+/// A forwarding node sends DELIVER in place of a message on the bus.
+/// The reply is the number of receivers here.
 pub(super) fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     if !context.node.base.core().is_unrestricted(context.session) {
@@ -29,7 +30,8 @@ pub(super) fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
 }
 
 fn take_message(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_sharded: bool) -> Outcome {
-    let (channel, message) = (arguments.take()?, arguments.take()?);
+    let channel = arguments.take()?;
+    let message = arguments.take()?;
     let base = &mut context.node.base;
     let count = match base.trial_mut() {
         Some(trial) => {
@@ -51,11 +53,14 @@ pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8]
     let NodeContext { node, session, handle, host, now, .. } = context;
     let count = node.base.core_mut().deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
     let is_in_order = !is_sharded && session.takes_trials() && all_keep_order(&node.base);
-    if let Some(forwarding) = node.cluster.forwarding.as_mut().filter(|_| is_in_order) {
-        // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their receivers.
+    if let Some(forwarding) = node.cluster.forwarding.as_mut()
+        && is_in_order
+    {
+        // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their
+        // receivers.
         if node.base.changes().is_collecting() || !session.identity.is_forwarding {
             forwarding.publish(
-                &mut node.base.below(*now, *host),
+                &mut node.base.below(*now, *host).for_forwarding(),
                 channel,
                 message,
                 node.replication.quorum.holding(),

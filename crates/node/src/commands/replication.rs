@@ -20,7 +20,8 @@ use shoal_store::commands::timeout::timeout_given_in_ms;
 const ADDRESS_MAX_BYTES: usize = 255;
 
 pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (address, port) = (arguments.take()?, arguments.take()?);
+    let address = arguments.take()?;
+    let port = arguments.take()?;
     let is_promotion = address.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one");
     let is_forced = is_promotion && arguments.take_keyword("force");
     if !arguments.is_empty() {
@@ -235,8 +236,8 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
             b"member" => return report(context, value),
             b"member-ack" => return member_ack(context, value),
             b"rdb-only" => greeting(context).is_snapshot_only = parse_switch(value)?,
-            // The replicas of Valkey open a second connection for the snapshot. This option marks that connection, and the next
-            // one links both connections.
+            // The replicas of Valkey open a second connection for the snapshot.
+            // This option marks that connection, and the next one links both connections.
             b"rdb-channel" => {
                 let is_channel = parse_switch(value)?;
                 greeting(context).is_snapshot_channel = is_channel;
@@ -261,12 +262,12 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
 fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     let is_link = matches!(context.session.kind, ClientKind::Normal | ClientKind::Member)
         && !context.session.is_in_exec;
-    let report =
-        Report::parse(text).filter(|_| is_link).ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
-    (context.session.kind, context.session.no_evict) = (ClientKind::Member, true);
+    let report = if is_link { Report::parse(text) } else { None };
+    let report = report.ok_or(ErrorReply::new("ERR Invalid report of a member"))?;
+    context.session.kind = ClientKind::Member;
+    context.session.no_evict = true;
     let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
-    if replication.quorum.record_report(below, (context.handle, context.session), report)
-        && !below.is_cluster()
+    if replication.quorum.record_report(below, context.handle, context.session, report) && !below.is_cluster()
     {
         below.notice("MASTER MODE enabled (failover request from the primary)");
         replication.unset_primary(below, Reason::User);
@@ -275,7 +276,8 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// Makes the client a backup. The stream gets marks, until the lease after the end of this connection is over.
+/// Makes the client a backup. The stream gets marks, until the lease after the end of this connection is
+/// over.
 fn begin_backup(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
     let lease_s =
         parse_i64(value).and_then(|lease_s| u64::try_from(lease_s).ok()).ok_or(errors::NOT_AN_INTEGER)?;
@@ -309,7 +311,9 @@ fn parse_filter(value: &[u8]) -> Result<WithoutKeys, ErrorReply> {
 fn acknowledge(context: &mut NodeContext<'_>, offset: &[u8], mut arguments: Arguments<'_>) -> Outcome {
     let parse = |word| parse_i64(word).and_then(|offset| u64::try_from(offset).ok());
     let synced = if arguments.take_keyword("fack") { parse(arguments.take()?) } else { None };
-    if let Some(offset) = parse(offset).filter(|_| context.session.kind == ClientKind::Replica) {
+    if let Some(offset) = parse(offset)
+        && context.session.kind == ClientKind::Replica
+    {
         let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
         replication.primary.acknowledged(below, context.handle, context.session, offset, synced);
         shoal_search::upkeep::see_uses(&mut below.dataset_mut().keys_and_options().0, arguments, context.now);
@@ -329,7 +333,7 @@ fn major_version(text: &[u8]) -> Option<u64> {
     let mut numbers = text.split(|&byte| byte == b'.').map(parse_i64);
     let major = numbers.next()??;
     let is_complete = numbers.next()?.is_some() && numbers.next()?.is_some() && numbers.next().is_none();
-    u64::try_from(major).ok().filter(|_| is_complete)
+    if is_complete { u64::try_from(major).ok() } else { None }
 }
 
 fn announced_address(value: &[u8]) -> Result<Option<String>, ErrorReply> {
@@ -353,7 +357,8 @@ fn link_channels(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
 }
 
 pub(super) fn psync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (id, offset) = (arguments.take()?, arguments.take()?);
+    let id = arguments.take()?;
+    let offset = arguments.take()?;
     if arguments.take_keyword("FAILOVER") {
         take_over(context, id)?;
     }
@@ -381,15 +386,16 @@ pub(super) fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 }
 
 fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[u8])>) -> Outcome {
-    let (replica, view) =
-        (context.node.replication.primary.replicas.get(context.handle), context.node.base.view());
+    let replica = context.node.replication.primary.replicas.get(context.handle);
+    let view = context.node.base.view();
     if context.session.is_monitor || replica.is_some_and(Replica::is_replica) {
         return Ok(());
     }
     if let Some(text) = context.node.replication.refusal_to_synchronise(&context.node.base) {
         return Err(ErrorReply::new(text));
     }
-    // The replica wants an earlier node at this address. An empty snapshot would delete the last copy of that node's keys.
+    // The replica wants an earlier node at this address.
+    // An empty snapshot would delete the last copy of that node's keys.
     let is_alone =
         |view: &ClusterView| view.nodes.iter().all(|node| node.key == view.myself && node.slots.is_empty());
     if asked.is_some() && view.is_some_and(|view| is_alone(view)) {
@@ -423,7 +429,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
         None => None,
     };
     let Parts { below, persistence, replication, .. } = &mut context.node.parts(context.now, context.host);
-    replication.primary.synchronise(below, persistence, (context.handle, context.session), asked);
+    replication.primary.synchronise(below, persistence, context.handle, context.session, asked);
     replication.review_releases(below);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9. Also CLUSTER SYNCSLOTS, which the source and the
-//! target of a migration send to each other.
+//! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9.
+//! Also CLUSTER SYNCSLOTS, which the source and the target of a migration send to each other.
 
 use super::cluster::parse_slot;
 use super::destination::forget_record;
@@ -55,8 +55,8 @@ struct Parsed {
     owner: Option<NodeKey>,
 }
 
-/// Parses pairs of first and last slots, up to the first word that is not a number. With a view, all slots must have the
-/// same owner.
+/// Parses pairs of first and last slots, up to the first word that is not a number.
+/// With a view, all slots must have the same owner.
 fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Result<Parsed, ErrorReply> {
     let mut parsed = Parsed { slots: SlotRanges::default(), set: SlotSet::empty(), owner: None };
     while let Some(word) = arguments.peek().filter(|word| parse_i64(word).is_some()) {
@@ -95,7 +95,7 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 /// A target asks for an export, or for the result of the export that it has asked for.
 fn export(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = take_name(&mut arguments)?;
-    match context.node.cluster.migrations.find(context.node.base.keys(), (name, false)) {
+    match context.node.cluster.migrations.find(context.node.base.keys(), name, false) {
         None => return begin_exports(context, arguments, Some(name)),
         Some(facts) if facts.state == JobOutcome::Failed.word() => return Err(error(&facts.message)),
         Some(facts) if facts.state == JobOutcome::Cancelled.word() => return Err(error(CANCELLED)),
@@ -255,12 +255,12 @@ pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
         true => u64::try_from(arguments.take_i64()?).map(Some).map_err(|_| errors::SYNTAX),
         false => Ok(None),
     };
-    let (epoch_max, above) = (epoch_after("EPOCH")?, epoch_after("ABOVE")?.unwrap_or(0));
+    let epoch_max = epoch_after("EPOCH")?;
+    let above = epoch_after("ABOVE")?.unwrap_or(0);
     let bounds = epoch_max.map(|epoch_max| EpochBounds { epoch_max, above });
-    let own = (context.handle, &mut *context.session);
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
 
-    if !cluster.migrations.import_message(below, own, word, bounds) {
+    if !cluster.migrations.import_message(below, context.handle, context.session, word, bounds) {
         let word = String::from_utf8_lossy(word).to_uppercase();
         let text = format!("CLUSTER SYNCSLOTS {word} should only be used by slot migration clients");
         return Err(error(&text));
@@ -275,7 +275,9 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if context.session.kind != ClientKind::Normal || context.session.transaction.is_some() {
         return Err(errors::SYNTAX);
     }
-    let (mut name, mut source, mut slots) = (None, None, None);
+    let mut name = None;
+    let mut source = None;
+    let mut slots = None;
     while !arguments.is_empty() {
         if arguments.take_keyword("SOURCE") && source.is_none() {
             let node = view.node_by_name(arguments.take_optional().ok_or(errors::SYNTAX)?);
@@ -293,8 +295,10 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
             return Err(errors::SYNTAX);
         }
     }
-    let (Some(name), Some(source), Some(parsed)) = (name, source, slots) else { return Err(errors::SYNTAX) };
-    let known = context.node.cluster.migrations.find(context.node.base.keys(), (name, true));
+    let name = name.ok_or(errors::SYNTAX)?;
+    let source = source.ok_or(errors::SYNTAX)?;
+    let parsed = slots.ok_or(errors::SYNTAX)?;
+    let known = context.node.cluster.migrations.find(context.node.base.keys(), name, true);
     if known.is_some_and(|facts| facts.ended_ms.is_some()) {
         return Err(error("The target node has given up this migration"));
     }
@@ -322,7 +326,6 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         return Err(error("The target node has older keys in these slots, and cannot set them aside"));
     }
     context.reply().ok();
-    let own = (context.handle, &mut *context.session);
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);
     if cluster.healing.is_some() && view.shard_slots().is_empty() {
         drop_old_libraries(below);
@@ -330,13 +333,14 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if view.shard_slots().is_empty() && below.dataset().imports().is_empty() {
         forget_record(below);
     }
-    cluster.migrations.begin_import(below, own, (name, source.id), parsed.slots);
+    cluster.migrations.begin_import(below, context.handle, context.session, name, source.id, parsed.slots);
     Ok(())
 }
 
 /// Handles the start of an import. The primary or a file reports it.
 fn follow(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (mut name, mut slots) = (None, None);
+    let mut name = None;
+    let mut slots = None;
     while !arguments.is_empty() {
         if arguments.take_keyword("SOURCE") {
             let _ = arguments.take();
@@ -348,7 +352,8 @@ fn follow(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
             return Err(errors::SYNTAX);
         }
     }
-    let (Some(name), Some(slots)) = (name, slots) else { return Err(errors::SYNTAX) };
+    let name = name.ok_or(errors::SYNTAX)?;
+    let slots = slots.ok_or(errors::SYNTAX)?;
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.migrations.follow_import(below, name, slots);
     context.reply_ok()
@@ -359,7 +364,9 @@ fn finish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     if context.session.kind != ClientKind::Primary {
         return Err(error("CLUSTER SYNCSLOTS FINISH should only be used by slot migration clients"));
     }
-    let (mut name, mut is_success, mut message) = (None, None, String::new());
+    let mut name = None;
+    let mut is_success = None;
+    let mut message = String::new();
     while !arguments.is_empty() {
         if arguments.take_keyword("STATE") && is_success.is_none() {
             is_success = match arguments.take_optional().ok_or(errors::SYNTAX)? {
@@ -376,7 +383,8 @@ fn finish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
             return Err(errors::SYNTAX);
         }
     }
-    let (Some(name), Some(is_success)) = (name, is_success) else { return Err(errors::SYNTAX) };
+    let name = name.ok_or(errors::SYNTAX)?;
+    let is_success = is_success.ok_or(errors::SYNTAX)?;
     // The import may be unknown here, if it started before this node followed this primary.
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.migrations.import_finished(below, name, is_success, message);

@@ -1,16 +1,17 @@
 //! The commands that a transaction across shards runs or queues at this node.
 
-use crate::base::{Base, may_write};
+use crate::base::Base;
 use crate::context::{Caller, NodeContext, Source};
 use crate::dataset::{Conditions, Use, record_use, run_privately};
-use crate::spanning::{error_reply, find_command};
 use shoal_cluster::ClusterView;
 use shoal_commands::may_need_partners;
+use shoal_coordinator::{error_reply, find_command};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::{array_reply, bulk_reply};
 use shoal_protocol::partners::{Exchange, NEEDS_PARTNERS, Partners};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, errors, keys};
+use shoal_script_store::may_write;
 use shoal_server_core::{ClientKind, Session};
 use shoal_spanning::plans::uses_all_keys;
 use shoal_spanning::{Changes, Memory, PartOf, Refusal, SlotCommand, SpanId, StepKind, Words};
@@ -79,9 +80,9 @@ pub(super) fn apply(context: &mut NodeContext<'_>, now: Now, changes: &Changes) 
         prefetch(&mut context.node.base, steps);
         for step in steps {
             let is_valid = step.database < context.keys().database_count();
-            match find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid) {
-                Some(command) => run_here(context, now, kind, command, step),
-                None => context.reply().error(&errors::DB_OUT_OF_RANGE),
+            match find_command(context.node.base.core(), &step.words.request()) {
+                Some(command) if is_valid => run_here(context, now, kind, command, step),
+                _ => context.reply().error(&errors::DB_OUT_OF_RANGE),
             }
         }
     }
@@ -106,8 +107,10 @@ fn run_here(
 ) {
     let NodeContext { node, session, handle, host, dispatch, .. } = context;
     let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
-    (session.kind, session.database, session.is_resp3, session.is_in_exec) =
-        (kind, step.database, step.is_resp3, true);
+    session.kind = kind;
+    session.database = step.database;
+    session.is_resp3 = step.is_resp3;
+    session.is_in_exec = true;
     let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
     node.base.effects_mut().event_names = step.part_of.event_names();
     dispatch(node, now, *host, caller, step.words.request());
@@ -131,7 +134,8 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
     if command.parent == Some(CommandId::FtShard) {
         return super::search_steps::run(context, id, command, step);
     }
-    let (connection, access) = (context.handle.0, private_access(context.session));
+    let connection = context.handle.0;
+    let access = private_access(context.session);
     let is_valid = step.database < context.keys().database_count();
     let hasher = context.keys().hasher();
     let awaited = awaited_keys(&context.node.base, command, &step);
@@ -159,7 +163,8 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
         CommandId::Spublish | CommandId::Destination => Some(b":0\r\n".to_vec()),
         _ => {
             let closes_transaction = context.node.base.changes_mut().open_transaction();
-            let (mark, outer) = (context.session.output.mark(), context.node.base.begin_nested());
+            let mark = context.session.output.mark();
+            let outer = context.node.base.begin_nested();
             run_here(context, now, ClientKind::Normal, command, &step);
             context.node.base.end_nested(outer);
             if closes_transaction {
@@ -251,10 +256,13 @@ fn run_on_scratch(
     step: &SlotCommand,
     scratch: &mut Option<Scratch>,
 ) -> Result<Vec<u8>, ErrorReply> {
-    let (base, access) = (&mut context.node.base, private_access(context.session));
+    let base = &mut context.node.base;
+    let access = private_access(context.session);
     let request = step.words.request();
-    let command =
-        find_command(base.core(), &request).filter(|_| step.database < base.keys().database_count());
+    if step.database >= base.keys().database_count() {
+        return Err(UNSUITABLE);
+    }
+    let command = find_command(base.core(), &request);
     let command =
         command.filter(|command| shoal_commands::handler(command.id).is_some()).ok_or(UNSUITABLE)?;
     let (dataset, rng) = base.dataset_and_rng();
@@ -332,9 +340,11 @@ fn check_step(
     if is_full && needs_memory { Err(errors::OUT_OF_MEMORY) } else { Ok(command) }
 }
 
-/// The keys of a step of [`StepKind::Pipelined`] for which clients wait. A commit serves these only at its end.
+/// The keys of a step of [`StepKind::Pipelined`] for which clients wait.
+/// A commit serves these only at its end.
 fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usize, Vec<u8>)> {
-    let (blocking, remote_waiters) = (&base.observers().blocking, &base.observers().remote_waiters);
+    let blocking = &base.observers().blocking;
+    let remote_waiters = &base.observers().remote_waiters;
     let mut places = Vec::new();
     if step.kind == StepKind::Pipelined && !(blocking.is_empty() && remote_waiters.is_empty()) {
         keys::for_each(command, &step.words.request(), |key| places.push((step.database, key.to_vec())));

@@ -1,14 +1,14 @@
-//! SPAN: the part of a primary in a transaction across shards. ECHO carries its records to replicas and files.
+//! SPAN: the part of a primary in a transaction across shards.
+//! ECHO carries its records to replicas and files.
 
 use super::span_steps::{self, NOT_SERVED, is_open};
 use super::transaction::has_expired_watch;
 use crate::base::{Base, Hold};
-use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
 use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
-use crate::spanning::find_command;
 use shoal_cluster::view::ViewRole;
+use shoal_coordinator::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, find_command};
 use shoal_formats::destination::CopyRecord;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Properties;
@@ -22,7 +22,8 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// The largest difference of clocks, including the time of the message, at which a node takes the time of the coordinator.
+/// The largest difference of clocks, including the time of the message, at which a node takes the time of the
+/// coordinator.
 const CLOCKS_APART_MAX_US: u64 = 250_000;
 
 const NEW_PRIMARY: ErrorReply = ErrorReply::new("ERR This node has begun to lead its shard after the writes");
@@ -67,7 +68,9 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     }
     let mark = context.session.output.mark();
     answered?.into_iter().for_each(|answer| answer.write(&mut context.reply()));
-    if let Some(forwarding) = context.node.cluster.forwarding.as_mut().filter(|_| is_hold) {
+    if let Some(forwarding) = context.node.cluster.forwarding.as_mut()
+        && is_hold
+    {
         forwarding.withhold_behind_messages(context.now, context.handle, context.session, mark);
     }
     Ok(())
@@ -78,7 +81,9 @@ pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     let text = arguments.take()?;
     let base = &mut context.node.base;
     let is_of_stream = context.session.kind == ClientKind::Primary || context.session.is_internal;
-    if let Some(mark) = StreamTimestamp::parse(text).filter(|_| is_of_stream) {
+    if let Some(mark) = StreamTimestamp::parse(text)
+        && is_of_stream
+    {
         base.stream_mut().marks.follow(context.now.monotonic, &mark);
     }
     if let Some(record) = is_of_stream.then(|| CopyRecord::parse(text)).flatten() {
@@ -183,15 +188,17 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
     }));
     let order = |(place, step): (usize, SlotCommand)| {
         let command = find_command(base.core(), &step.words.request())
-            .filter(|command| command.has(Properties::SCRIPT));
-        let command = command.filter(|_| step.database < base.keys().database_count())?;
+            .filter(|command| command.has(Properties::SCRIPT))?;
+        if step.database >= base.keys().database_count() {
+            return None;
+        }
         let origin = Origin::Node {
             database: step.database,
             is_resp3: step.is_resp3,
             place,
             results: results.clone(),
         };
-        Some(Order::new(
+        Some(CrossShardOrder::new(
             context.handle,
             context.session.id,
             OrderKind::Command,
@@ -199,7 +206,7 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
             origin,
         ))
     };
-    let orders: Option<Vec<Order>> = steps.into_iter().enumerate().map(order).collect();
+    let orders: Option<Vec<CrossShardOrder>> = steps.into_iter().enumerate().map(order).collect();
     let orders = orders.filter(|orders| (1..=SCRIPTS_MAX).contains(&orders.len())).ok_or(errors::SYNTAX)?;
     context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_orders(orders);
     context.session.choices.takes_trials = true;
@@ -220,7 +227,8 @@ fn observe(context: &mut NodeContext<'_>, id: SpanId, database: usize, wanted: W
     observers.remote_waiters.add(context.handle, places, wanted, observers.blocking.take_turn());
 }
 
-/// The time of the coordinator, unless the clocks differ. A wrong clock must not let the keys of other nodes expire.
+/// The time of the coordinator, unless the clocks differ.
+/// A wrong clock must not let the keys of other nodes expire.
 fn time_of_span(now: Now, unix_us: u64, age_us: u64) -> Now {
     let own_us = now.unix_us.saturating_sub(age_us);
     let is_close = own_us.abs_diff(unix_us) <= CLOCKS_APART_MAX_US;
@@ -233,7 +241,8 @@ fn check_expiries(base: &Base, slots: &SlotRanges, unlocked: Range<Monotonic>) -
     if may_miss { Err(Refusal::Locked) } else { Ok(()) }
 }
 
-/// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys here.
+/// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys
+/// here.
 fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     // Commands could otherwise still change the keys that the transaction has not used.
     context
@@ -280,10 +289,12 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
         write_record(base, &end);
     }
     if let Some(commit) = base.dataset_mut().spans.commit(id) {
-        let (mark, is_orphan) =
-            (context.session.output.mark(), commit.work.is_none() && commit.changes.is_queued);
+        let mark = context.session.output.mark();
+        let is_orphan = commit.work.is_none() && commit.changes.is_queued;
         apply(context, commit);
-        if let Some(spanning) = context.node.spanning.as_mut().filter(|_| is_orphan) {
+        if let Some(spanning) = context.node.spanning.as_mut()
+            && is_orphan
+        {
             let reply = context.session.output.split_off(mark);
             context.session.output.extend(&reply);
             spanning.kept_replies().add(context.now.monotonic, id, reply);
@@ -327,7 +338,8 @@ fn write_encoded(base: &mut Base, record: Option<Vec<u8>>) {
 /// Checks that this node still serves the slots of a branch, and that its replicas can keep a record of it.
 fn check_branch(context: &mut NodeContext<'_>, id: SpanId, is_home: bool) -> Outcome {
     let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
-    let (slots, needs_record) = (branch.slots().clone(), branch.has_changes() && !is_home);
+    let slots = branch.slots().clone();
+    let needs_record = branch.has_changes() && !is_home;
     check_slots(&context.node.base, context.now, &slots)?;
     if needs_record { check_replicas(&context.node.base) } else { Ok(()) }
 }

@@ -3,12 +3,12 @@
 use super::running::run_transaction;
 use super::trials::give_back;
 use crate::clients::is_obeyed;
-use crate::cluster::{OrderKind, selected_by};
 use crate::context::NodeContext;
 use crate::scripts::Rest;
-use crate::spanning::search::needs_all_shards;
 use shoal_acl::User;
 use shoal_commands::may_need_partners;
+use shoal_coordinator::search::needs_all_shards;
+use shoal_coordinator::{OrderKind, selected_by};
 use shoal_protocol::command::Properties;
 use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, errors};
@@ -25,13 +25,15 @@ pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
     context.reply_ok()
 }
 
-/// A node sends RESTRICT before a forwarded script. After an error, the commands behind it must not run with more rights.
+/// A node sends RESTRICT before a forwarded script.
+/// After an error, the commands behind it must not run with more rights.
 pub(super) fn restrict(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(transaction) = &mut context.session.transaction else {
         context.session.close = Close::AfterReply;
         return Err(ErrorReply::new("ERR RESTRICT without MULTI"));
     };
-    let (name, mut user) = (arguments.take()?.to_vec(), User::new(false));
+    let name = arguments.take()?.to_vec();
+    let mut user = User::new(false);
     let applied = arguments.rest().try_for_each(|rule| user.apply(rule, false));
     if applied.is_err() || transaction.restriction.is_some() {
         transaction.is_spoilt = true;
@@ -105,7 +107,8 @@ fn searches_all_shards(context: &NodeContext<'_>, transaction: &Transaction) -> 
         && transaction.queue.iter().any(|(command, _)| needs_all_shards(&context.node.base, command))
 }
 
-/// Whether a transaction has the same meaning as a span. There, FLUSHALL and similar commands concern all shards, also in scripts.
+/// Whether a transaction has the same meaning as a span.
+/// There, FLUSHALL and similar commands concern all shards, also in scripts.
 fn is_plain(transaction: &Transaction) -> bool {
     let is_for_node = |command: &Command| {
         command.family.is_none() && uses_all_keys(command) || command.has(Properties::SCRIPT)
@@ -119,7 +122,10 @@ fn hand_over(context: &mut NodeContext<'_>, transaction: Transaction, is_plain: 
         give_back(context, CROSS_SHARD);
         return Ok(());
     }
-    let spanning = context.node.spanning.as_mut().filter(|_| is_plain).ok_or(NEEDS_PARTNERS)?;
+    if !is_plain {
+        return Err(NEEDS_PARTNERS);
+    }
+    let spanning = context.node.spanning.as_mut().ok_or(NEEDS_PARTNERS)?;
     let requests = transaction.queue.into_iter().map(|(command, request)| (command, request.into()));
     spanning.order_for(context.handle, context.session, OrderKind::Transaction, requests.collect());
     Ok(())

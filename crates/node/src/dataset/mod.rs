@@ -4,15 +4,10 @@ mod destination;
 mod footprint;
 mod own_keys;
 mod patches;
-mod scripts;
 mod unrecorded;
 mod workspace;
 
 pub(crate) use footprint::Use;
-pub(crate) use scripts::{
-    Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
-    digest_text, log_of_script, names_all_keys, parse_digest,
-};
 pub(crate) use workspace::{Conditions, Workspace, record_use, run_privately};
 
 use crate::host::Host;
@@ -23,6 +18,7 @@ use shoal_formats::destination::{AUX as COPY_AUX, CopyRecord};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, Features, Request};
+use shoal_script_store::{Libraries, ScriptCache, Shebang, parse_digest};
 use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::{Evicts, Keys};
@@ -121,7 +117,8 @@ impl Dataset {
         self.keyspace.databases().map(|database| database.table_bytes() as u64).sum()
     }
 
-    /// Like [`Dataset::table_bytes`], but reuses a result for a second, while the number of keys hardly changes.
+    /// Like [`Dataset::table_bytes`], but reuses a result for a second, while the number of keys hardly
+    /// changes.
     pub fn recent_table_bytes(&mut self, now: Monotonic) -> u64 {
         let keys = self.keyspace.len();
         let recent = self
@@ -179,7 +176,8 @@ impl Dataset {
         self.imports = imports;
     }
 
-    /// The imports of the snapshot that was loaded since the last call, and whether they join the earlier ones.
+    /// The imports of the snapshot that was loaded since the last call, and whether they join the earlier
+    /// ones.
     #[inline]
     pub fn take_loaded_imports(&mut self) -> Option<(Vec<ImportMark>, bool)> {
         self.loaded_imports.take()
@@ -196,8 +194,8 @@ impl Dataset {
         }
     }
 
-    /// Takes over the data of a file in addition to its keys, such as function libraries. With `joins`, they are added to the
-    /// existing ones. Otherwise they replace them.
+    /// Takes over the data of a file in addition to its keys, such as function libraries.
+    /// With `joins`, they are added to the existing ones. Otherwise they replace them.
     pub fn keep_beside_keys(&mut self, config: &Config, host: &mut dyn Host, loaded: &Loaded, joins: bool) {
         // Versions that all servers use say nothing about the origin.
         if loaded.version > VERSION {
@@ -228,9 +226,11 @@ impl Dataset {
             self.spans.clear();
         }
         let Some(value) = loaded.aux_value(SPANS_AUX) else { return };
-        match Ledger::records_in(value).filter(|_| config.cluster_enabled) {
-            Some(records) => records.into_iter().for_each(|record| self.spans.apply(record)),
-            None => host
+        match Ledger::records_in(value) {
+            Some(records) if config.cluster_enabled => {
+                records.into_iter().for_each(|record| self.spans.apply(record));
+            }
+            _ => host
                 .log(LogLevel::Warning, "Ignored the unfinished transactions across shards of the snapshot"),
         }
     }
@@ -246,7 +246,7 @@ impl Dataset {
         let source = request.argument(1);
         let flags = match command.id {
             // Only the shebang matters, so the script need not be in the cache.
-            Eval | EvalRo => scripts::Shebang::read(source).ok().map(|shebang| shebang.flags),
+            Eval | EvalRo => Shebang::read(source).ok().map(|shebang| shebang.flags),
             Evalsha | EvalshaRo => parse_digest(source).and_then(|digest| self.scripts.flags(&digest)),
             _ => self.libraries.function(source).map(|function| function.flags),
         };
@@ -321,8 +321,9 @@ impl Dataset {
         self.keyspace.adaptive = is_used.then(|| self.keyspace.adaptive.take().unwrap_or_default());
     }
 
-    /// The newest RDB version that files and payloads may have. Redis 7.4 and Valkey 9 have different formats for expiring hash
-    /// fields. By default, data from Redis keep the format of Redis, and other data get that of Valkey.
+    /// The newest RDB version that files and payloads may have. Redis 7.4 and Valkey 9 have different formats
+    /// for expiring hash fields. By default, data from Redis keep the format of Redis, and other data get
+    /// that of Valkey.
     fn newest_rdb_version(&self, config: &Config) -> u16 {
         match config.rdb_version_compat {
             VERSION if self.is_from_redis => VERSION_OF_REDIS_7_4,
@@ -348,7 +349,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_of_redis_decides_the_format_of_later_ones() {
-        let (config, mut host) = (Config::default(), crate::testing::TestHost::default());
+        let config = Config::default();
+        let mut host = crate::testing::TestHost::default();
         let mut dataset = Dataset::new(&config, Hasher::new(1, 2));
         dataset.configure(&config);
         for (version, expected) in [(VERSION, 80), (12, 12), (VERSION, 12), (80, 80)] {

@@ -174,7 +174,8 @@ impl Workspace {
         }
     }
 
-    /// Adapts the reply that KEYS, SCAN, DBSIZE, RANDOMKEY or a query by labels has got from `source` to the copies.
+    /// Adapts the reply that KEYS, SCAN, DBSIZE, RANDOMKEY or a query by labels has got from `source` to the
+    /// copies.
     pub fn correct(
         &mut self,
         source: &Keyspace,
@@ -183,7 +184,10 @@ impl Workspace {
         step: &SlotCommand,
         reply: Vec<u8>,
     ) -> Vec<u8> {
-        let Some(copies) = self.copies.as_mut().filter(|_| !reply.starts_with(b"-")) else { return reply };
+        let Some(copies) = &mut self.copies else { return reply };
+        if reply.starts_with(b"-") {
+            return reply;
+        }
         if command.id == CommandId::Clusterscan {
             return copies.correct_page(conditions, step, &reply).unwrap_or(reply);
         }
@@ -193,7 +197,8 @@ impl Workspace {
         let Conditions { now, options, rng, access } = conditions;
         let conditions = Conditions { now, options, rng, access };
         let own = run_privately(&mut copies.keys, conditions, &mut Effects::default(), command, step);
-        let (names, is_flushed) = (&copies.names[step.database], copies.is_flushed[step.database]);
+        let names = &copies.names[step.database];
+        let is_flushed = copies.is_flushed[step.database];
         let is_hidden = |key: &[u8]| is_flushed || bulk(key).is_none_or(|key| names.contains(key));
         match command.id {
             _ if command.has(Properties::LABELLED) => own,
@@ -221,7 +226,7 @@ impl Workspace {
     }
 }
 
-/// Draws keys for as long as a look at all of them would take, and then looks at all.
+/// Draws random keys for as long as a scan of all keys would take, and then scans them.
 fn random_key(database: &Database, rng: &mut Rng, is_visible: impl Fn(&Entry) -> bool) -> Option<Vec<u8>> {
     let mut drawn = std::iter::from_fn(|| database.random(rng, false)).take(database.len());
     let mut found = drawn.find(|entry| is_visible(entry)).map(|entry| entry.key().to_vec());
@@ -373,7 +378,8 @@ pub(crate) fn run_privately(
     let mut output = OutputBuffer::new();
     let mut reply = Reply::new(&mut output, step.is_resp3);
     let request = step.words.request();
-    let handler = shoal_commands::handler(command.id).filter(|_| step.database < keys.database_count());
+    let handler =
+        if step.database < keys.database_count() { shoal_commands::handler(command.id) } else { None };
     let outcome = handler.ok_or(errors::DB_OUT_OF_RANGE).and_then(|handler| {
         let mut context = KeyContext {
             now: conditions.now,

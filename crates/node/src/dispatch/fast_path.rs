@@ -1,33 +1,35 @@
-//! The short ways for key commands of ordinary clients.
+//! The fast paths for key commands of ordinary clients.
 //!
-//! | path | is used | adds |
-//! |---|---|---|
-//! | fast | if no special state applies | nothing |
-//! | guarded | with a memory limit, limited rights, observers of keys, an older node, or on a replica | their own checks |
-//! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded or writers are slowed, and for a client that tracks keys | all checks |
+//! - The *fast* path is used if no special state applies. It adds no checks.
+//! - The *guarded* path is used with a memory limit, limited permissions, observers of keys or an older node,
+//!   and on a replica. It adds only the checks for these.
+//! - The *full* path has all checks. It is used in a transaction, with a pause, MONITOR or HOTKEYS, while
+//!   data is loaded or writers are slowed, and for a client that tracks keys.
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
 //!
-//! The node chooses the path once for each batch of requests, and again after each command on the full path. The other commands
-//! do not change the conditions.
+//! The node chooses the path once for each batch of requests, and again after each command on the full path.
+//! The other commands do not change the conditions.
 
 use super::Refusal;
 use super::checks::{limit_clients, prepare_tracking};
-use super::run::Handled;
-use crate::base::{Pressure, may_write};
+use super::run::{DataCommand, Handled};
+use crate::base::Pressure;
 use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
+use crate::long_reads::FirstSlice;
 use crate::node::Node;
 use crate::replication::LoadKind;
 use crate::requests::Path;
 use shoal_protocol::{Command, CommandId, Request};
+use shoal_script_store::may_write;
 use shoal_server_core::{Handle, RequestStatus, Session, TrackingSummary};
 use shoal_state_machine::Now;
 
 impl Node {
-    /// Checks the conditions of the fast path again, if this client has a batch. A command outside the fast path may have changed
-    /// them.
+    /// Checks the conditions of the fast path again, if this client has a batch.
+    /// A command outside the fast path may have changed them.
     pub(crate) fn check_fast_path(&mut self, handle: Handle) {
         if !self.requests.is_in_batch(handle) {
             return;
@@ -90,17 +92,18 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
-        // Watches concern keys that it does not name.
+        // SWAPDB changes watched keys that it does not name.
         if command.id == CommandId::Swapdb {
             return false;
         }
         let base = &mut self.base;
         // The first command of a batch measures the new input of its client.
-        if !limit_clients(base, now, host, (handle, session), self.requests.ended_us().is_none()) {
+        if !limit_clients(base, now, host, handle, session, self.requests.ended_us().is_none()) {
             return false;
         }
         if self.eviction.is_due(base, host)
@@ -116,11 +119,11 @@ impl Node {
                 && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
             || may_write(command, command.flags) && self.replication.check_write(base, session).is_err()
             || self.replication.outdated.check(base, command, &request).is_err();
-        !is_refused && self.run_on_fast_path::<true>(now, host, (handle, session), command, request)
+        !is_refused && self.run_on_fast_path::<true>(now, host, handle, session, command, request)
     }
 
-    /// Runs a command on the fast path, and puts the session back. Returns the session if the command must take
-    /// the full path.
+    /// Runs a command on the fast path, and puts the session back.
+    /// Returns the session if the command must take the full path.
     #[inline]
     pub(crate) fn execute_on_fast_path(
         &mut self,
@@ -144,14 +147,14 @@ impl Node {
         if let Some(Err(misroute)) = self.base.is_cluster().then(check) {
             if session.identity.is_forwarding {
                 let slot = if let Misroute::Elsewhere { slot, .. } = misroute { Some(slot) } else { None };
-                return Ok(self.forward(now, host, (handle, session), request, slot));
+                return Ok(self.forward(now, host, handle, session, request, slot));
             }
             self.refuse(
                 Caller { handle, session: &mut session, source: Source::Connection },
                 Some(command),
                 Refusal::Route(misroute),
             );
-        } else if !self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request) {
+        } else if !self.run_on_fast_path::<false>(now, host, handle, &mut session, command, request) {
             return Err(session);
         }
         if self.base.core_mut().end_request(now, host, handle, session, false) {
@@ -161,18 +164,21 @@ impl Node {
         Ok(RequestStatus::Done)
     }
 
-    /// Runs a key command without the steps that only special state needs. Returns false if it must take the full path.
+    /// Runs a key command without the steps that only special state needs.
+    /// Returns false if it must take the full path.
     #[inline(always)]
     pub(crate) fn run_on_fast_path<const IS_GUARDED: bool>(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
         let Some(handler) = shoal_commands::handler(command.id) else { return true };
-        let (began_us, base) = (self.requests.begin_command(host), &mut self.base);
+        let began_us = self.requests.begin_command(host);
+        let base = &mut self.base;
         let before = base.changes().has_consumers().then(|| {
             base.set_time(now);
             base.changes().positions()
@@ -183,7 +189,8 @@ impl Node {
         let is_usual = respects_no_touch && !session.is_script;
         let access = if is_usual { self.requests.access() } else { base.access(session, respects_no_touch) };
         let waiting_bytes = session.output.len();
-        if self.run_on_keys(now, host, session, (command, request), handler, access) == Handled::NeedsSpan {
+        let data_command = DataCommand { command, request, handler };
+        if self.run_on_keys(now, host, session, data_command, access) == Handled::NeedsSpan {
             self.record_expiries(handle, session, command, &request);
             return false;
         }
@@ -191,13 +198,8 @@ impl Node {
         self.base.core_mut().account(command, duration_us);
         let reply_bytes = session.output.len().wrapping_sub(waiting_bytes);
         if self.base.effects().long_read.is_some() {
-            self.begin_long_read(
-                now,
-                host,
-                (handle, session),
-                (command, &request),
-                (duration_us, reply_bytes),
-            );
+            let first = FirstSlice { command, request, duration_us, reply_bytes };
+            self.begin_long_read(now, host, handle, session, first);
         } else if self.requests.is_remarkable(duration_us, request.received_bytes().wrapping_add(reply_bytes))
         {
             self.base.core_mut().record_duration(now, session, command, &request, duration_us);

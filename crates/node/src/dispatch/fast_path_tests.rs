@@ -1,8 +1,8 @@
-//! Compares the fast and the guarded path with the full path. Two nodes run the same random commands, several in each batch.
-//! One of them always takes the full path.
+//! Compares the fast and the guarded path with the full path.
+//! Two nodes run the same random commands, several in each batch. One of them always takes the full path.
 
-use crate::change_log::StreamLog;
 use crate::testing::Fixture;
+use shoal_change_log::StreamLog;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::quoting::split_arguments;
 use shoal_server_core::Handle;
@@ -118,7 +118,8 @@ fn filled(template: &str, rng: &mut Rng) -> OwnedRequest {
     }))
 }
 
-/// A node whose effects are all visible: it records the replication stream, and one client receives all keyspace events.
+/// A node whose effects are all visible: it records the replication stream, and one client receives all
+/// keyspace events.
 fn observed_node(seed: u64) -> (Fixture, Handle) {
     let directives = [("notify-keyspace-events", "KEA"), ("databases", "4")];
     let mut fixture = Fixture::with_configuration_and_seed(&directives, seed);
@@ -134,7 +135,8 @@ fn stream_bytes(fixture: &Fixture) -> Vec<u8> {
 
 /// The statistics without times.
 fn counters(fixture: &Fixture) -> String {
-    let (stats, clients) = (fixture.node.base.stats(), &fixture.node.base.core().stats);
+    let stats = fixture.node.base.stats();
+    let clients = &fixture.node.base.core().stats;
     let commands: Vec<_> = clients
         .commands
         .0
@@ -181,7 +183,8 @@ fn all_paths_have_the_same_effects() {
             for (fixture, _) in [&mut *fast, &mut *full] {
                 fixture.advance_ms(pause_ms);
             }
-            let (fast_client, full_client) = (fast.0.first(), full.0.first());
+            let fast_client = fast.0.first();
+            let full_client = full.0.first();
             assert_eq!(fast.0.received(fast_client), full.0.received(full_client), "replies of {shown}");
             assert_eq!(fast.0.received(fast.1), full.0.received(full.1), "events of {shown}");
             assert_eq!(fast.0.received(others[0]), full.0.received(others[1]), "observer of {shown}");

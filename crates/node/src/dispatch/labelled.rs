@@ -1,9 +1,10 @@
-//! The commands that find their keys by labels. In a cluster, they answer for all shards, also on the ordinary port.
+//! The commands that find their keys by labels. In a cluster, they answer for all shards, even on the
+//! ordinary port.
 
-use crate::cluster::{OrderKind, RequestKeys};
+use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
 use crate::node::Node;
-use crate::spanning::{FORBIDDEN_SERIES, begin_shard_reply};
+use shoal_coordinator::{FORBIDDEN_SERIES, OrderKind, begin_shard_reply};
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{CommandId, ErrorReply, errors};
@@ -12,7 +13,7 @@ const NESTED: ErrorReply = ErrorReply::new(
     "ERR A query across shards cannot be a part of a transaction or script on this port. The forwarding port allows it",
 );
 
-/// The place at which such a command runs.
+/// Whether such a command runs on this node alone.
 pub(super) enum Scope {
     Here,
     /// The client waits for the coordinator.
@@ -37,7 +38,8 @@ pub(super) fn scope(
 }
 
 fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> Result<Scope, ErrorReply> {
-    let (base, session) = (&node.base, &mut *caller.session);
+    let base = &node.base;
+    let session = &mut *caller.session;
     let is_direct = matches!(caller.source, Source::Connection);
     let is_part = if is_direct {
         session.choices.answers_for_shard
@@ -51,7 +53,10 @@ fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> 
         let has_all =
             view.migrating.is_empty() && view.my_facts().is_some_and(|own| own.slots.len() == SLOT_COUNT);
         if !is_part && !has_all {
-            let spanning = node.spanning.as_mut().filter(|_| is_direct).ok_or(NESTED)?;
+            if !is_direct {
+                return Err(NESTED);
+            }
+            let spanning = node.spanning.as_mut().ok_or(NESTED)?;
             let requests = vec![(keys.command, keys.request.into())];
             spanning.order_for(caller.handle, session, OrderKind::Query, requests);
             return Ok(Scope::AllShards);

@@ -9,8 +9,8 @@ use crate::commands;
 use crate::context::{Caller, NodeContext, Source};
 use crate::host::Host;
 use crate::hot_keys::Cost;
-use crate::key_observers::{Watchers, databases_to_be_emptied};
-use crate::long_reads::Running;
+use crate::key_observers::{BlockedCommand, Watchers, databases_to_be_emptied};
+use crate::long_reads::{FirstSlice, Running};
 use crate::node::{Node, Parts};
 use shoal_config::LogLevel;
 use shoal_protocol::command::{Flags, Properties};
@@ -25,8 +25,16 @@ use shoal_store::commands::Handler;
 pub(super) enum Handled {
     Done,
     Failed,
-    /// It has no reply yet, and has changed nothing. Only the full path can begin the span.
+    /// The command has no reply yet, and has changed nothing. Only the full path can begin the span.
     NeedsSpan,
+}
+
+/// A request for a data command, with the handler of that command.
+#[derive(Clone, Copy)]
+pub(super) struct DataCommand<'a> {
+    pub command: &'static Command,
+    pub request: Request<'a>,
+    pub handler: Handler,
 }
 
 impl Node {
@@ -37,11 +45,14 @@ impl Node {
         caller: &mut Caller<'_>,
         keys: &RequestKeys<'_>,
     ) {
-        let (command, request) = (keys.command, keys.request);
+        let command = keys.command;
+        let request = keys.request;
         let scope = labelled::scope(self, caller, keys);
-        let (handle, session): (Handle, &mut Session) = (caller.handle, caller.session);
+        let handle = caller.handle;
+        let session = &mut *caller.session;
         let began_us = self.requests.begin_command(host);
-        let (is_outermost, before) = (!self.base.changes().is_collecting(), self.base.changes().positions());
+        let is_outermost = !self.base.changes().is_collecting();
+        let before = self.base.changes().positions();
         self.base.set_time(now);
         self.base.effects_mut().reset();
         self.base.effects_mut().track_changed_keys = self.base.needs_changed_keys(session);
@@ -53,17 +64,19 @@ impl Node {
         });
         let is_counted =
             !self.cluster.is_idle() && session.kind != ClientKind::Primary && !command.key_specs.is_empty();
-        let (slot, waiting_bytes) =
-            (is_counted.then(|| keys.slot(&self.base, session)).flatten(), session.output.len());
+        let slot = is_counted.then(|| keys.slot(&self.base, session)).flatten();
+        let waiting_bytes = session.output.len();
         let is_good = match scope {
-            Ok(Scope::Here) => self.run_handler(now, host, (handle, session), command, request),
+            Ok(Scope::Here) => self.run_handler(now, host, handle, session, command, request),
             Ok(Scope::AllShards) => true,
             Err(error) => {
                 self.record_failure(host, session, command, &request, Err(error));
                 false
             }
         };
-        if let Some(changes) = watch_changes.filter(|_| is_good) {
+        if let Some(changes) = watch_changes
+            && is_good
+        {
             Watchers::apply(&mut self.base.observers_with(Some((handle, session))).1, changes);
         }
         let earlier_us =
@@ -80,15 +93,10 @@ impl Node {
             }
             rank_keys(&mut self.base, session, keys, duration_us, reply_bytes);
         }
-        self.account_or_wait(now, (handle, session), keys, duration_us, earlier_us.is_some());
+        self.account_or_wait(now, handle, session, keys, duration_us, earlier_us.is_some());
         if !is_complete {
-            self.begin_long_read(
-                now,
-                host,
-                (handle, session),
-                (command, &request),
-                (duration_us, reply_bytes),
-            );
+            let first = FirstSlice { command, request, duration_us, reply_bytes };
+            self.begin_long_read(now, host, handle, session, first);
         }
         if is_outermost && command.id != CommandId::Asking && !session.is_blocked {
             end_asking(session);
@@ -112,15 +120,16 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
         let Some(handler) = shoal_commands::handler(command.id) else {
-            return self.run_on_node(now, host, (handle, session), command, request);
+            return self.run_on_node(now, host, handle, session, command, request);
         };
         let access = access_of(&self.base, session, command, &request);
-        let handled = self.run_on_keys(now, host, session, (command, request), handler, access);
+        let handled = self.run_on_keys(now, host, session, DataCommand { command, request, handler }, access);
         if handled == Handled::NeedsSpan {
             partners::order(self, handle, session, command, request);
         }
@@ -134,11 +143,12 @@ impl Node {
         now: Now,
         host: &mut dyn Host,
         session: &mut Session,
-        (command, request): (&'static Command, Request<'_>),
-        handler: Handler,
+        data_command: DataCommand<'_>,
         access: Access,
     ) -> Handled {
-        let (database, mut reply) = (session.database, session.reply());
+        let DataCommand { command, request, handler } = data_command;
+        let database = session.database;
+        let mut reply = session.reply();
         let outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
             handler(context, Arguments::of(command, request))
         });
@@ -154,27 +164,29 @@ impl Node {
         Handled::Failed
     }
 
-    /// Takes the rest of a reply from the effects. It reaches the logs at its end. `first` has its microseconds and bytes so far.
+    /// Continues a long reply after its first slice.
+    /// The command reaches the slow log only when the reply is complete.
     #[cold]
     pub(super) fn begin_long_read(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
-        call: (&'static Command, &Request<'_>),
-        first: (u64, usize),
+        handle: Handle,
+        session: &mut Session,
+        first: FirstSlice<'_>,
     ) {
         let Some(read) = self.base.effects_mut().long_read.take() else { return };
-        let running = Running::new(*read, session, call, first);
+        let running = Running::new(*read, session, first);
         // A reply behind forwarded requests waits in their queue, which has no gaps.
         if self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.owes_replies(handle)) {
             running.finish_at_once(&mut self.base.below(now, host), session);
         } else {
-            self.long_reads.begin((handle, session), running);
+            self.long_reads.begin(handle, session, running);
         }
     }
 
-    /// Records the effects of a command. `before` has the positions of the change log before it, unless it is nested.
+    /// Records the effects of a command. `before` has the positions of the change log before it, unless it is
+    /// nested.
     #[inline(always)]
     pub(super) fn record(
         &mut self,
@@ -186,7 +198,8 @@ impl Node {
     ) {
         session.traffic.commands += 1;
         self.base.record(Cause::Command(command, request), Some((handle, session)));
-        // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at its end.
+        // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at
+        // its end.
         let after = self.base.changes().positions();
         if let Some(before) = before.filter(|before| *before != after) {
             session.last_write.offset = after.0;
@@ -200,7 +213,8 @@ impl Node {
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
@@ -241,31 +255,28 @@ impl Node {
         self.base.core_mut().stats.command(command.id).failed_calls += 1;
     }
 
-    /// Updates the statistics of a command, or blocks the client if the command has to wait. Shows the command to the clients in
-    /// MONITOR, unless it was shown before it waited.
+    /// Updates the statistics of a command, or blocks the client if the command has to wait.
+    /// Shows the command to the clients in MONITOR, unless it was shown before it waited.
     fn account_or_wait(
         &mut self,
         now: Now,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         keys: &RequestKeys<'_>,
         duration_us: u64,
         has_waited: bool,
     ) {
-        let (command, request, base) = (keys.command, &keys.request, &mut self.base);
+        let command = keys.command;
+        let request = &keys.request;
+        let base = &mut self.base;
         // A suspended script counts when it has finished.
         if session.is_internal || base.is_script_running() && session.is_blocked {
             return;
         }
         match base.effects_mut().block.take() {
             Some(block) => {
-                base.observers_mut().blocking.begin(
-                    now,
-                    (handle, session),
-                    command,
-                    request,
-                    block,
-                    duration_us,
-                );
+                let blocked = BlockedCommand { command, request, block, spent_us: duration_us };
+                base.observers_mut().blocking.begin(now, handle, session, blocked);
             }
             None => base.core_mut().account(command, duration_us),
         }

@@ -31,7 +31,8 @@ pub enum Action {
         host: String,
         port: u16,
     },
-    /// Open a second connection to the primary, for the snapshot only. The link is [`NodeLink::SnapshotChannel`].
+    /// Open a second connection to the primary, for the snapshot only.
+    /// The link is [`NodeLink::SnapshotChannel`].
     ConnectSnapshotChannel { ticket: u64, host: String, port: u16 },
     /// Connect to a node that receives slots from this node. The link is [`NodeLink::Target`].
     ConnectTarget { ticket: u64, host: String, port: u16 },
@@ -39,19 +40,20 @@ pub enum Action {
     ConnectMember { ticket: u64, host: String, port: u16 },
     /// Connect to a node for forwarded requests. The link is [`NodeLink::Peer`].
     ConnectPeer { link: LinkId, host: String, port: u16 },
-    /// Close such a connection, also if it is not open yet. The shell does not report its end.
+    /// Close such a connection, even if it is not open yet. The shell does not report its end.
     DisconnectPeer(LinkId),
     /// Connect to a node for transactions across shards. The link is [`NodeLink::Span`].
     ConnectSpan { ticket: u64, host: String, port: u16 },
-    /// Close that connection, also if it is not open yet.
+    /// Close that connection, even if it is not open yet.
     DisconnectSpan(u64),
     /// Let the system join small packets to a replica.
     DelaySmallPackets(Handle),
-    /// Close all connections to the primary, also those that are not established yet. The node has already forgotten them, so
-    /// the shell does not report their end.
+    /// Close all connections to the primary, also those that are not established yet.
+    /// The node has already forgotten them, so the shell does not report their end.
     DisconnectPrimary,
-    /// Send the current snapshot file to a replica. The shell opens the file immediately. It passes the bytes to
-    /// [`crate::Node::file_chunk`] while the replica has little pending output. Then it calls [`crate::Node::file_sent`].
+    /// Send the current snapshot file to a replica. The shell opens the file immediately. It passes the bytes
+    /// to [`crate::Node::file_chunk`] while the replica has little pending output. Then it calls
+    /// [`crate::Node::file_sent`].
     SendSnapshotFile(Handle),
     /// End the process. The node has finished the shutdown, and has saved the data if necessary.
     Shutdown(ShutdownRequest),

@@ -3,17 +3,18 @@
 //! ```text
 //! run ── finds nothing ──▶ waiting, in a queue for each of its keys
 //!                            │ ▲
-//!    a key has changed ──────▶ retry ── finds something ──▶ reply; propagate the effects; these may change further keys
+//!    a key has changed ──────▶ retry ── finds something ──▶ reply, and propagate the effects;
+//!                            │                              these may change further keys
 //!                            ├── timeout ──▶ the null reply of the command
 //!                            └── CLIENT UNBLOCK, a new role, a slot moved away ──▶ an error
 //! ```
 //!
 //! A command can also ask for a retry after some time. Its first key then counts as changed.
 //!
-//! Keys are processed in the order in which they changed. The clients of a key are served in the order in which they
-//! arrived. A client that finds nothing again keeps its position. A client that was served leaves the queue permanently. So
-//! the work always ends, even if served clients write to keys that other clients wait for. Clients are served between
-//! commands, and after a complete transaction.
+//! Keys are processed in the order in which they changed. The clients of a key are served in the order in
+//! which they arrived. A client that finds nothing again keeps its position. A client that was served leaves
+//! the queue permanently. So the work always ends, even if served clients write to keys that other clients
+//! wait for. Clients are served between commands, and after a complete transaction.
 
 use shoal_protocol::{Command, OwnedRequest, Request};
 use shoal_server_core::{Handle, Session};
@@ -41,6 +42,15 @@ pub(crate) struct Waiter {
     pub request: Arc<OwnedRequest>,
     pub retry: Arc<OwnedRequest>,
     /// The time that the command has run so far, without the waiting time.
+    pub spent_us: u64,
+}
+
+/// A command that has found nothing, and must wait.
+pub(crate) struct BlockedCommand<'a> {
+    pub command: &'static Command,
+    pub request: &'a Request<'a>,
+    pub block: Block,
+    /// The time that the command has run so far.
     pub spent_us: u64,
 }
 
@@ -106,8 +116,8 @@ impl Blocking {
         }
     }
 
-    /// The number of keys that clients wait for. The second number counts only the keys whose deletion also matters to a
-    /// client.
+    /// The number of keys that clients wait for. The second number counts only the keys whose deletion also
+    /// matters to a client.
     pub fn key_counts(&self) -> (usize, usize) {
         let queues = || self.queues.values().flat_map(BTreeMap::values);
         (queues().count(), queues().filter(|queue| queue.until_key_goes > 0).count())
@@ -118,7 +128,8 @@ impl Blocking {
         if let Some(queue) = self.queues.get_mut(&database).and_then(|queues| queues.get_mut(key))
             && !queue.is_ready
         {
-            (queue.is_ready, queue.may_be_expired) = (true, false);
+            queue.is_ready = true;
+            queue.may_be_expired = false;
             self.ready.push_back((database, key.to_vec()));
         }
     }
@@ -127,7 +138,8 @@ impl Blocking {
     pub fn record_database(&mut self, database: usize) {
         let Some(queues) = self.queues.get_mut(&database) else { return };
         for (key, queue) in queues.iter_mut().filter(|(_, queue)| !queue.is_ready) {
-            (queue.is_ready, queue.may_be_expired) = (true, true);
+            queue.is_ready = true;
+            queue.may_be_expired = true;
             self.ready.push_back((database, key.clone()));
         }
     }
@@ -165,15 +177,8 @@ impl Blocking {
     }
 
     /// Blocks a client whose command has found nothing.
-    pub fn begin(
-        &mut self,
-        now: Now,
-        (handle, session): (Handle, &mut Session),
-        command: &'static Command,
-        request: &Request<'_>,
-        block: Block,
-        spent_us: u64,
-    ) {
+    pub fn begin(&mut self, now: Now, handle: Handle, session: &mut Session, blocked: BlockedCommand<'_>) {
+        let BlockedCommand { command, request, block, spent_us } = blocked;
         let retry_at = block.retry_after_ms.map(|after_ms| now.monotonic.plus_ms(after_ms));
         if let Some(before) = self.waiters.get(&handle).and_then(|waiter| waiter.retry_at) {
             self.retries.remove(&(before, handle));
@@ -246,12 +251,14 @@ impl Blocking {
         0..self.next_number
     }
 
-    /// The next client within `places` that a changed key can serve. Removes its place and the earlier ones from `places`.
+    /// The next client within `places` that a changed key can serve.
+    /// Removes its place and the earlier ones from `places`.
     pub fn next_to_serve(
         &self,
         keys: &Keyspace,
         now: Now,
-        (database, key): (usize, &[u8]),
+        database: usize,
+        key: &[u8],
         places: &mut Range<u64>,
     ) -> Option<Handle> {
         let queue = self.queues.get(&database)?.get(key)?;

@@ -1,5 +1,5 @@
-//! The clients that want to know about changed keys. They watch keys, wait for them, or cache them. Others subscribe to
-//! keyspace events.
+//! The clients that want to know about changed keys. They watch keys, wait for them, or cache them.
+//! Others subscribe to keyspace events.
 
 mod blocking;
 mod keyspace_events;
@@ -7,7 +7,7 @@ mod remote_waiters;
 mod tracking;
 mod watch;
 
-pub(crate) use blocking::{Blocking, Waiter};
+pub(crate) use blocking::{BlockedCommand, Blocking, Waiter};
 pub(crate) use keyspace_events::publish_events;
 pub(crate) use remote_waiters::RemoteWaiters;
 pub(crate) use tracking::{Redirect, Tracking, TrackingOptions};

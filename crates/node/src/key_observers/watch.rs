@@ -1,7 +1,7 @@
 //! The keys that clients watch.
 //!
-//! FLUSHALL, FLUSHDB and SWAPDB follow the rules of Redis 7.2. They break a watch only if its key exists before or after the
-//! command. The deletion of a key that had already expired at WATCH breaks no watch.
+//! FLUSHALL, FLUSHDB and SWAPDB follow the rules of Redis 7.2. They break a watch only if its key exists
+//! before or after the command. The deletion of a key that had already expired at WATCH breaks no watch.
 
 use super::Audience;
 use shoal_protocol::number::parse_i64;
@@ -32,7 +32,8 @@ pub(crate) struct WatchChange {
 enum Consequence {
     /// The key has changed.
     Broken,
-    /// The key had already expired at WATCH and no longer exists. If the key is created again, this counts as a change.
+    /// The key had already expired at WATCH and no longer exists.
+    /// If the key is created again, this counts as a change.
     Gone,
     /// The key did not exist. Now it exists but has expired, so this is not a change.
     Expired,
@@ -71,11 +72,12 @@ impl Watchers {
             }
         }
         session.watches.expired.clear();
-        (session.watches.size_bytes, session.watches.is_broken) = (0, false);
+        session.watches.size_bytes = 0;
+        session.watches.is_broken = false;
     }
 
-    /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already expired at WATCH does not
-    /// count as a change. A later change of this key counts.
+    /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already
+    /// expired at WATCH does not count as a change. A later change of this key counts.
     pub fn touch(&self, audience: &mut Audience<'_>, place: &(usize, Vec<u8>)) {
         let Some(clients) = self.keys.get(place) else { return };
         let exists = audience.dataset.keys().database(place.0).find(&place.1).is_some();
@@ -100,7 +102,8 @@ impl Watchers {
         }
     }
 
-    /// Calculates the effect on watches before databases are emptied. Each has the database that replaces it, if there is one.
+    /// Calculates the effect on watches before databases are emptied.
+    /// Each has the database that replaces it, if there is one.
     pub fn foresee(
         &self,
         audience: &mut Audience<'_>,
@@ -111,12 +114,13 @@ impl Watchers {
         for &(database, replacement) in emptied {
             for ((_, key), clients) in self.keys.range((database, Vec::new())..(database + 1, Vec::new())) {
                 let replacement = replacement.map(|other| audience.dataset.keys().database(other));
-                let place = Place::of(now, audience.dataset.keys().database(database), replacement, key);
+                let presence =
+                    KeyPresence::of(now, audience.dataset.keys().database(database), replacement, key);
                 for &client in clients {
                     let had_expired =
                         audience.session(client).is_some_and(|watcher| watcher.watches.expired.contains(key));
                     let change = |consequence| WatchChange { client, key: key.clone(), consequence };
-                    changes.extend(place.consequence(had_expired).map(change));
+                    changes.extend(presence.consequence(had_expired).map(change));
                 }
             }
         }
@@ -136,7 +140,8 @@ impl Watchers {
     }
 }
 
-/// The databases that a command will empty if it succeeds. Each has the database that replaces it, if there is one.
+/// The databases that a command will empty if it succeeds.
+/// Each has the database that replaces it, if there is one.
 pub(crate) fn databases_to_be_emptied(
     count: usize,
     session: &Session,
@@ -161,13 +166,13 @@ pub(crate) fn databases_to_be_emptied(
 }
 
 /// The state of a watched key before and after the command.
-struct Place {
+struct KeyPresence {
     is_here: bool,
     follows: bool,
     follows_expired: bool,
 }
 
-impl Place {
+impl KeyPresence {
     fn of(now: Now, database: &Database, replacement: Option<&Database>, key: &[u8]) -> Self {
         let next = replacement.and_then(|database| Some((database, database.find(key)?)));
         let expiry_ms = next.and_then(|(database, found)| database.entry(found).expiry_ms());

@@ -1,4 +1,5 @@
-//! Snapshots of the dataset: save points, the results of earlier snapshots, and the refusal of writes after a failure.
+//! Snapshots of the dataset: save points, the results of earlier snapshots, and the refusal of writes after a
+//! failure.
 
 use super::aof::Aof;
 use super::{seconds, status};
@@ -13,8 +14,8 @@ const RETRY_AFTER_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Saves {
-    /// The time of the last successful snapshot, in seconds since 1970. Before the first one, this is the start time of the
-    /// node.
+    /// The time of the last successful snapshot, in seconds since 1970.
+    /// Before the first one, this is the start time of the node.
     last_save_unix_s: u64,
     /// The same time on the monotonic clock.
     last_save_at: Monotonic,
@@ -30,7 +31,7 @@ pub(crate) struct Saves {
     last_try_at: Option<Monotonic>,
     /// BGSAVE has requested a snapshot that could not start immediately.
     is_scheduled: bool,
-    /// Whether the server was a closed destination at the last look.
+    /// Whether the server was a closed destination at the last check.
     was_closed: Option<bool>,
     /// The file was written for replicas only.
     is_file_for_replicas: bool,
@@ -67,8 +68,9 @@ impl Saves {
         std::mem::take(&mut self.is_scheduled)
     }
 
-    pub(super) fn record_loaded(&mut self, (keys, expired_keys): (u64, u64)) {
-        (self.loaded_keys, self.loaded_expired_keys) = (keys, expired_keys);
+    pub(super) fn record_loaded(&mut self, keys: u64, expired_keys: u64) {
+        self.loaded_keys = keys;
+        self.loaded_expired_keys = expired_keys;
     }
 
     /// Writes a snapshot to the file. The whole server waits.
@@ -165,8 +167,8 @@ impl Saves {
         }
     }
 
-    /// Removes the snapshot file that was written only for replicas. No replica may need it any more. The node does this only
-    /// with `rdb-del-sync-files`, and only if persistence is off.
+    /// Removes the snapshot file that was written only for replicas. No replica may need it any more.
+    /// The node does this only with `rdb-del-sync-files`, and only if persistence is off.
     pub fn remove_sync_file(&mut self, below: &mut Below<'_>, aof: &Aof) {
         if !self.is_file_for_replicas
             || !below.config().rdb_del_sync_files
@@ -253,7 +255,8 @@ mod tests {
     #[test]
     fn a_failed_snapshot_is_retried_later_and_keeps_its_changes() {
         let mut ground = Ground::new("save 1 1");
-        let (mut saves, aof) = (Saves::new(ground.host.clock), Aof::default());
+        let mut saves = Saves::new(ground.host.clock);
+        let aof = Aof::default();
         ground.base.dataset_mut().count_changes(3);
         for (wait_ms, result, unsaved) in
             [(1001, Err("full".to_owned()), 3), (RETRY_AFTER_MS + 1, Ok(SnapshotReport::default()), 0)]

@@ -28,12 +28,12 @@ pub(crate) use replica::{LoadKind, PrimaryConnection, ReplicaLink, Stop};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
-use crate::change_log::StreamLog;
 use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
 use outdated::Outdated;
 use quorum::Wiring;
 use replica::{Answer, Guard, Keeper, Permit, Standing};
+use shoal_change_log::StreamLog;
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
 use shoal_config::{Config, Durability};
 use shoal_protocol::{ErrorReply, Reply, errors};
@@ -111,7 +111,8 @@ impl Replication {
         quorum.open(below, &mut wiring)
     }
 
-    /// Begins or ends the promise after a change of `durability`. In a transaction, that waits for the end of the turn.
+    /// Begins or ends the promise after a change of `durability`.
+    /// In a transaction, that waits for the end of the turn.
     pub fn follow_durability(&mut self, below: &mut Below<'_>, aof: &mut Aof) {
         if !below.changes().is_collecting() {
             let (quorum, mut wiring) = self.wiring(aof);
@@ -131,8 +132,8 @@ impl Replication {
         }
     }
 
-    /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with `async`.
-    /// `heirs` is the number of replicas that could be elected. Some of them may be disconnected.
+    /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with
+    /// `async`. `heirs` is the number of replicas that could be elected. Some of them may be disconnected.
     pub fn has_spread(&self, offset: u64, heirs: usize) -> bool {
         let replicas = &self.primary.replicas;
         let confirmed = self
@@ -152,7 +153,8 @@ impl Replication {
             && self.connection().is_some_and(PrimaryConnection::has_piece_to_load)
     }
 
-    /// The reason why this node cannot serve its stream now. A voter serves it without a link, because its candidate may need it.
+    /// The reason why this node cannot serve its stream now.
+    /// A voter serves it without a link, because its candidate may need it.
     pub fn refusal_to_synchronise(&self, base: &Base) -> Option<&'static str> {
         let is_voting = matches!(self.quorum.notice(), Some(Notice::Candidate(_)))
             && base.stream().known_offset().is_some();
@@ -196,7 +198,8 @@ impl Replication {
         !config.replica_serve_stale_data && !self.is_link_up()
     }
 
-    /// Whether this was a durable primary, and has not reached its successor yet. Its clients may not know that.
+    /// Whether this was a durable primary, and has not reached its successor yet.
+    /// Its clients may not know that.
     pub fn has_replaced_data(&self) -> bool {
         self.quorum.was_replaced()
             && self
@@ -229,11 +232,15 @@ impl Replication {
         base.dataset().destination.check_write(session)
     }
 
-    /// The error that sends a client to the primary, if this is a replica outside a cluster and the client follows such errors.
+    /// The error that sends a client to the primary, if this is a replica outside a cluster and the client
+    /// follows such errors.
     pub fn redirection(&self, base: &Base, session: &Session) -> Option<ErrorReply> {
-        let replica_link =
-            self.followed().filter(|_| session.choices.follows_redirects && !base.is_cluster())?;
-        Some(redirection_to(replica_link.address()))
+        let replica_link = self.followed()?;
+        if !session.choices.follows_redirects || base.is_cluster() {
+            return None;
+        }
+        let (host, port) = replica_link.address();
+        Some(redirection_to(host, port))
     }
 
     /// The facts by which a replica recognises this server.
@@ -247,7 +254,8 @@ impl Replication {
         self.connection().is_some_and(|connection| connection.holds(handle))
     }
 
-    /// Accepts the connection that [`Action::ConnectPrimary`] asked for. Returns `None` if the node has given up this attempt.
+    /// Accepts the connection that [`Action::ConnectPrimary`] asked for.
+    /// Returns `None` if the node has given up this attempt.
     pub fn primary_connected(
         &mut self,
         below: &mut Below<'_>,
@@ -258,7 +266,8 @@ impl Replication {
         self.replica_link.as_mut()?.connected(below, &mut self.guard, ticket, identity, is_failover)
     }
 
-    /// Handles a failed connection that [`Action::ConnectPrimary`] asked for. `reason` is the error text of the system.
+    /// Handles a failed connection that [`Action::ConnectPrimary`] asked for.
+    /// `reason` is the error text of the system.
     pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.connection.give_up(ticket)) {
             self.guard.record_unreachable();
@@ -266,7 +275,8 @@ impl Replication {
         }
     }
 
-    /// Handles bytes from a connection to the primary. The caller applies the commands of the stream afterwards.
+    /// Handles bytes from a connection to the primary.
+    /// The caller applies the commands of the stream afterwards.
     pub fn primary_input(
         &mut self,
         below: &mut Below<'_>,
@@ -298,9 +308,12 @@ impl Replication {
         }
     }
 
-    /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
+    /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered
+    /// meanwhile.
     pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
-        if let Some(replica_link) = self.replica_link.as_mut().filter(|_| !below.is_script_running()) {
+        if let Some(replica_link) = self.replica_link.as_mut()
+            && !below.is_script_running()
+        {
             replica_link.load_piece(below, &mut Keeper { persistence, guard: &mut self.guard });
         }
     }
@@ -317,8 +330,8 @@ impl Replication {
         }
     }
 
-    /// Runs the tasks that are due. Once a second, the node checks timeouts, sends keep-alives and acknowledgements, and starts
-    /// due snapshots.
+    /// Runs the tasks that are due. Once a second, the node checks timeouts, sends keep-alives and
+    /// acknowledgements, and starts due snapshots.
     pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.waits.expire(below, &self.primary, &persistence.aof);
         self.advance_failover(below);
@@ -355,11 +368,14 @@ impl Replication {
         expired.iter().for_each(|(database, key)| below.changes_mut().add_own(*database, [word, key]));
     }
 
-    /// Follows a primary, as the cluster state machine has ordered. Does nothing if this node follows it already.
+    /// Follows a primary, as the cluster state machine has ordered.
+    /// Does nothing if this node follows it already.
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);
         self.guard.expect_node(node);
-        match self.replica_link.as_mut().filter(|_| is_same_node && !self.quorum.is_fetching()) {
+        let keeps_link = is_same_node && !self.quorum.is_fetching();
+        let kept_link = if keeps_link { self.replica_link.as_mut() } else { None };
+        match kept_link {
             None => self.set_primary(below, address, port, Reason::Cluster),
             Some(replica_link) if replica_link.is_at(address, port) => {}
             Some(replica_link) => {
@@ -369,8 +385,8 @@ impl Replication {
         }
     }
 
-    /// Handles REPLICAOF with an address. `caller` is the name of the client. Returns `None` for a new primary. For the present
-    /// one, returns whether this ends a refusal or a pause.
+    /// Handles REPLICAOF with an address. `caller` is the name of the client.
+    /// Returns `None` for a new primary. For the present one, returns whether this ends a refusal or a pause.
     pub fn follow_by_user(
         &mut self,
         below: &mut Below<'_>,
@@ -408,11 +424,12 @@ impl Replication {
 
     /// The replication status for the cluster state machine.
     pub fn status(&self, below: &Below<'_>) -> NodeStatus {
-        let (now, started_at) = (below.now.monotonic, below.core().started_at.monotonic);
+        let now = below.now.monotonic;
+        let started_at = below.core().started_at.monotonic;
         let connection = self.connection();
         let standing = connection.map(PrimaryConnection::standing);
-        // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
-        // an election.
+        // During a full synchronisation, the node has no usable dataset.
+        // With offset 0, it receives no clients and cannot win an election.
         let is_filling = connection.is_some_and(PrimaryConnection::is_synchronising);
         let never_up = PrimaryLink::Down { since_ms: now.ms_since(started_at) };
         NodeStatus {
@@ -498,7 +515,8 @@ impl Replication {
     }
 
     fn followed(&self) -> Option<&ReplicaLink> {
-        self.replica_link.as_ref().filter(|_| !self.quorum.is_fetching())
+        let replica_link = self.replica_link.as_ref()?;
+        if self.quorum.is_fetching() { None } else { Some(replica_link) }
     }
 
     fn wiring<'a>(&'a mut self, aof: &'a mut Aof) -> (&'a mut Quorum, Wiring<'a>) {
@@ -515,17 +533,18 @@ impl Replication {
         }
     }
 
-    /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
+    /// Follows a primary, or switches to another one.
+    /// Waiting clients get an error, and their connections are closed.
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
-        let (was_primary, has_replicas) =
-            (!self.is_replica(), self.primary.replicas.readers().next().is_some());
+        let was_primary = !self.is_replica();
+        let has_replicas = self.primary.replicas.readers().next().is_some();
         self.replica_link.take().into_iter().for_each(|mut old| old.connection.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers().blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
             let follows = below.session(handle).is_some_and(|session| session.choices.follows_redirects);
             if follows && !below.is_cluster() {
-                end_blocking(below, handle, Some(redirection_to((address, port))));
+                end_blocking(below, handle, Some(redirection_to(address, port)));
             } else {
                 end_blocking(below, handle, Some(ROLE_CHANGED));
                 below.core_mut().close(handle, Close::AfterReply);
@@ -552,7 +571,8 @@ impl Replication {
 /// Continues the stream of another node under a new replication ID.
 fn begin_own_stream(below: &mut Below<'_>, primary: &mut Primary) {
     below.dataset_mut().own_keys().clear();
-    let (old, end) = (below.stream().id(), below.stream().end());
+    let old = below.stream().id();
+    let end = below.stream().end();
     below.change_history(StreamLog::promote);
     let id = below.stream().id();
     below.warn(&format!(
@@ -566,6 +586,6 @@ fn wants_good_replicas(config: &Config) -> bool {
     config.min_replicas_to_write > 0 && config.min_replicas_max_lag_seconds > 0
 }
 
-fn redirection_to((host, port): (&str, u16)) -> ErrorReply {
+fn redirection_to(host: &str, port: u16) -> ErrorReply {
     format!("REDIRECT {host}:{port}").into()
 }

@@ -1,30 +1,23 @@
-//! Checks whether a script, and each command in it, may run. The order of the checks and the error texts are those of Redis
-//! 7.2.
+//! Checks whether a script, and each command in it, may run.
+//! The order of the checks and the error texts are those of Redis 7.2.
 
-use super::{ScriptName, Scripts};
-use crate::base::{Base, Below, Verdict, may_write};
+use super::Scripts;
+use crate::base::{Base, Below, Verdict};
 use crate::clients::is_obeyed;
 use crate::cluster::{ClusterState, Misroute, RequestKeys};
-use crate::dataset::ScriptFlags;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
 use crate::requests::may_use_fast_path;
-use shoal_acl::LogContext;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, ErrorReply, SlotRanges, errors, keys};
-use shoal_server_core::{ClientCore, Session};
+use shoal_protocol::{Command, ErrorReply, SlotRanges, errors, keys};
+use shoal_script_store::{NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptFlags, check_permission, may_write};
+use shoal_server_core::Session;
 use shoal_spanning::plans::{reads_other_keys, uses_all_keys};
 use shoal_state_machine::Now;
 use shoal_upstream::CROSS_SHARD;
 use std::collections::BTreeSet;
 
-pub(crate) const NOT_IN_SCRIPTS: ErrorReply =
-    ErrorReply::new("ERR This Redis command is not allowed from script");
-
-pub(crate) const NEEDS_MEMORY: ErrorReply = ErrorReply::new(
-    "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
-);
 pub(crate) const KEY_LOCKED: ErrorReply = ErrorReply::new(
     "TRYAGAIN Script attempted to access an undeclared key that a transaction across shards has locked",
 );
@@ -50,7 +43,8 @@ pub(crate) struct Rules {
     first_slot: Option<u16>,
     /// Its declared keys, if ASK has led it to this node.
     arrived_keys: Option<BTreeSet<Vec<u8>>>,
-    /// The script has run a write command. From then on, the state of the server no longer prevents its commands.
+    /// The script has run a write command. From then on, the state of the server no longer prevents its
+    /// commands.
     has_written: bool,
     may_call_all: bool,
     /// The line of the caller for the log of refused requests. It is empty if the caller has all rights.
@@ -65,12 +59,15 @@ impl Rules {
         below: &Below<'_>,
         conditions: Conditions<'_>,
         scripts: &Scripts,
-        (session, keys): (&Session, &RequestKeys<'_>),
+        session: &Session,
+        keys: &RequestKeys<'_>,
         flags: ScriptFlags,
     ) -> Result<Self, ErrorReply> {
-        let (config, is_read_only) = (below.config(), keys.command.flags.contains(Flags::READONLY));
+        let config = below.config();
+        let is_read_only = keys.command.flags.contains(Flags::READONLY);
         let has_declared = !flags.contains(ScriptFlags::UNDECLARED);
-        let (is_obeyed, is_stale) = (is_obeyed(session), conditions.replication.is_stale(config));
+        let is_obeyed = is_obeyed(session);
+        let is_stale = conditions.replication.is_stale(config);
         let writes = !flags.contains(ScriptFlags::NO_WRITES);
         if has_declared {
             if flags.contains(ScriptFlags::NO_CLUSTER) && below.is_cluster() && !session.takes_trials() {
@@ -120,13 +117,15 @@ impl Rules {
         self.uses_fast_path = is_allowed;
     }
 
-    /// Whether this command can use the fast path. One that cannot may change its conditions for all later ones.
+    /// Whether this command can use the fast path.
+    /// One that cannot may change its conditions for all later ones.
     pub fn keeps_fast_path(&mut self, command: &Command) -> bool {
         self.uses_fast_path &= may_use_fast_path(command);
         self.uses_fast_path
     }
 
-    /// Checks whether the script may run a command. `session` belongs to the script and has the user of the caller.
+    /// Checks whether the script may run a command.
+    /// `session` belongs to the script and has the user of the caller.
     pub fn check(
         &mut self,
         base: &mut Base,
@@ -142,7 +141,15 @@ impl Rules {
         if !flags.contains(Flags::STALE) && conditions.replication.is_stale(base.config()) {
             return Err(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
-        check_permission(base.core_mut(), now, session, keys, self.is_read_only, &self.caller_line)?;
+        check_permission(
+            base.core_mut(),
+            now,
+            session,
+            keys.command,
+            &keys.request,
+            self.is_read_only,
+            &self.caller_line,
+        )?;
         let is_obeyed = is_obeyed(session);
         if !is_obeyed {
             conditions.replication.outdated.check(base, keys.command, &keys.request)?;
@@ -164,7 +171,9 @@ impl Rules {
             let checked = self.check_slot(base, conditions.cluster, now, session, keys);
             let awaited = checked.is_ok().then(|| awaited_slots(base, now, keys)).flatten();
             let checked = if awaited.is_some() { Err(KEY_LOCKED) } else { checked };
-            if let Some(trial) = base.trial_mut().filter(|_| checked.is_err()) {
+            if let Some(trial) = base.trial_mut()
+                && checked.is_err()
+            {
                 trial.verdict = if trial.is_forwarded {
                     Some(Verdict::GivenBack(CROSS_SHARD))
                 } else {
@@ -216,9 +225,11 @@ impl Rules {
     }
 }
 
-/// The slots for which a command of a script would have to wait. The script has waited only for its declared keys.
+/// The slots for which a command of a script would have to wait.
+/// The script has waited only for its declared keys.
 fn awaited_slots(base: &Base, now: Now, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
-    let (command, dataset) = (keys.command, base.dataset());
+    let command = keys.command;
+    let dataset = base.dataset();
     if !base.has_locks() {
         return None;
     }
@@ -233,27 +244,6 @@ fn named_keys(request: &RequestKeys<'_>) -> BTreeSet<Vec<u8>> {
     let mut named = BTreeSet::new();
     keys::for_each(request.command, &request.request, |key| _ = named.insert(key.to_vec()));
     named
-}
-
-/// Checks the rights of a script's user, and the script's promise to only read. `caller_line` is for the log.
-pub(crate) fn check_permission(
-    core: &mut ClientCore,
-    now: Now,
-    session: &Session,
-    keys: &RequestKeys<'_>,
-    is_read_only: bool,
-    caller_line: &[u8],
-) -> Result<(), ErrorReply> {
-    let (command, request) = (keys.command, &keys.request);
-    if let Some(denial) = core.find_denial(session, command, request) {
-        core.record_denial(now, session, (command, request), denial, LogContext::Lua, caller_line.to_vec());
-        let reason = core.explain_denial(session, command, denial);
-        return Err(ErrorReply::with_words("ERR ACL failure in script: {}", &[&reason]));
-    }
-    if is_read_only && may_write(command, command.flags) {
-        return Err(ErrorReply::new("ERR Write commands are not allowed from read-only scripts."));
-    }
-    Ok(())
 }
 
 /// Checks whether a script may start that declares flags without `no-writes`.
@@ -286,28 +276,5 @@ fn misroute_error(misroute: Misroute) -> ErrorReply {
         }
         Misroute::Down => "ERR Script attempted to execute a command while the cluster is down",
         _ => "ERR Script attempted to access a non local key in a cluster node",
-    })
-}
-
-/// Reads the number of keys. At least this many words must follow.
-pub(crate) fn take_key_count(name: &ScriptName, arguments: &mut Arguments<'_>) -> Result<usize, ErrorReply> {
-    let count = arguments.take_i64().map_err(|error| match name {
-        ScriptName::Script(_) => error,
-        ScriptName::Function(_) => ErrorReply::new("ERR Bad number of keys provided"),
-    })?;
-    let count =
-        usize::try_from(count).map_err(|_| ErrorReply::new("ERR Number of keys can't be negative"))?;
-    if count > arguments.remaining() {
-        return Err(ErrorReply::new("ERR Number of keys can't be greater than number of args"));
-    }
-    Ok(count)
-}
-
-/// The error for a command of a script that the table of names has refused.
-pub(crate) fn unknown_call(is_known: bool) -> ErrorReply {
-    ErrorReply::new(if is_known {
-        "ERR Wrong number of args calling Redis command from script"
-    } else {
-        "ERR Unknown Redis command called from script"
     })
 }

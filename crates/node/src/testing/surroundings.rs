@@ -103,7 +103,8 @@ impl Surroundings<'_> {
             let name = String::from_utf8_lossy(&name);
             assert_eq!(small_digest(node.keyspace()), before.0, "{name} changes data without recording it");
         }
-        if let Some(client_side) = self.clients.get_mut(&client).filter(|_| status == RequestStatus::Deferred)
+        if let Some(client_side) = self.clients.get_mut(&client)
+            && status == RequestStatus::Deferred
         {
             client_side.deferred = Some(request);
         }
@@ -119,7 +120,8 @@ impl Surroundings<'_> {
         }
     }
 
-    /// Updates the used memory from the size of the keys and the data of clients, if the test has set `base_memory_bytes`.
+    /// Updates the used memory from the size of the keys and the data of clients, if the test has set
+    /// `base_memory_bytes`.
     pub fn measure_memory(&mut self, node: &Node) {
         if let Some(base_bytes) = self.base_memory_bytes {
             let mut key_bytes = 0;

@@ -1,4 +1,5 @@
-//! The indexes, aliases, synonyms and dictionaries of a database, as records. The order in which records arrive does not matter.
+//! The indexes, aliases, synonyms and dictionaries of a database, as records.
+//! The order in which records arrive does not matter.
 
 mod changes;
 mod lists;
@@ -9,7 +10,7 @@ pub use changes::Decision;
 pub use pages::{Merger, Page};
 pub use roles::{Reach, Role};
 
-use pages::Place;
+use pages::OrderedRecord;
 use rpds::RedBlackTreeSetSync as SharedSet;
 use shoal_formats::catalogue::{Kind, Name, Record};
 use shoal_index::{Definition, Synonyms};
@@ -27,7 +28,7 @@ const RECORDS_MAX: usize = 1 << 19;
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue {
     records: SharedSet<Arc<Record>>,
-    places: SharedSet<Place>,
+    places: SharedSet<OrderedRecord>,
     /// The records without words, the oldest first.
     deletions: SharedSet<(u64, Arc<Record>)>,
     digest: u64,
@@ -90,7 +91,8 @@ impl Catalogue {
     pub fn subject(&self, name: &[u8]) -> Result<(Subject, u64), ErrorReply> {
         let own = self.resolve(name)?;
         let subject = self.indexes.get(own).and_then(|parsed| {
-            let (definition, synonyms) = (parsed.definition.clone()?, parsed.synonyms.clone());
+            let definition = parsed.definition.clone()?;
+            let synonyms = parsed.synonyms.clone();
             Some((Subject { name: own.to_vec(), definition, synonyms }, parsed.digest))
         });
         subject
@@ -148,9 +150,10 @@ impl Catalogue {
 
     /// Adds a record with all that derives from it, or takes it out.
     fn count(&mut self, record: &Arc<Record>, is_added: bool) {
-        let (Name { kind, owner, part }, hash) = (&record.name, hash_of(record));
+        let Name { kind, owner, part } = &record.name;
+        let hash = hash_of(record);
         toggle(&mut self.records, record.clone(), is_added);
-        toggle(&mut self.places, Place::of(record.clone()), is_added);
+        toggle(&mut self.places, OrderedRecord::of(record.clone()), is_added);
         self.digest ^= hash;
         match (&record.words, kind) {
             (None, _) => toggle(&mut self.deletions, (record.version, record.clone()), is_added),

@@ -1,6 +1,7 @@
 //! Compares catalogues page by page, so that a large dictionary stalls no node.
 //!
-//! The pages begin with the indexes, and each kind with its newest record. They end when the digests show that the rest is equal.
+//! The pages begin with the indexes, and each kind with its newest record.
+//! They end when the digests show that the rest is equal.
 
 use super::{Catalogue, hash_of};
 use shoal_formats::catalogue::{Kind, Record};
@@ -16,13 +17,13 @@ const PAGE_RECORDS: usize = 256;
 
 /// A record, in the order of the pages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(Kind, Reverse<u64>, Arc<Record>);
+pub(super) struct OrderedRecord(Kind, Reverse<u64>, Arc<Record>);
 
 #[derive(Clone, Debug)]
 pub struct Page {
     /// The digest of the whole catalogue.
     digest: u64,
-    places: BTreeSet<Place>,
+    places: BTreeSet<OrderedRecord>,
 }
 
 /// Turns a catalogue into the union of those of some nodes, the *sources*. `N` names a node.
@@ -30,14 +31,14 @@ pub struct Page {
 pub struct Merger<N> {
     pub common: Catalogue,
     /// The end of the pages so far.
-    after: Option<Place>,
+    after: Option<OrderedRecord>,
     /// For each node, the digest of the differences that no page has shown yet.
     unseen: BTreeMap<N, u64>,
     /// The first catalogue had a record that no source has.
     pub has_dropped: bool,
 }
 
-impl Place {
+impl OrderedRecord {
     pub fn of(record: Arc<Record>) -> Self {
         Self(record.name.kind, Reverse(record.version), record)
     }
@@ -45,8 +46,8 @@ impl Place {
 
 impl Page {
     pub(crate) fn of(catalogue: &Catalogue, after: Option<&Record>) -> Self {
-        let start =
-            after.map_or(Bound::Unbounded, |record| Bound::Excluded(Place::of(record.clone().into())));
+        let start = after
+            .map_or(Bound::Unbounded, |record| Bound::Excluded(OrderedRecord::of(record.clone().into())));
         let places = catalogue.places.range((start, Bound::Unbounded)).take(PAGE_RECORDS).cloned().collect();
         Self { digest: catalogue.digest, places }
     }
@@ -60,14 +61,14 @@ impl Page {
     /// Reads the reply to `FT._SHARD PAGE`.
     pub fn read(reply: &[u8]) -> Option<Self> {
         let [digest, records] = elements(reply)?[..] else { return None };
-        let place = |record| Some(Place::of(Record::decode(bulk(record)?)?.into()));
+        let place = |record| Some(OrderedRecord::of(Record::decode(bulk(record)?)?.into()));
         let places = elements(records)?.into_iter().map(place).collect::<Option<_>>()?;
         Some(Self { digest: integer(digest)?.cast_unsigned(), places })
     }
 
     /// `None` for the last page.
-    fn end(&self) -> Option<&Place> {
-        self.places.last().filter(|_| self.places.len() >= PAGE_RECORDS)
+    fn end(&self) -> Option<&OrderedRecord> {
+        if self.places.len() >= PAGE_RECORDS { self.places.last() } else { None }
     }
 }
 
@@ -81,7 +82,8 @@ impl<N: Ord + Copy> Merger<N> {
         self.after.as_ref().map(|place| &*place.2)
     }
 
-    /// Takes the next page of each node, or `None` if the node has the common digest. Returns the records that the nodes lack.
+    /// Takes the next page of each node, or `None` if the node has the common digest.
+    /// Returns the records that the nodes lack.
     pub fn take(
         &mut self,
         pages: Vec<(N, Option<Page>)>,
@@ -104,7 +106,7 @@ impl<N: Ord + Copy> Merger<N> {
             page.places.symmetric_difference(&own.places).for_each(|place| *unseen ^= hash_of(&place.2));
             has_unseen |= *unseen != 0;
         }
-        self.after = end.filter(|_| has_unseen);
+        self.after = if has_unseen { end } else { None };
         let sources = pages.iter().filter(|(node, _)| is_source(node));
         let union = BTreeSet::from_iter(sources.flat_map(|(_, page)| &page.places).cloned());
         self.replace(&own.places, &union);
@@ -119,7 +121,7 @@ impl<N: Ord + Copy> Merger<N> {
             .collect()
     }
 
-    fn replace(&mut self, old: &BTreeSet<Place>, new: &BTreeSet<Place>) {
+    fn replace(&mut self, old: &BTreeSet<OrderedRecord>, new: &BTreeSet<OrderedRecord>) {
         old.difference(new).for_each(|place| self.common.count(&place.2, false));
         new.difference(old).for_each(|place| _ = self.common.merge(&place.2));
         let is_superseded = |record: &Arc<Record>| self.common.find(record.name.clone()) > Some(record);
@@ -157,7 +159,8 @@ mod tests {
 
     #[test]
     fn pages_give_the_union_and_end_after_the_last_difference() {
-        let (mut nodes, mut all) = (vec![Catalogue::default(); 3], Catalogue::default());
+        let mut nodes = vec![Catalogue::default(); 3];
+        let mut all = Catalogue::default();
         for (node, step, later_us) in [(1, 2, 0), (2, 3, 700)] {
             add(&mut nodes[node], (0..3000).step_by(step), later_us);
             add(&mut all, (0..3000).step_by(step), later_us);

@@ -1,6 +1,7 @@
 //! Finds the best suggestions for a prefix.
 //!
-//! A fuzzy search visits the dictionary in order. After a mismatch, it skips all suggestions with the same wrong beginning.
+//! A fuzzy search visits the dictionary in order.
+//! After a mismatch, it skips all suggestions with the same wrong beginning.
 
 use super::dictionary::{Dictionary, Position, Suggestion, fold};
 
@@ -29,14 +30,16 @@ pub(super) struct Query<'a> {
 type Results<'d> = Vec<(f32, &'d Suggestion)>;
 
 impl Query<'_> {
-    /// Returns the results with their scores, the best first. Returns `None` after the effort of `effort_max` visits.
+    /// Returns the results with their scores, the best first.
+    /// Returns `None` after the effort of `effort_max` visits.
     pub fn best<'d>(&self, dictionary: &'d Dictionary, effort_max: usize) -> Option<Results<'d>> {
         let prefix = fold(self.prefix);
         let mut position = match self.is_fuzzy {
             true => Position::default(),
             false => dictionary.seek(|other| other.folded() < prefix.as_str()),
         };
-        let (mut results, mut effort_left) = (Results::new(), effort_max);
+        let mut results = Results::new();
+        let mut effort_left = effort_max;
         while let Some(suggestion) = dictionary.at(position) {
             let folded = suggestion.folded();
             effort_left = effort_left.checked_sub(1 + folded.len() / BYTES_PER_VISIT)?;
@@ -87,12 +90,13 @@ impl Query<'_> {
     }
 }
 
-/// Returns `None` if `text` begins with `prefix` after at most one edit. Otherwise returns the number of its first bytes that
-/// exclude a match. The number exceeds the length if a longer text can still match.
+/// Returns `None` if `text` begins with `prefix` after at most one edit. Otherwise returns the number of its
+/// first bytes that exclude a match. The number exceeds the length if a longer text can still match.
 fn mismatch_bytes(text: &str, prefix: &str) -> Option<usize> {
     let equal = text.chars().zip(prefix.chars()).take_while(|(one, other)| one == other);
     let equal_bytes: usize = equal.map(|(character, _)| character.len_utf8()).sum();
-    let (found, wanted) = (&text[equal_bytes..], &prefix[equal_bytes..]);
+    let found = &text[equal_bytes..];
+    let wanted = &prefix[equal_bytes..];
     let mut length = 0;
     for (found, wanted) in [(found, tail(wanted)), (tail(found), tail(wanted)), (tail(found), wanted)] {
         let common = found.bytes().zip(wanted.bytes()).take_while(|(one, other)| one == other).count();

@@ -1,6 +1,6 @@
 //! Lets the node of a large operand send only the part that the command needs.
 
-use super::gathered::{Place, questions, store};
+use super::gathered::{DatabaseKey, questions, store};
 use super::{Plan, PlanRun, Stop, check};
 use crate::attempt::Call;
 use crate::message::{SlotCommand, StepKind};
@@ -12,41 +12,43 @@ use shoal_protocol::slot::key_slot;
 /// An operand is narrowed if it is at least this many times as large as the filter.
 const GAIN_MIN: u64 = 4;
 
-/// Returns the replies to [`questions`] for each guest. A large operand of an intersection or a difference keeps only
-/// the members that a small one has too. `operands` has the sizes of all.
+/// Returns the replies to [`questions`] for each guest. A large operand of an intersection or a difference
+/// keeps only the members that a small one has too. `operands` has the sizes of all.
 pub(super) fn fetch<'a>(
     plan_run: &mut PlanRun<'a, '_>,
-    guests: &[&Place],
-    operands: &[(&Place, u64)],
+    guests: &[&DatabaseKey],
+    operands: &[(&DatabaseKey, u64)],
 ) -> Result<Vec<[&'a [u8]; 2]>, Stop> {
     let plan = plan_run.plan;
-    let size_of =
-        |place: &Place| operands.iter().find(|(other, _)| *other == place).map_or(0, |(_, bytes)| *bytes);
+    let size_of = |place: &DatabaseKey| {
+        operands.iter().find(|(other, _)| *other == place).map_or(0, |(_, bytes)| *bytes)
+    };
     let large_bytes = plan_run.surroundings.large_bytes.unwrap_or(u64::MAX);
     let filter = filter_of(plan, operands);
-    let is_narrowed = |guest: &Place| {
+    let is_narrowed = |guest: &DatabaseKey| {
         filter.is_some_and(|(other, bytes)| {
             other != guest && size_of(guest) >= large_bytes.max(bytes.saturating_mul(GAIN_MIN))
         })
     };
     let mut arrival = None;
-    if let Some((place, _)) = filter.filter(|_| guests.iter().any(|guest| is_narrowed(guest)))
+    if let Some((place, _)) = filter
+        && guests.iter().any(|guest| is_narrowed(guest))
         && let [dump, expiry] = plan_run.ask(|| questions(plan, place).into())?
     {
         check([dump, expiry])?;
         arrival = Some((&place.1, store(plan, place, dump, expiry).step));
     }
-    let calls_of = |guest: &Place| match arrival.as_ref().filter(|_| is_narrowed(guest)) {
-        None => Vec::from(questions(plan, guest)),
-        Some((filter, arrival)) => {
+    let calls_of = |guest: &DatabaseKey| match &arrival {
+        Some((filter, arrival)) if is_narrowed(guest) => {
             let steps = [arrival.clone()].into_iter().chain(intersection(plan, &guest.1, filter));
             let steps = steps.chain(questions(plan, guest).map(|call| call.step));
             steps.map(|step| on_scratch(key_slot(&guest.1), step)).collect()
         }
+        _ => Vec::from(questions(plan, guest)),
     };
     let mut replies = plan_run.ask(|| guests.iter().flat_map(|guest| calls_of(guest)).collect())?;
     check(replies)?;
-    let value_of = |guest: &&Place| {
+    let value_of = |guest: &&DatabaseKey| {
         let count = if arrival.is_some() && is_narrowed(guest) { 5 } else { 2 };
         let [dump, expiry] = replies.split_off(..count)?.last_chunk()?;
         Some([dump.as_slice(), expiry])
@@ -59,13 +61,15 @@ pub(super) fn on_scratch(slot: u16, step: SlotCommand) -> Call {
     Call { slot, may_write: false, step: SlotCommand { kind: StepKind::Scratch, ..step } }
 }
 
-/// Handles SORT with `LIMIT` that keeps the order of a list or a sorted set. Returns the command that puts the chosen
-/// elements into a list, and a SORT that takes all of that list.
+/// Handles SORT with `LIMIT` that keeps the order of a list or a sorted set.
+/// Returns the command that puts the chosen elements into a list, and a SORT that takes all of that list.
 pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand; 2]>, Stop> {
     let plan = plan_run.plan;
-    let (key, mut index) = (plan.word(1), 2);
+    let key = plan.word(1);
+    let mut index = 2;
     let mut words = vec![b"SORT_RO".as_slice(), key];
-    let (mut keeps_order, mut has_limit) = (false, false);
+    let mut keeps_order = false;
+    let mut has_limit = false;
     while index < plan.step.words.count() {
         let (count, is_for_source) = match plan.word(index).to_ascii_lowercase().as_slice() {
             b"by" if plan.word(index + 1).contains(&b'*') => return Ok(None),
@@ -76,7 +80,9 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
         };
         keeps_order |= count == 2 && is_for_source;
         has_limit |= count == 3;
-        words.extend((index..index + count).filter(|_| is_for_source).map(|index| plan.word(index)));
+        if is_for_source {
+            words.extend((index..index + count).map(|index| plan.word(index)));
+        }
         index += count;
     }
     let replaces_source = plan.keys().skip(1).any(|target| target == key);
@@ -87,10 +93,10 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
         return Ok(None);
     };
     // A set has no order, and SORT sorts it before STORE and in a script.
-    let Some(chosen) = elements(chosen).filter(|_| matches!(kind.as_slice(), b"+list\r\n" | b"+zset\r\n"))
-    else {
+    if !matches!(kind.as_slice(), b"+list\r\n" | b"+zset\r\n") {
         return Ok(None);
-    };
+    }
+    let Some(chosen) = elements(chosen) else { return Ok(None) };
     let name: &[u8] = if chosen.is_empty() { b"DEL" } else { b"RPUSH" };
     let filling = [name, key].into_iter().chain(chosen.into_iter().filter_map(bulk));
     let all = plan.step.words.iter().chain([b"LIMIT".as_slice(), b"0", b"-1", b"ASC"]);
@@ -101,7 +107,7 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
 }
 
 /// The operand that has all members of the result, with its size.
-fn filter_of<'p>(plan: &Plan, operands: &[(&'p Place, u64)]) -> Option<(&'p Place, u64)> {
+fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'p DatabaseKey, u64)> {
     use CommandId as Id;
     let first_index = match plan.command.id {
         Id::Sinter | Id::Sinterstore | Id::Sintercard | Id::Zinter | Id::Zinterstore | Id::Zintercard => {

@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 const EXACT_BITS: u32 = 5;
 /// The name servers of Kubernetes remember an address for this time.
 const NAME_CACHE_MS: u64 = 30_000;
-/// An empty replica is cut off after three times `cluster-replace-after` without an answer of its primary, but not before this time.
+/// An empty replica is cut off after three times `cluster-replace-after` without an answer of its primary,
+/// but not before this time.
 const CUT_OFF_MIN_MS: u64 = 5000;
 /// It then comes last as a spare for this time.
 const CUT_OFF_MEMORY_MS: u64 = 600_000;
@@ -42,7 +43,8 @@ impl ConditionWatch {
         replication: &Replication,
         view: &ClusterView,
     ) -> Condition {
-        let (now, used_bytes) = (below.now.monotonic, below.host.used_memory_bytes());
+        let now = below.now.monotonic;
+        let used_bytes = below.host.used_memory_bytes();
         let config = below.config();
         let level = match config.durability {
             Durability::Async => Level::Async,
@@ -90,7 +92,8 @@ impl ConditionWatch {
         let now = below.now.monotonic;
         let is_served = replication.connection().is_some_and(|connection| connection.is_accepted());
         if is_served || !below.keys().is_empty() || view.my_facts().is_some_and(|me| !me.slots.is_empty()) {
-            (self.unlinked, self.cut_off_until) = (None, now);
+            self.unlinked = None;
+            self.cut_off_until = now;
             return false;
         }
         let primary = view.my_facts().and_then(|me| view.node(me.primary?));
@@ -105,8 +108,8 @@ impl ConditionWatch {
     }
 }
 
-/// The digest is too short to find a password from it, and never 0. It leaves the rights out, because releases differ in
-/// their commands.
+/// The digest is too short to find a password from it, and never 0.
+/// It leaves the rights out, because releases differ in their commands.
 fn digest_of_logins(users: &Users) -> u16 {
     let mut digest = sha1_smol::Sha1::new();
     for (name, user) in users.iter().filter(|(_, user)| user.is_enabled) {

@@ -1,4 +1,5 @@
-//! The node's side of `cluster-join`. It gives [`Coordination`] the facts of this node, and carries out its outputs.
+//! The node's side of `cluster-join`. It gives [`Coordination`] the facts of this node, and carries out its
+//! outputs.
 
 mod condition;
 mod port_probes;
@@ -23,8 +24,8 @@ use shoal_protocol::{ErrorReply, errors};
 use shoal_state_machine::{Monotonic, record_situation};
 use std::net::IpAddr;
 
-/// A durable primary without slots waits this long for its members. Then it continues without them, unless its
-/// keys may be the only copy.
+/// A durable primary without slots waits this long for its members.
+/// Then it continues without them, unless its keys may be the only copy.
 const EMPTY_SHARD_WAIT_MS: u64 = 3000;
 /// A step fails if the shard still needs this member after this time.
 const RESIGNATION_MS: u64 = 5000;
@@ -70,7 +71,8 @@ impl Healing {
     pub fn turn<R>(
         &mut self,
         below: &mut Below<'_>,
-        (work, checkup): (Work, Option<Checkup>),
+        work: Work,
+        checkup: Option<Checkup>,
         input: impl FnOnce(&mut Coordination, &mut Turn<'_>) -> R,
     ) -> Option<(R, Vec<Output>)> {
         let view = below.view()?.clone();
@@ -98,7 +100,7 @@ impl Healing {
     /// Changes the goal, and sends it to the other nodes.
     pub fn change(&mut self, below: &mut Below<'_>, change: Change) -> Result<(), ErrorReply> {
         let turn =
-            self.turn(below, Default::default(), |coordination, turn| coordination.change(turn, change));
+            self.turn(below, Work::default(), None, |coordination, turn| coordination.change(turn, change));
         let (result, outputs) = turn.ok_or(errors::CLUSTER_DOWN)?;
         for output in outputs {
             if let Output::Send { to, text } = output {
@@ -179,8 +181,13 @@ pub(crate) fn heal(
     replication: &mut Replication,
     is_stopping: bool,
 ) {
-    let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
-    if let Some(healing) = cluster.healing.as_mut().filter(|_| view.identity.exclusion.is_some()) {
+    if cluster.healing.is_none() {
+        return;
+    }
+    let Some(view) = below.view().cloned() else { return };
+    if let Some(healing) = cluster.healing.as_mut()
+        && view.identity.exclusion.is_some()
+    {
         let seeds = healing.coordination.addresses(|name| usable_addresses(below, name));
         return below.notify(NodeMessage::Seeds(seeds));
     }
@@ -195,7 +202,7 @@ pub(crate) fn heal(
     let Some(healing) = &mut cluster.healing else { return };
     healing.report_membership(below, replication.quorum.is_member());
     healing.review_empty_shard(below, replication, &view);
-    let export = healing.export.and_then(|name| cluster.migrations.find(below.keys(), (name, false)));
+    let export = healing.export.and_then(|name| cluster.migrations.find(below.keys(), name, false));
     if let Some(facts) = export.filter(|facts| facts.state == Outcome::Failed.word()) {
         healing.coordination.record_trouble(&facts.message);
         healing.export = None;
@@ -205,7 +212,7 @@ pub(crate) fn heal(
     // A member that confirms nothing only makes the majority larger.
     let is_replaced = !checkup.condition.has_disk
         && replication.quorum.fellow_count() > usize::from(healing.size(below.config()).replicas);
-    let outputs = healing.turn(below, (work, Some(checkup)), Coordination::tick).map(|((), outputs)| outputs);
+    let outputs = healing.turn(below, work, Some(checkup), Coordination::tick).map(|((), outputs)| outputs);
     let departure = healing.review_departure(below.now.monotonic, replication, &view);
     replication.quorum.set_resigning(is_replaced || healing.departure.is_some() || departure.is_some());
     carry_out(

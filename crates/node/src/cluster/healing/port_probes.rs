@@ -1,7 +1,7 @@
 //! Finds out whether a primary and its replicas can connect to each other's ports for clients.
 //!
-//! A replica opens all of its links itself, so its closed port would otherwise show only after its promotion. And open links
-//! outlast a firewall that keeps new clients from a primary.
+//! A replica opens all of its links itself, so its closed port would otherwise show only after its promotion.
+//! And open links outlast a firewall that keeps new clients from a primary.
 
 use crate::base::Below;
 use crate::host::Action;
@@ -37,7 +37,8 @@ impl PortProbes {
     pub fn record(&mut self, now: Monotonic, ticket: u64, is_open: bool) {
         if let Some((_, member, _)) = self.running.take_if(|(running, ..)| *running == ticket) {
             let (failures, at) = self.results.entry(member).or_default();
-            (*failures, *at) = (if is_open { 0 } else { failures.saturating_add(1) }, now);
+            *failures = if is_open { 0 } else { failures.saturating_add(1) };
+            *at = now;
         }
     }
 
@@ -64,7 +65,9 @@ impl PortProbes {
             self.results.get(&node.id).map(|(failures, at)| at.plus_ms(pause_ms(*failures)))
         };
         let next = members().min_by_key(due_at).filter(|node| due_at(node) <= Some(now));
-        if let Some(member) = next.filter(|_| self.running.is_none()) {
+        if let Some(member) = next
+            && self.running.is_none()
+        {
             let ticket = below.new_ticket();
             self.running = Some((ticket, member.id, now));
             below.ask(Action::ConnectMember { ticket, host: member.host.to_string(), port: member.port });

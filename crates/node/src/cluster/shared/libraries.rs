@@ -1,11 +1,12 @@
-//! Makes the libraries of a primary agree with the shared entries. Replicas and the append-only file get the changes as commands.
+//! Makes the libraries of a primary agree with the shared entries.
+//! Replicas and the append-only file get the changes as commands.
 
 use crate::base::Below;
-use crate::dataset::Joining;
 use shoal_protocol::ErrorReply;
+use shoal_script_store::Joining;
 
-/// `entries` has the names and codes, the newest first. If two libraries have a function of the same name, only the newer one is
-/// loaded. So all nodes end with the same libraries, whichever arrived first.
+/// `entries` has the names and codes, the newest first. If two libraries have a function of the same name,
+/// only the newer one is loaded. So all nodes end with the same libraries, whichever arrived first.
 /// Returns whether all are loaded.
 pub(super) fn apply(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) -> bool {
     if apply_some(below, entries) {
@@ -42,7 +43,10 @@ fn load_missing<'a>(
 ) -> Vec<(&'a [u8], ErrorReply)> {
     let load = |&(name, code): &(&'a [u8], Option<&[u8]>)| {
         let libraries = &mut below.base.dataset_mut().libraries;
-        let code = code.filter(|_| libraries.code(name).is_none())?;
+        let code = code?;
+        if libraries.code(name).is_some() {
+            return None;
+        }
         let result = libraries.restore(below.host, &[code.to_vec()], Joining::Replace, None);
         if result.is_ok() {
             below.changes_mut().add_own(0, [b"FUNCTION", &b"LOAD"[..], b"REPLACE", code]);

@@ -1,15 +1,15 @@
 //! The source side of a slot migration.
 //!
-//! The snapshots of several migrations follow each other, because a server has one snapshot at a time. The slots are served
-//! meanwhile. A shared snapshot would let a slow target delay the others. Different sources send at the same time.
+//! The snapshots of several migrations follow each other, because a server has one snapshot at a time. The
+//! slots are served meanwhile. A shared snapshot would let a slow target delay the others. Different sources
+//! send at the same time.
 
 use super::facts::JobFacts;
 use super::import_job::{NO_ROOM, message_of, word_of};
 use crate::base::{Base, Below, Hold};
-use crate::change_log::encoded;
-use crate::clients::login;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::snapshots::SNAPSHOT_AHEAD_BYTES;
+use shoal_change_log::encoded;
 use shoal_cluster::slot_migration::{
     Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, PauseLimits, SlotsOf,
 };
@@ -17,6 +17,7 @@ use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
 use shoal_cluster::{SafeSlots, SlotSet};
 use shoal_config::Durability;
+use shoal_coordinator::login;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};
@@ -24,8 +25,8 @@ use shoal_state_machine::{Monotonic, record_situation};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The maximum size of the changes that wait during the snapshot, if `client-output-buffer-limit replica` has no hard
-/// limit.
+/// The maximum size of the changes that wait during the snapshot, if `client-output-buffer-limit replica` has
+/// no hard limit.
 const UNLIMITED_CHANGES_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
 const TOO_MANY_CHANGES: &str = "Too many changes came while the keys were sent";
@@ -34,7 +35,7 @@ const TARGET_IS_FULL: &str =
     "The slots do not fit into the maxmemory of the target node. Raise it, or move fewer slots";
 
 const SLOTS_ARE_LOCKED: &str = "A transaction across shards keeps the slots. It may wait for a failed node";
-/// The time between two looks at such transactions.
+/// The time between two checks of such transactions.
 const DRAIN_LOOK_MS: u64 = 2;
 
 const NO_EPOCH: &str = "The machine of the cluster does not say its epoch";
@@ -54,7 +55,8 @@ pub(super) struct ExportJob {
     /// Changes that wait for the end of the snapshot.
     changes: VecDeque<Vec<u8>>,
     changes_bytes: u64,
-    /// The database that the link has selected for the next change. `None` if the snapshot may have selected any.
+    /// The database that the link has selected for the next change.
+    /// `None` if the snapshot may have selected any.
     database: Option<usize>,
     /// Too many changes wait.
     is_over_limit: bool,
@@ -64,9 +66,10 @@ pub(super) struct ExportJob {
     slowed_until: Option<Monotonic>,
     /// The commands on these slots that must wait.
     hold: Option<Hold>,
-    /// The pause waits for transactions across shards: since when, and until the next look.
+    /// The pause waits for transactions across shards: since when, and until the next check.
     draining: Option<(Monotonic, Monotonic)>,
-    /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this offset.
+    /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this
+    /// offset.
     wants_grant: Option<u64>,
     /// The cluster state machine was told to claim the granted slots again.
     is_reclaiming: bool,
@@ -82,7 +85,8 @@ impl ExportJob {
         target: NodeId,
     ) -> Self {
         let mut facts = JobFacts::new(below.now, name, slots, false);
-        let (mut outputs, config) = (Vec::new(), below.config());
+        let mut outputs = Vec::new();
+        let config = below.config();
         let of_valkey = u64::try_from(config.slot_migration_max_failover_repl_bytes).unwrap_or(u64::MAX);
         let pause = PauseLimits {
             unsent_bytes: config.cluster_slot_migration_handoff_max_lag_bytes.max(of_valkey),
@@ -94,8 +98,9 @@ impl ExportJob {
             pause,
             &mut outputs,
         );
-        (facts.source, facts.target, facts.state) =
-            (view.my_facts().map(|node| node.id), Some(target), machine.state_word());
+        facts.source = view.my_facts().map(|node| node.id);
+        facts.target = Some(target);
+        facts.state = machine.state_word();
         below.notice(&format!(
             "Slot migration initiated through CLUSTER MIGRATESLOTS command: {}",
             facts.describe()
@@ -196,7 +201,9 @@ impl ExportJob {
 
     pub fn receive(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
         self.decoder.feed(bytes);
-        while let Some(next) = self.decoder.next_value().transpose().filter(|_| !self.has_ended) {
+        while let Some(next) = self.decoder.next_value().transpose()
+            && !self.has_ended
+        {
             let Ok(value) = next else {
                 return self.handle.into_iter().for_each(|handle| below.core_mut().close(handle, Close::Now));
             };
@@ -318,7 +325,9 @@ impl ExportJob {
             self.send_change(base, database, &encoded(&["SELECT", &database.to_string()]));
         }
         self.facts.progress.bytes += bytes.len() as u64;
-        if let Some(handle) = self.handle.filter(|_| self.machine.state() != ExportState::Snapshotting) {
+        if let Some(handle) = self.handle
+            && self.machine.state() != ExportState::Snapshotting
+        {
             base.write_to(handle, &mut None, bytes);
             let waiting_bytes = self.waiting_bytes(base).unwrap_or(0);
             base.core_mut().record_output(handle, waiting_bytes);
@@ -366,14 +375,17 @@ impl ExportJob {
                 ExportOutput::CancelSnapshot => {}
                 ExportOutput::PauseWrites => {
                     assert!(!self.is_pinned(below), "a locked slot would move");
-                    (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()));
+                    self.hold = Some(Hold::Writes);
+                    self.facts.paused_ms = Some(below.now.unix_ms());
                 }
                 ExportOutput::PauseAll => {
-                    (self.hold, self.wants_grant) = (Some(Hold::All), Some(below.stream().changed_until()));
+                    self.hold = Some(Hold::All);
+                    self.wants_grant = Some(below.stream().changed_until());
                 }
                 ExportOutput::Release => {
                     self.reclaim(below, None);
-                    (self.hold, self.wants_grant) = (None, None);
+                    self.hold = None;
+                    self.wants_grant = None;
                     below.resume_deferred();
                 }
                 ExportOutput::Revoke { epoch_max } => {
@@ -405,7 +417,8 @@ impl ExportJob {
     }
 
     fn connect(&mut self, below: &mut Below<'_>) {
-        (self.ticket, self.decoder) = (below.new_ticket(), Decoder::new());
+        self.ticket = below.new_ticket();
+        self.decoder = Decoder::new();
         if !connect(below, self.ticket, self.target) {
             self.input(below, ExportInput::Unreachable("target node not found".to_owned()));
         }
@@ -439,7 +452,8 @@ impl ExportJob {
         let mut words = vec!["CLUSTER", "SYNCSLOTS", word_of(message)];
         let (most, least);
         if let LinkMessage::FailoverGranted { epoch_max, above } = message {
-            (most, least) = (epoch_max.to_string(), above.to_string());
+            most = epoch_max.to_string();
+            least = above.to_string();
             words.extend(["EPOCH", &most, "ABOVE", &least]);
         }
         self.send(below, &words);
@@ -448,7 +462,8 @@ impl ExportJob {
     /// Sends the changes that have waited for the end of the snapshot.
     fn send_changes(&mut self, base: &mut Base) {
         if self.machine.state() != ExportState::Snapshotting {
-            let (Some(handle), changes) = (self.handle, std::mem::take(&mut self.changes)) else { return };
+            let changes = std::mem::take(&mut self.changes);
+            let Some(handle) = self.handle else { return };
             self.changes_bytes = 0;
             changes.into_iter().for_each(|block| base.share_with(handle, &Arc::new(block)));
         }
@@ -480,8 +495,8 @@ impl ExportJob {
         // Targets ignore capabilities that they do not know.
         self.send(below, &["CLUSTER", "SYNCSLOTS", "CAPA", "KEYS", &keys_total.to_string()]);
         let mut context = below.snapshot_context();
-        (context.options.as_commands, context.options.only_slots) =
-            (true, Some(self.facts.slots.as_slice().to_vec()));
+        context.options.as_commands = true;
+        context.options.only_slots = Some(self.facts.slots.as_slice().to_vec());
         match below.begin_snapshot(SnapshotTarget::Slots, &context) {
             Ok(_) => self.input(below, ExportInput::SnapshotBegan),
             Err(reason) => self.input(below, ExportInput::SnapshotFailed(reason)),
@@ -525,8 +540,9 @@ fn owner_of(view: &ClusterView, slots: &SlotRanges, target: NodeId) -> SlotsOf {
     }
 }
 
-/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace it. With
-/// `durability`, a failed target may have confirmed writes, so the slots wait for it or its successor.
+/// Whether a target is unknown, is not a primary any more, or has failed without a replica that can replace
+/// it. With `durability`, a failed target may have confirmed writes, so the slots wait for it or its
+/// successor.
 fn is_gone(view: &ClusterView, target: NodeId, durability: Durability) -> bool {
     let Some(node) = view.node_by_name(target.as_bytes()) else { return true };
     if !node.flags.has(NodeFlags::PRIMARY) {

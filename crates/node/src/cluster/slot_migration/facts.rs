@@ -48,7 +48,8 @@ pub(crate) struct Progress {
 impl Progress {
     pub(super) fn complete(&mut self) {
         self.keys_total = self.keys_total.max(self.keys);
-        (self.keys, self.is_complete) = (self.keys_total, true);
+        self.keys = self.keys_total;
+        self.is_complete = true;
     }
 
     /// The share of the keys that has been sent, in percent.
@@ -64,7 +65,7 @@ impl Progress {
     pub fn remaining_ms(self, now: Monotonic) -> Option<u64> {
         let elapsed_ms = now.ms_since(self.began?);
         let left = self.keys_total.saturating_sub(self.keys);
-        left.saturating_mul(elapsed_ms).checked_div(self.keys).filter(|_| self.keys_total > 0)
+        if self.keys_total > 0 { left.saturating_mul(elapsed_ms).checked_div(self.keys) } else { None }
     }
 }
 
@@ -134,7 +135,8 @@ impl JobFacts {
         if outcome == Outcome::Success {
             self.progress.complete();
         }
-        (self.message, self.ended_ms) = (message, Some(below.now.unix_ms()));
+        self.message = message;
+        self.ended_ms = Some(below.now.unix_ms());
     }
 }
 

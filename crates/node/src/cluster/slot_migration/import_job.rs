@@ -1,14 +1,14 @@
 //! The target side of a slot migration, also on replicas of the target.
 //!
-//! The target runs the commands as a replica does: keys do not expire, and an error ends the migration. SCAN, KEYS, RANDOMKEY,
-//! DBSIZE, INFO, eviction and expiry skip the keys, also on replicas. When the target waits for its replicas, it ignores those
-//! that have failed or have no data.
+//! The target runs the commands as a replica does: keys do not expire, and an error ends the migration. SCAN,
+//! KEYS, RANDOMKEY, DBSIZE, INFO, eviction and expiry skip the keys, also on replicas. When the target waits
+//! for its replicas, it ignores those that have failed or have no data.
 
 use super::facts::JobFacts;
 use super::key_deletion::Drops;
 use crate::base::Below;
-use crate::change_log::encoded;
 use crate::clients::Own;
+use shoal_change_log::encoded;
 use shoal_cluster::command::NOT_SAVED;
 use shoal_cluster::slot_migration::{
     EPOCH_IS_OLD, Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage, Outcome,
@@ -53,24 +53,29 @@ pub(crate) struct EpochBounds {
 }
 
 impl ImportJob {
-    /// Records a new import. `source` is the other node with its link, or `None` if the import runs on this node's primary.
+    /// Records a new import. `source` is the other node with its link, or `None` if the import runs on this
+    /// node's primary.
     pub fn begin(
         below: &mut Below<'_>,
         name: JobName,
         slots: SlotRanges,
         source: Option<(NodeId, Handle)>,
     ) -> Self {
-        let (now, timeout_ms) = (below.now.monotonic, below.repl_timeout_ms());
+        let now = below.now.monotonic;
+        let timeout_ms = below.repl_timeout_ms();
         let machine =
             if source.is_some() { Import::new(now, timeout_ms) } else { Import::elsewhere(now, timeout_ms) };
         let mut facts = JobFacts::new(below.now, name, slots, true);
         facts.state = machine.state_word();
         if let Some((source, _)) = source {
             let myself = below.view().and_then(|view| view.my_facts()).map(|node| node.id);
-            (facts.source, facts.target, facts.progress.began) = (Some(source), myself, Some(now));
+            facts.source = Some(source);
+            facts.target = myself;
+            facts.progress.began = Some(now);
         }
         below.notice(&format!("New slot import job created: {}.", facts.describe()));
-        // On a replica, this command is only for the append-only file. The stream already has it from the primary.
+        // On a replica, this command is only for the append-only file.
+        // The stream already has it from the primary.
         let words = ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "NAME", name.as_str(), "SLOTSRANGE"];
         below.changes_mut().add_own(0, words.map(str::to_owned).into_iter().chain(facts.range_words()));
         let handle = source.map(|(_, handle)| handle);
@@ -148,7 +153,8 @@ impl ImportJob {
     }
 
     pub fn take_command(&mut self) -> Option<ClusterCommand> {
-        let (epoch, from) = (self.wanted_epoch.take()?, self.facts.source?);
+        let epoch = self.wanted_epoch.take()?;
+        let from = self.facts.source?;
         Some(ClusterCommand::TakeSlots {
             slots: self.facts.slots.clone(),
             from,
@@ -278,20 +284,23 @@ impl ImportJob {
                     let bytes = encoded(&["CLUSTER", "SYNCSLOTS", word_of(message)]);
                     self.handle.into_iter().for_each(|handle| below.write_to(handle, own, &bytes));
                 }
-                // After a failover to a replica, the data that it lacks would be lost. A replica of the source may have had this
-                // data, and clients may have a confirmation for it.
+                // After a failover to a replica, the data that it lacks would be lost.
+                // A replica of the source may have had this data, and clients may have a confirmation for it.
                 ImportOutput::WaitForReplicas => {
-                    (self.wanted_offset, self.is_urgent) = (Some(below.stream().offset()), true);
+                    self.wanted_offset = Some(below.stream().offset());
+                    self.is_urgent = true;
                     below.stream_mut().ask_replicas();
                 }
                 ImportOutput::AgreeOnEpoch { above } => {
                     let Some(source) = self.facts.source else { continue };
                     self.epoch_ticket = below.new_ticket();
-                    let (ticket, slots) = (self.epoch_ticket, self.facts.slots.clone());
+                    let ticket = self.epoch_ticket;
+                    let slots = self.facts.slots.clone();
                     below.notify(NodeMessage::AgreeOnEpoch { ticket, above, source, slots });
                 }
                 ImportOutput::Claim { epoch, epoch_max } => {
-                    (self.wanted_epoch, self.epoch_max) = (Some(epoch), epoch_max);
+                    self.wanted_epoch = Some(epoch);
+                    self.epoch_max = epoch_max;
                 }
                 ImportOutput::CleanUp => {
                     // The slots must not be claimed without their keys.
@@ -316,8 +325,8 @@ impl ImportJob {
                         "NAME",
                         self.facts.name.as_str(),
                     ];
-                    let reason = ["MESSAGE", &message].into_iter().filter(|_| !message.is_empty());
-                    below.changes_mut().add_own(0, words.into_iter().chain(reason));
+                    let reason: &[&str] = if message.is_empty() { &[] } else { &["MESSAGE", &message] };
+                    below.changes_mut().add_own(0, words.into_iter().chain(reason.iter().copied()));
                     self.facts.record_end(below, outcome, message);
                     self.has_ended = true;
                 }
@@ -326,7 +335,8 @@ impl ImportJob {
     }
 }
 
-/// The number of replicas that have data and are alive. `None` while a restarted primary does not know them yet.
+/// The number of replicas that have data and are alive.
+/// `None` while a restarted primary does not know them yet.
 fn heirs(view: &ClusterView) -> Option<usize> {
     let alive = view.replicas_of(view.myself).filter(|replica| !replica.flags.has(NodeFlags::FAILED));
     (view.restart != RestartStage::Comparing)

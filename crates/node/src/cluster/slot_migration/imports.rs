@@ -12,7 +12,8 @@ use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
 
-/// The running imports, and the remaining keys of other foreign slots. Together they decide which slots are hidden.
+/// The running imports, and the remaining keys of other foreign slots.
+/// Together they decide which slots are hidden.
 #[derive(Debug, Default)]
 pub(crate) struct Imports {
     jobs: Vec<ImportJob>,
@@ -28,9 +29,11 @@ impl Imports {
         &self.jobs
     }
 
-    /// The figures of CLUSTER INFO, with the names of Redis. It calls the deletion of the keys of lost slots a trim.
+    /// The figures of CLUSTER INFO, with the names of Redis.
+    /// It calls the deletion of the keys of lost slots a trim.
     pub fn counters(&self, keys: &Keyspace) -> [(&'static str, u64); 6] {
-        let (drops, left) = (self.drops.counters, self.drops.slots().map(|slot| keys.slot_len(slot) as u64));
+        let drops = self.drops.counters;
+        let left = self.drops.slots().map(|slot| keys.slot_len(slot) as u64);
         [
             ("active_trim_running", self.has_keys_to_drop().into()),
             ("active_trim_current_job_keys", drops.keys + left.sum::<u64>()),
@@ -173,10 +176,11 @@ impl Imports {
         self.hide_slots(base);
     }
 
-    /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
-    /// emptied before their first key arrived. So are those of a successor with `durability`, which can still copy this node's stream.
+    /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped,
+    /// because they were emptied before their first key arrived. So are those of a successor with
+    /// `durability`, which can still copy this node's stream.
     pub fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
-        let view = base.view().filter(|_| base.is_durable());
+        let view = if base.is_durable() { base.view() } else { None };
         let shard = view.and_then(|view| Some(view.my_facts()?.shard_id));
         let is_successors = |slot| {
             view.and_then(|view| view.route(slot).owner).is_some_and(|owner| Some(owner.shard_id) == shard)
@@ -187,8 +191,9 @@ impl Imports {
         self.hide_slots(base);
     }
 
-    /// Deletes the keys of slots that belong to other nodes, after this replica was promoted. Its primary may have given slots
-    /// away without deleting their keys on its replicas. Slots that are being imported manually stay.
+    /// Deletes the keys of slots that belong to other nodes, after this replica was promoted. Its primary may
+    /// have given slots away without deleting their keys on its replicas. Slots that are being imported
+    /// manually stay.
     pub fn drop_keys_of_others(&mut self, base: &mut Base) {
         let Some(view) = base.view() else { return };
         let is_anothers = |slot: &u16| {
@@ -199,8 +204,8 @@ impl Imports {
         self.drop_slots(base, &slots.filter(is_anothers).collect());
     }
 
-    /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their owner is certain.
-    /// The moves of the `open` slots are about to continue.
+    /// Hides the keys of foreign slots after the shard has elected this node, and deletes them when their
+    /// owner is certain. The moves of the `open` slots are about to continue.
     pub fn spare_keys_of_others(&mut self, below: &mut Below<'_>, open: &SlotSet) {
         let Some(view) = below.view() else { return };
         let has_keys = |slot| below.keys().slot_len(slot) > 0 || self.contains(slot);
@@ -229,7 +234,10 @@ impl Imports {
             self.jobs.iter().filter(overlaps).fold(slots.clone(), |all, job| all.union(&job.facts().set));
         let unspared: SlotRanges = self.spared.slots().iter().filter(|slot| slots.contains(*slot)).collect();
         self.spared.remove(&slots);
-        let Some(view) = below.view().cloned().filter(|_| !unspared.is_empty()) else { return };
+        if unspared.is_empty() {
+            return;
+        }
+        let Some(view) = below.view().cloned() else { return };
         self.show_view(below, past, &view);
         self.drop_at_once(below, past, &unspared.iter().filter(|slot| !view.owns(*slot)).collect());
     }
@@ -249,7 +257,10 @@ impl Imports {
 
     fn decide_spared(&mut self, below: &mut Below<'_>, past: &mut Archive) {
         let decided = self.spared.take_decided(below);
-        let Some(view) = below.view().filter(|_| !decided.is_empty()).cloned() else { return };
+        if decided.is_empty() {
+            return;
+        }
+        let Some(view) = below.view().cloned() else { return };
         self.drops.add(&decided.iter().filter(|slot| !view.owns(*slot)).collect());
         self.show_view(below, past, &view);
         self.finish_drops_of_own_slots(below, past, &view);
@@ -309,7 +320,8 @@ impl Imports {
         is_any
     }
 
-    /// Hides the keys of slots that do not belong to this node yet, or not any more. Lists the imports for snapshots.
+    /// Hides the keys of slots that do not belong to this node yet, or not any more.
+    /// Lists the imports for snapshots.
     pub(super) fn hide_slots(&self, base: &mut Base) {
         let mark = |facts: &JobFacts| (facts.name.to_string(), facts.slots.as_slice().to_vec());
         base.dataset_mut().set_imports(self.jobs.iter().map(ImportJob::facts).map(mark).collect());
@@ -336,7 +348,8 @@ mod tests {
     fn the_keys_of_a_running_import_are_not_dropped() {
         let mut ground = Ground::new("cluster-enabled yes");
         let below = &mut ground.below();
-        let (mut imports, name) = (Imports::default(), JobName::parse(&[b'a'; 40]).unwrap());
+        let mut imports = Imports::default();
+        let name = JobName::parse(&[b'a'; 40]).unwrap();
         let job = ImportJob::begin(below, name, slots(&[7]), None);
         imports.add(below, job);
         assert_eq!(below.dataset().imports(), [(name.to_string(), vec![(7, 7)])]);
@@ -353,7 +366,8 @@ mod tests {
     #[test]
     fn kept_slots_stay_until_the_order_to_drop_them() {
         let mut ground = Ground::new("cluster-enabled yes");
-        let (below, past) = (&mut ground.below(), &mut Archive::default());
+        let below = &mut ground.below();
+        let past = &mut Archive::default();
         let mut imports = Imports::default();
         imports.keep_hidden(below, &slots(&[7]));
         imports.drop_all(below, past);

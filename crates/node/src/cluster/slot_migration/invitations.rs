@@ -5,17 +5,17 @@
 //!         ◀──────────── ESTABLISH NAME … ────────────            the invitation ends, and an import begins
 //! ```
 //!
-//! The target repeats its request meanwhile. The source begins only one export for a name, and replies with its error after a
-//! failure. So the target also learns why a source cannot connect to it.
+//! The target repeats its request meanwhile. The source begins only one export for a name, and replies with
+//! its error after a failure. So the target also learns why a source cannot connect to it.
 
 use super::JOBS_MAX;
 use super::export_job::connect;
 use super::facts::JobFacts;
 use crate::base::Below;
-use crate::change_log::encoded;
-use crate::clients::login;
+use shoal_change_log::encoded;
 use shoal_cluster::slot_migration::{ASK_INTERVAL_MS, JobName, Outcome};
 use shoal_cluster::{NodeId, SlotRanges};
+use shoal_coordinator::login;
 use shoal_protocol::value::Decoder;
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Monotonic;
@@ -49,8 +49,11 @@ impl Invitations {
         debug_assert!(self.open.len() < JOBS_MAX);
         let mut facts = JobFacts::new(below.now, name, slots, true);
         let myself = below.view().and_then(|view| view.my_facts()).map(|node| node.id);
-        (facts.source, facts.target, facts.state) = (Some(source), myself, "connecting");
-        let (ticket, now) = (below.new_ticket(), below.now.monotonic);
+        facts.source = Some(source);
+        facts.target = myself;
+        facts.state = "connecting";
+        let ticket = below.new_ticket();
+        let now = below.now.monotonic;
         let until = now.plus_ms(below.repl_timeout_ms());
         self.open.push(Invitation {
             facts,

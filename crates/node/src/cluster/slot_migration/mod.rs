@@ -6,19 +6,20 @@
 //!  target   runs the commands of the link as those of a primary, and hides the keys until it owns the slots
 //! ```
 //!
-//! [`Migrations`] passes each event to the jobs of its parts: [`Exports`], [`Imports`], and the [`Invitations`] with which a target
-//! asks for an export. The imports also delete the keys of lost slots and of failed imports, piece by piece.
+//! [`Migrations`] passes each event to the jobs of its parts: [`Exports`], [`Imports`], and the
+//! [`Invitations`] with which a target asks for an export. The imports also delete the keys of lost slots and
+//! of failed imports, piece by piece.
 //!
-//! Two commands in the stream tell replicas about an import. They are also in the append-only file. CLUSTER SYNCSLOTS
-//! ESTABLISH begins the import, and CLUSTER SYNCSLOTS FINISH ends it. A snapshot lists the running imports. So a node that
-//! is promoted or restarted during an import knows which keys it must delete.
+//! Two commands in the stream tell replicas about an import. They are also in the append-only file. CLUSTER
+//! SYNCSLOTS ESTABLISH begins the import, and CLUSTER SYNCSLOTS FINISH ends it. A snapshot lists the running
+//! imports. So a node that is promoted or restarted during an import knows which keys it must delete.
 //!
-//! | node | recovery |
-//! |---|---|
-//! | promoted replica of the target | It deletes the keys of slots that it does not own. |
-//! | restarted target | It deletes these keys before it serves clients. |
-//! | restarted source | It forgets the migration; nodes.conf has its slots. It deletes the loaded keys of `givenSlots`. |
-//! | elected replica | `givenSlots` names the slots of others. After a crash, the next start deletes their remaining keys. |
+//! - A promoted replica of the target deletes the keys of slots that it does not own.
+//! - A restarted target deletes these keys before it serves clients.
+//! - A restarted source forgets the migration, and nodes.conf has its slots. It deletes the loaded keys of
+//!   `givenSlots`.
+//! - For an elected replica, `givenSlots` names the slots of others. After a crash, the next start deletes
+//!   their remaining keys.
 
 mod export_job;
 mod exports;
@@ -65,8 +66,8 @@ pub(crate) struct Migrations {
 }
 
 impl Migrations {
-    /// All migrations. The order is running exports, running imports, and finished migrations. The newest ones come first in
-    /// each group.
+    /// All migrations. The order is running exports, running imports, and finished migrations.
+    /// The newest ones come first in each group.
     fn facts(&mut self, keys: &Keyspace) -> impl Iterator<Item = &JobFacts> {
         self.imports.count_keys(keys);
         let exports = self.exports.jobs().iter().rev().map(ExportJob::facts);
@@ -88,7 +89,7 @@ impl Migrations {
     }
 
     /// The newest migration with this name and direction.
-    pub fn find(&mut self, keys: &Keyspace, (name, is_import): JobKey) -> Option<&JobFacts> {
+    pub fn find(&mut self, keys: &Keyspace, name: JobName, is_import: bool) -> Option<&JobFacts> {
         self.facts(keys).find(|facts| facts.name == name && facts.is_import == is_import)
     }
 
@@ -129,7 +130,8 @@ impl Migrations {
         self.exports.next_deadline().into_iter().chain(self.imports.next_deadline()).min()
     }
 
-    /// Takes the changes of exported slots from the change log, and the imports of a snapshot that was loaded.
+    /// Takes the changes of exported slots from the change log, and the imports of a snapshot that was
+    /// loaded.
     #[inline]
     pub fn read_changes(&mut self, below: &mut Below<'_>) {
         if !below.changes().exported.is_empty() {
@@ -189,7 +191,9 @@ impl Migrations {
     /// Accepts the connection that [`Action::ConnectTarget`] asked for.
     pub fn target_connected(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Handle {
         let mut session = below.base.core_mut().new_session(below.now, identity);
-        (session.kind, session.is_authenticated, session.no_evict) = (ClientKind::Export, true, true);
+        session.kind = ClientKind::Export;
+        session.is_authenticated = true;
+        session.no_evict = true;
         let handle = below.core_mut().clients.insert(session);
         let is_meant = |job: &ExportJob| job.has_ticket(ticket);
         if !self.exports.each(below, &mut self.past, is_meant, |job, below| job.connected(below, handle))
@@ -200,7 +204,8 @@ impl Migrations {
         handle
     }
 
-    /// Handles a failed connection that [`Action::ConnectTarget`] asked for. `reason` is the error text of the system.
+    /// Handles a failed connection that [`Action::ConnectTarget`] asked for.
+    /// `reason` is the error text of the system.
     pub fn target_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         let input = ExportInput::Unreachable(reason.to_owned());
         self.exports.input(below, &mut self.past, |job| job.has_ticket(ticket), &input);
@@ -223,17 +228,21 @@ impl Migrations {
         exports.hurry();
     }
 
-    /// Begins an import that its source has announced on this connection. The caller has checked the arguments.
+    /// Begins an import that its source has announced on this connection.
+    /// The caller has checked the arguments.
     pub fn begin_import(
         &mut self,
         below: &mut Below<'_>,
-        (handle, session): (Handle, &mut Session),
-        (name, source): (JobName, NodeId),
+        handle: Handle,
+        session: &mut Session,
+        name: JobName,
+        source: NodeId,
         slots: SlotRanges,
     ) {
         // Existing keys in these slots are left over from earlier.
         self.imports.drop_at_once(below, &mut self.past, &slots);
-        (session.kind, session.no_evict) = (ClientKind::Import, true);
+        session.kind = ClientKind::Import;
+        session.no_evict = true;
         let mut job = ImportJob::begin(below, name, slots, Some((source, handle)));
         if let Some(invited) = self.invitations.accept(below, name) {
             job.facts_mut().created_ms = invited.created_ms;
@@ -275,7 +284,8 @@ impl Migrations {
     pub fn import_message(
         &mut self,
         below: &mut Below<'_>,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         word: &[u8],
         bounds: Option<EpochBounds>,
     ) -> bool {
@@ -292,10 +302,12 @@ impl Migrations {
     pub fn abort_import(
         &mut self,
         below: &mut Below<'_>,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         reason: &str,
     ) {
-        let (own, input) = (&mut Some((handle, session)), ImportInput::Abort(reason.to_owned()));
+        let own = &mut Some((handle, session));
+        let input = ImportInput::Abort(reason.to_owned());
         self.imports.each(
             below,
             &mut self.past,
@@ -309,7 +321,8 @@ impl Migrations {
         self.imports.drop_some(below, &mut self.past);
     }
 
-    /// The next command that a job has for the cluster state machine. Its result goes to [`Migrations::command_ended`].
+    /// The next command that a job has for the cluster state machine.
+    /// Its result goes to [`Migrations::command_ended`].
     #[inline]
     pub(super) fn take_command(
         &mut self,
@@ -322,10 +335,11 @@ impl Migrations {
     pub(super) fn command_ended(
         &mut self,
         below: &mut Below<'_>,
-        (name, is_import): JobKey,
+        job: JobKey,
         result: CommandResult,
         safe: &SafeSlots,
     ) {
+        let (name, is_import) = job;
         let Self { exports, imports, past, .. } = self;
         if is_import {
             let is_meant = |job: &ImportJob| job.facts().name == name;
@@ -351,8 +365,8 @@ impl Migrations {
         self.imports.see_view(below, &mut self.past, view);
     }
 
-    /// Handles imports that were running when the loaded data was saved. A primary deletes their keys immediately. A replica
-    /// waits for its primary.
+    /// Handles imports that were running when the loaded data was saved.
+    /// A primary deletes their keys immediately. A replica waits for its primary.
     pub(super) fn after_loading(&mut self, below: &mut Below<'_>) {
         if let Some(view) = below.view().cloned() {
             self.see_view(below, &view);
@@ -370,13 +384,14 @@ impl Migrations {
         self.imports.end_spared(below, &mut self.past, slots);
     }
 
-    /// Deletes old keys of slots that have returned or are being imported manually. They must be deleted now, because the slots
-    /// are used again.
+    /// Deletes old keys of slots that have returned or are being imported manually.
+    /// They must be deleted now, because the slots are used again.
     pub(super) fn finish_drops_of_own_slots(&mut self, below: &mut Below<'_>, view: &ClusterView) {
         self.imports.finish_drops_of_own_slots(below, &mut self.past, view);
     }
 
-    /// Records the imports that a snapshot describes. If `joins` is false, they replace the recorded imports of the old dataset.
+    /// Records the imports that a snapshot describes.
+    /// If `joins` is false, they replace the recorded imports of the old dataset.
     #[inline(never)]
     fn follow_imports(&mut self, below: &mut Below<'_>, marks: Vec<ImportMark>, joins: bool) {
         if !joins {

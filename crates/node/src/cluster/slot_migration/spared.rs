@@ -1,7 +1,7 @@
 //! The keys of foreign slots that a promoted primary must not delete yet.
 //!
-//! Its predecessor may have claimed these slots, or may still do so. The source then deletes its keys, and this node inherits the
-//! slots as soon as it learns about that claim.
+//! Its predecessor may have claimed these slots, or may still do so.
+//! The source then deletes its keys, and this node inherits the slots as soon as it learns about that claim.
 
 use crate::base::Below;
 use shoal_cluster::slot_migration::PAUSE_MAX_MS;
@@ -34,10 +34,10 @@ impl Spared {
 
     /// Ends the wait of the slots whose owner is certain. Returns them.
     pub fn take_decided(&mut self, below: &mut Below<'_>) -> SlotRanges {
-        let Some(view) = below.view().filter(|_| !self.slots.is_empty() && !below.is_replica()).cloned()
-        else {
+        if self.slots.is_empty() || below.is_replica() {
             return SlotRanges::default();
-        };
+        }
+        let Some(view) = below.view().cloned() else { return SlotRanges::default() };
         if view.rivals().any(|node| node.flags.has(NodeFlags::FAILED) && !node.slots.is_disjoint(&self.slots))
         {
             below.notify(NodeMessage::InheritSlots);

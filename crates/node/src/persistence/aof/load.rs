@@ -3,9 +3,9 @@
 use super::Aof;
 use super::torn_end::is_torn;
 use crate::base::{Base, Below};
-use crate::change_log::FailedEffect;
 use crate::persistence::FileRefusal;
 use crate::persistence::saves::Saves;
+use shoal_change_log::FailedEffect;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{CommandReader, Flaw, MalformedCommand, Manifest, ShortBlock};
 use shoal_formats::rdb::is_snapshot;
@@ -43,14 +43,16 @@ pub(crate) struct AofLoad {
     total_bytes: u64,
     loaded_bytes: u64,
     base_bytes: u64,
-    /// The position in the replication stream after the loaded commands. `None` if the files do not state it, or if their end was
-    /// lost.
+    /// The position in the replication stream after the loaded commands.
+    /// `None` if the files do not state it, or if their end was lost.
     place: Option<ReplicationPlace>,
     /// The last position that the files have stated. Its stream joins the lineage when another one follows.
     last_place: Option<ReplicationPlace>,
-    /// An offset that the stream has certainly reached with the loaded commands. `None` if the files state no position.
+    /// An offset that the stream has certainly reached with the loaded commands.
+    /// `None` if the files state no position.
     reached_offset: Option<u64>,
-    /// The size of the words of the running command or transaction. They have at least this size in the stream.
+    /// The size of the words of the running command or transaction.
+    /// They have at least this size in the stream.
     running_bytes: u64,
     /// A command has failed, and this is logged.
     has_failures: bool,
@@ -71,7 +73,9 @@ impl AofLoad {
     /// Prepares loading the files of a manifest. Returns `None` if they are empty.
     pub(super) fn new(below: &mut Below<'_>, manifest: &Manifest) -> Result<Option<Self>, String> {
         let mut session = Box::new(Session::new(0, Identity::default(), below.now));
-        (session.kind, session.is_authenticated, session.is_internal) = (ClientKind::Primary, true, true);
+        session.kind = ClientKind::Primary;
+        session.is_authenticated = true;
+        session.is_internal = true;
         let mut load = Self {
             files: manifest.files().map(|file| file.name.clone()).collect(),
             position: 0,
@@ -129,8 +133,8 @@ impl AofLoad {
         }
     }
 
-    /// Reads at most as many bytes as `buffer` holds. Returns true after the last file. Otherwise the caller runs the commands of
-    /// [`AofLoad::next_command`].
+    /// Reads at most as many bytes as `buffer` holds. Returns true after the last file.
+    /// Otherwise the caller runs the commands of [`AofLoad::next_command`].
     ///
     /// # Errors
     /// Returns the reason if the files cannot be loaded.
@@ -156,7 +160,8 @@ impl AofLoad {
         Ok(false)
     }
 
-    /// The next complete command. The caller runs it in [`AofLoad::session`], and calls [`AofLoad::command_ended`].
+    /// The next complete command. The caller runs it in [`AofLoad::session`], and calls
+    /// [`AofLoad::command_ended`].
     pub fn next_command(&mut self, below: &mut Below<'_>) -> Result<Option<OwnedRequest>, String> {
         while let Part::Commands(reader) = &mut self.part {
             match reader.next() {
@@ -181,8 +186,9 @@ impl AofLoad {
         Ok(None)
     }
 
-    /// Decides about a command that has run. One that is not understood is an error, because its data would be missing. Other
-    /// failures are ignored, so that the rest of an inconsistent file can be used. The first one is logged.
+    /// Decides about a command that has run. One that is not understood is an error, because its data would
+    /// be missing. Other failures are ignored, so that the rest of an inconsistent file can be used. The
+    /// first one is logged.
     pub fn command_ended(
         &mut self,
         below: &mut Below<'_>,
@@ -206,11 +212,13 @@ impl AofLoad {
         Ok(())
     }
 
-    /// Resets the change counter and records the file sizes after all files are loaded. Returns the position in the replication
-    /// stream.
+    /// Resets the change counter and records the file sizes after all files are loaded.
+    /// Returns the position in the replication stream.
     pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
         base.dataset_mut().count_saved(u64::MAX);
-        if let Some(block) = self.short_block.filter(|_| base.config().appendonly) {
+        if let Some(block) = self.short_block
+            && base.config().appendonly
+        {
             base.changes_mut().aof.append_again(&block.bytes);
         }
         base.changes_mut().aof.set_old_place(self.reached_offset.is_some());
@@ -219,14 +227,18 @@ impl AofLoad {
         {
             base.stream_mut().add_ancestor(ended);
         }
-        // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.
+        // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas
+        // with more data.
         if let (None, Some(offset)) = (self.place, self.reached_offset) {
             let stream = base.stream_mut();
             stream.adopt(stream.id(), offset, 0);
             stream.leave_history();
         }
-        self.base_keys.into_iter().for_each(|counts| saves.record_loaded(counts));
-        (aof.current_size, aof.base_size) = (self.total_bytes, self.base_bytes);
+        if let Some((keys, expired_keys)) = self.base_keys {
+            saves.record_loaded(keys, expired_keys);
+        }
+        aof.current_size = self.total_bytes;
+        aof.base_size = self.base_bytes;
         self.place
     }
 
@@ -236,8 +248,12 @@ impl AofLoad {
 
     /// Records the end of the commands that have run, unless a transaction is open.
     fn record_progress(&mut self, base: &mut Base) {
-        let (Part::Commands(reader), None) = (&self.part, &self.session.transaction) else { return };
-        (self.valid_bytes, self.place) = (reader.offset(), reader.place());
+        let Part::Commands(reader) = &self.part else { return };
+        if self.session.transaction.is_some() {
+            return;
+        }
+        self.valid_bytes = reader.offset();
+        self.place = reader.place();
         if let Some(place) = self.place
             && let Some(ended) = self.last_place.replace(place).filter(|last| last.id != place.id)
         {
@@ -248,8 +264,8 @@ impl AofLoad {
         self.reached_offset = self.place.map(|place| place.offset).or(estimate);
     }
 
-    /// Returns true if the last file has further commands, in a block without its end. A member has not acknowledged
-    /// such a block, or gets it from the others.
+    /// Returns true if the last file has further commands, in a block without its end.
+    /// A member has not acknowledged such a block, or gets it from the others.
     fn enter_short_block(&mut self, base: &Base) -> bool {
         let Part::Commands(reader) = &mut self.part else { return false };
         if self.files.len() > 1 || self.short_block.is_some() || base.is_durable() {
@@ -307,8 +323,8 @@ impl AofLoad {
                     self.valid_bytes = loader.offset();
                     rest = loader.take_rest();
                     let loaded = loader.loaded();
-                    (self.base_keys, self.place) =
-                        (Some((loaded.keys, loaded.expired)), loaded.replication());
+                    self.base_keys = Some((loaded.keys, loaded.expired));
+                    self.place = loaded.replication();
                     self.last_place = self.place;
                     below.keep_beside_keys(loaded, false);
                     below.stream_mut().take_lineage(loaded);
@@ -341,7 +357,9 @@ impl AofLoad {
         if !is_whole {
             self.cut_torn_file(below, name)?;
         }
-        if let Some(block) = self.short_block.as_mut().filter(|_| below.config().appendonly) {
+        if let Some(block) = self.short_block.as_mut()
+            && below.config().appendonly
+        {
             below.warn(&format!(
                 "The AOF file {name} lacks the end of the write at offset {}.",
                 block.head_offset
@@ -357,9 +375,8 @@ impl AofLoad {
     }
 
     fn check_previous_size(&self) -> Result<(), String> {
-        let (Part::Commands(reader), Some((name, size))) = (&self.part, &self.previous) else {
-            return Ok(());
-        };
+        let Part::Commands(reader) = &self.part else { return Ok(()) };
+        let Some((name, size)) = &self.previous else { return Ok(()) };
         match reader.previous_size().filter(|expected| expected > size) {
             Some(expected) => Err(format!(
                 "The append only file {name} ends at offset {size}, but had {expected} bytes. {UNCHECKED_ADVICE}"
@@ -368,8 +385,8 @@ impl AofLoad {
         }
     }
 
-    /// Truncates the last file if it ends in the middle of a command. A killed server leaves such an end. `aof-load-truncated`
-    /// must allow the truncation.
+    /// Truncates the last file if it ends in the middle of a command. A killed server leaves such an end.
+    /// `aof-load-truncated` must allow the truncation.
     fn cut_torn_file(&mut self, below: &mut Below<'_>, name: &str) -> Result<(), String> {
         if self.session.transaction.is_some() {
             let text = format!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
@@ -393,7 +410,9 @@ impl AofLoad {
     fn truncate(&mut self, below: &mut Below<'_>, name: &str, directive: &str) -> Result<(), String> {
         // A member compares its position with the one that it has acknowledged.
         let is_exact = matches!(&self.part, Part::Commands(reader) if reader.is_between_blocks());
-        self.place = self.place.filter(|_| is_exact && below.is_durable());
+        if !is_exact || !below.is_durable() {
+            self.place = None;
+        }
         let offset = self.valid_bytes;
         below.warn(&format!("!!! Truncating the AOF {name} at offset {offset} !!!"));
         below
@@ -406,8 +425,8 @@ impl AofLoad {
         Ok(())
     }
 
-    /// Handles bytes that are not a command, or have a wrong checksum. The traces of a power cut are truncated
-    /// like an incomplete command.
+    /// Handles bytes that are not a command, or have a wrong checksum.
+    /// The traces of a power cut are truncated like an incomplete command.
     fn cut_damaged_end(
         &mut self,
         below: &mut Below<'_>,
@@ -446,13 +465,16 @@ impl AofLoad {
 
     fn continue_at_cut(&mut self) {
         self.position = self.valid_bytes;
-        (self.session.transaction, self.running_bytes, self.fed_bytes) = (None, 0, self.piece.len());
+        self.session.transaction = None;
+        self.running_bytes = 0;
+        self.fed_bytes = self.piece.len();
         self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
     }
 }
 
-/// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last position that it
-/// has received, and the following line can end it. With `is_new_piece`, the first line may be the rest of such a line.
+/// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last
+/// position that it has received, and the following line can end it. With `is_new_piece`, the first line may
+/// be the rest of such a line.
 fn up_to_next_place(bytes: &[u8], is_new_piece: bool) -> &[u8] {
     let start = bytes.iter().position(|&byte| is_new_piece || byte == b'#').unwrap_or(bytes.len());
     let end = bytes[start..].iter().position(|&byte| byte == b'\n').map_or(bytes.len(), |at| start + at + 1);

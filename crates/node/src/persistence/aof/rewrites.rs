@@ -10,7 +10,8 @@ use shoal_state_machine::Monotonic;
 /// The number of consecutive failures after which the next attempt is delayed.
 const FAILURES_BEFORE_DELAY: u32 = 3;
 
-/// The longest delay, in minutes. While the files lack a base, each write is at risk, and the unit is the second.
+/// The longest delay, in minutes. While the files lack a base, each write is at risk, and the unit is the
+/// second.
 const DELAY_MAX_UNITS: u64 = 60;
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +35,8 @@ pub(super) struct Rewrites {
     failures: u32,
     /// The earliest time of the next automatic rewrite, after repeated failures.
     retry_at: Option<Monotonic>,
-    /// The delay ends with a promotion, because this replica has no base. Its files then become the ones that count.
+    /// The delay ends with a promotion, because this replica has no base.
+    /// Its files then become the ones that count.
     awaits_promotion: bool,
     /// The current delay is already logged.
     is_limit_logged: bool,
@@ -52,14 +54,16 @@ impl Rewrites {
 
     /// Lets the next rewrite start without the delay for earlier failures.
     pub fn forget_failures(&mut self) {
-        (self.failures, self.retry_at) = (0, None);
+        self.failures = 0;
+        self.retry_at = None;
     }
 
     /// Starts a child that writes the current dataset as a base.
     pub fn begin(
         &mut self,
         below: &mut Below<'_>,
-        (context, form): (SnapshotContext, BaseForm),
+        context: SnapshotContext,
+        form: BaseForm,
     ) -> Result<(), String> {
         self.count += 1;
         let start = below.begin_snapshot(SnapshotTarget::AofBase, &context)?;

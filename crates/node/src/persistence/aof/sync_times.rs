@@ -2,7 +2,8 @@
 
 use shoal_state_machine::Monotonic;
 
-/// A measurement has at least this number of syncs, and lasts at least this long. So a short stall does not count.
+/// A measurement has at least this number of syncs, and lasts at least this long.
+/// So a short stall does not count.
 const SYNCS_MIN: u32 = 3;
 const WINDOW_MS: u64 = 3000;
 /// A result is dropped after this time without a sync.
@@ -21,7 +22,8 @@ pub(super) struct SyncTimes {
 impl SyncTimes {
     /// The time that each of the recent syncs has needed at least.
     pub fn shortest_ms(&self, now: Monotonic) -> Option<u64> {
-        self.shortest_ms.filter(|_| now.ms_since(self.synced_at) < VALID_MS)
+        let shortest_ms = self.shortest_ms?;
+        (now.ms_since(self.synced_at) < VALID_MS).then_some(shortest_ms)
     }
 
     /// Records a wait for the disk, after which this number of bytes is synced.
@@ -30,13 +32,16 @@ impl SyncTimes {
             return;
         }
         let sync_ms = ended_at.ms_since(began_at);
-        (self.shortest_ms, self.synced_at) = (self.shortest_ms(began_at).min(Some(sync_ms)), ended_at);
+        self.shortest_ms = self.shortest_ms(began_at).min(Some(sync_ms));
+        self.synced_at = ended_at;
         // A slow disk is noticed one measurement after its last quick sync.
         self.running.take_if(|(.., shortest_ms)| *shortest_ms < sync_ms / 2);
         let (since, count, shortest_ms) = self.running.get_or_insert((began_at, 0, sync_ms));
-        (*count, *shortest_ms) = (count.saturating_add(1), sync_ms.min(*shortest_ms));
+        *count = count.saturating_add(1);
+        *shortest_ms = sync_ms.min(*shortest_ms);
         if *count >= SYNCS_MIN && ended_at.ms_since(*since) >= WINDOW_MS {
-            (self.shortest_ms, self.running) = (Some(*shortest_ms), None);
+            self.shortest_ms = Some(*shortest_ms);
+            self.running = None;
         }
     }
 }
@@ -47,7 +52,8 @@ mod tests {
 
     #[test]
     fn only_lasting_slowness_counts() {
-        let (mut times, mut now) = (SyncTimes::default(), Monotonic(0));
+        let mut times = SyncTimes::default();
+        let mut now = Monotonic(0);
         let results = [1, 5000, 1, 900, 900, 900, 900, 900, 2].map(|sync_ms| {
             let began_at = now;
             now = now.plus_ms(sync_ms);

@@ -598,7 +598,7 @@ fn functions_and_old_scripts_are_loaded() {
         &["SCRIPT", "FLUSH"],
     ]
     .iter()
-    .flat_map(|words| crate::change_log::encoded(words))
+    .flat_map(|words| shoal_change_log::encoded(words))
     .collect();
     fixture.host.aof.files.get_mut(FIRST).unwrap().extend_from_slice(&old);
     let mut next = restarted(&fixture, &[]);
@@ -625,7 +625,8 @@ fn a_reset_replica_stays_empty_after_a_restart() {
 
 #[test]
 fn the_change_log_reaches_the_file_at_the_next_flush() {
-    let (mut ground, mut aof) = (Ground::new("appendonly yes"), super::Aof::default());
+    let mut ground = Ground::new("appendonly yes");
+    let mut aof = super::Aof::default();
     aof.open(&mut ground.below()).unwrap();
     ground.base.changes_mut().add_own(0, ["DEL", "gone"]);
     let position = ground.base.changes().positions().1;

@@ -4,19 +4,19 @@ use super::info::DAMAGED_MAJORITY;
 use super::peers::{Peers, address_of};
 use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
-use crate::change_log::StreamLog;
 use crate::replication::replica::{Permit, ReplicaLink};
+use shoal_change_log::StreamLog;
 use shoal_config::{Durability, ProtectData};
 use shoal_replication::quorum::{
     Candidate, Leader, MemberId, Members, Others, Position, Report, Verdict, Victory,
 };
 use shoal_state_machine::Monotonic;
 
-/// The time that an empty server waits for a Sentinel or a member before it takes itself for new. Sentinels try to
-/// connect once a second.
+/// The time that an empty server waits for a Sentinel or a member before it takes itself for new.
+/// Sentinels try to connect once a second.
 const DISCOVERY_MS: u64 = 1500;
-/// The time that a victory with restarted voters waits for the other members. A voter cannot know that its whole
-/// directory is an old copy.
+/// The time that a victory with restarted voters waits for the other members.
+/// A voter cannot know that its whole directory is an old copy.
 const LATE_VOTERS_MS: u64 = 2000;
 /// The time after which an election does without a voter that does not deliver its data, if it can.
 const FETCH_START_MS: u64 = 3000;
@@ -26,7 +26,7 @@ const FETCH_START_MS: u64 = 3000;
 pub(super) enum Founding {
     /// Its data come from a time without a promise.
     AtOnce,
-    /// It has just started. It may be new, or may have lost its files.
+    /// The node has just started. It may be new, or may have lost its files.
     IfNew,
     /// Only if all nodes of its shard in the cluster have reported.
     #[default]
@@ -80,7 +80,8 @@ impl Campaign {
             && own.voter.members().is_none_or(|members| members.all().any(|member| is_absent(member.id)))
     }
 
-    /// Takes the best data of the voters, even if they lack writes. At this time, the node continues without votes.
+    /// Takes the best data of the voters, even if they lack writes.
+    /// At this time, the node continues without votes.
     pub fn force(&mut self, at: Monotonic) {
         self.patient_until = at.plus_ms(PATIENCE_MS);
         self.is_forced = true;
@@ -118,7 +119,8 @@ impl Campaign {
         let verdict =
             own.with_disk(below, |voter, disk| self.candidate.count(voter, &name, facts, others, disk));
         let fetch = if let Verdict::Fetch(id, position) = verdict { Some((id, position)) } else { None };
-        // Keys that come from a member do not show that the shard is new, even if that member then disconnects.
+        // Keys that come from a member do not show that the shard is new, even if that member then
+        // disconnects.
         if fetch.is_some() && self.founding == Founding::IfNew {
             self.founding = Founding::Never;
         }
@@ -239,7 +241,8 @@ fn begin_fetch(
 ) -> Option<()> {
     let report = others.report(id)?;
     let (host, port) = address_of(below, &report.name)?;
-    let (epoch, offset) = (position.epoch.number, position.offset);
+    let epoch = position.epoch.number;
+    let offset = position.offset;
     below.notice(&format!(
         "The member {} has newer data (epoch {epoch}, offset {offset}). Copying them first.",
         report.name
@@ -269,7 +272,8 @@ fn begin_epoch(
     }
     let facts = facts_of(below, wiring.aof);
     let leader = own.with_disk(below, |voter, disk| Leader::begin(&victory, voter, facts, disk))?;
-    let (epoch, offset) = (victory.members.epoch.number, below.stream().offset());
+    let epoch = victory.members.epoch.number;
+    let offset = below.stream().offset();
     below.notice(&format!("The members have elected this node for epoch {epoch}, at offset {offset}."));
     if !victory.is_certain {
         below.warn("Most members are forgotten, or have restarted without proof of their data. The shard continues with the newest \

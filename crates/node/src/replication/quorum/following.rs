@@ -10,10 +10,11 @@ use crate::replication::replica::{Permit, ReplicaLink};
 use shoal_replication::quorum::{Facts, Lead, Notice, Report};
 use shoal_state_machine::Monotonic;
 
-/// A member waits this long for a replica to become the primary. Then it follows that replica, and leaves the shard.
+/// A member waits this long for a replica to become the primary.
+/// Then it follows that replica, and leaves the shard.
 const PROMOTION_MS: u64 = 10_000;
-/// A stream that is behind and silent during this number of heartbeats is connected again. TCP retries rarely after a
-/// long partition. Time would mislead, because this node may have been busy.
+/// A stream that is behind and silent during this number of heartbeats is connected again.
+/// TCP retries rarely after a long partition. Time would mislead, because this node may have been busy.
 const STALLED_BEATS: u32 = 10;
 /// The same number for a gap that exceeds the backlog. A new connection then needs a full synchronisation.
 const STALLED_FAR_BEATS: u32 = 100;
@@ -61,7 +62,8 @@ impl Following {
         self.ack.is_some()
     }
 
-    /// Handles the last notice and the progress of the stream. With `hands_over`, the server must become the primary.
+    /// Handles the last notice and the progress of the stream.
+    /// With `hands_over`, the server must become the primary.
     pub fn advance(
         &mut self,
         below: &mut Below<'_>,
@@ -70,7 +72,8 @@ impl Following {
         aof: &Aof,
         hands_over: bool,
     ) {
-        self.link.keep_open(below, replica_link.address());
+        let (host, port) = replica_link.address();
+        self.link.keep_open(below, host, port);
         let facts = facts_of(below, aof);
         let is_leaving = !below.is_durable();
         if facts.offset.is_none() && replica_link.is_synchronising()
@@ -80,13 +83,17 @@ impl Following {
         }
         let permit = if is_leaving { Permit::Any } else { self.obey(below, own, replica_link) };
         replica_link.set_permit(below, aof, permit);
-        let heard =
-            self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at))).filter(|_| !is_leaving);
+        let heard = if is_leaving {
+            None
+        } else {
+            self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at)))
+        };
         let followed = heard.filter(|(lead, _)| replica_link.is_up() && below.stream().id() == lead.stream);
         let ack = followed.and_then(|(lead, _)| acknowledge(below, own, lead, facts));
         if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
             let granted = heard.and_then(|(lead, at)| own.voter.grant(lead, at));
-            let (name, process) = (announced_name(below), own.process);
+            let name = announced_name(below);
+            let process = own.process;
             let report = Report {
                 name,
                 process,
@@ -100,7 +107,9 @@ impl Following {
                 ..own.voter.report(facts)
             };
             self.link.send_report(below, &report);
-        } else if let Some(offset) = ack.filter(|_| ack != self.ack) {
+        } else if let Some(offset) = ack
+            && ack != self.ack
+        {
             self.link.send_ack(below, offset);
         }
         self.ack = ack;
@@ -112,16 +121,20 @@ impl Following {
         self.reads.advance(below, news);
     }
 
-    /// What the primary says about the data. `None` while this replica does not receive its stream.
+    /// The primary's statement about the safety of the data.
+    /// `None` while this replica does not receive its stream.
     fn news_of_safety(&self, base: &Base, own: &Own, replica_link: &ReplicaLink) -> Option<Safe> {
         if !base.is_durable() {
             return Some(Safe::All);
         }
-        match self.notice().filter(|_| replica_link.is_up())? {
+        if !replica_link.is_up() {
+            return None;
+        }
+        match self.notice()? {
             Notice::Leading(lead) if base.stream().id() == lead.stream => {
                 let has_acknowledged = self.ack == Some(base.stream().offset());
                 let confirms_itself = has_acknowledged && own.voter.is_majority_with_leader();
-                Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
+                Some(if confirms_itself { Safe::All } else { lead.confirmed.map_or(Safe::All, Safe::Until) })
             }
             Notice::Async | Notice::Replica => Some(Safe::All),
             Notice::Leading(_) | Notice::Candidate(_) | Notice::Twin => None,
@@ -130,7 +143,8 @@ impl Following {
 
     /// Votes, and returns the server whose stream this node may ask for.
     fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, replica_link: &mut ReplicaLink) -> Permit {
-        let (now, notice) = (below.now.monotonic, self.link.heard().map(|(notice, _)| notice));
+        let now = below.now.monotonic;
+        let notice = self.link.heard().map(|(notice, _)| notice);
         self.replica_since = (notice == Some(&Notice::Replica)).then(|| self.replica_since.unwrap_or(now));
         let is_silent = notice.and_then(Notice::lead).is_some()
             && replica_link.connection.is_silent_for(now, BEAT_MS / 2);
@@ -182,7 +196,8 @@ impl Following {
     }
 }
 
-/// Accepts the state of the leader whose stream arrives, as soon as possible. Returns the acknowledged offset.
+/// Accepts the state of the leader whose stream arrives, as soon as possible.
+/// Returns the acknowledged offset.
 fn acknowledge(below: &mut Below<'_>, own: &mut Own, lead: &Lead, facts: Facts) -> Option<u64> {
     if own.voter.members().is_some_and(|members| members.shard != lead.members.shard) {
         own.leave(below, "it follows the primary of another shard");

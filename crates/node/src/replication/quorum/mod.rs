@@ -7,8 +7,8 @@
 //!                                 ▲────── outvoted ──────┘
 //! ```
 //!
-//! The cluster, the Sentinels or an operator give a node its role. For them a candidate is a primary already, but it serves no
-//! data. With `durability async` the role is `Off`.
+//! The cluster, the Sentinels or an operator give a node its role. For them a candidate is a primary already,
+//! but it serves no data. With `durability async` the role is `Off`.
 
 mod campaign;
 mod file;
@@ -42,8 +42,8 @@ use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Vo
 use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 
-/// The time for which commands wait for an election or a majority before they are refused. A forced promotion and a primary
-/// without a saved state wait as long for the other members.
+/// The time for which commands wait for an election or a majority before they are refused.
+/// A forced promotion and a primary without a saved state wait as long for the other members.
 const PATIENCE_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
@@ -76,7 +76,8 @@ pub(crate) struct Quorum {
     own: Option<Own>,
     peers: Peers,
     process: u64,
-    /// The time at which this primary gives up the other members, because an operator has forced its promotion.
+    /// The time at which this primary gives up the other members, because an operator has forced its
+    /// promotion.
     force_at: Option<Monotonic>,
     /// This node was a primary with a promise, before it was told to follow its present one.
     was_replaced: bool,
@@ -120,7 +121,8 @@ impl Quorum {
         }
     }
 
-    /// Whether this replica has writes that no majority is known to have, and cannot wait for their confirmation.
+    /// Whether this replica has writes that no majority is known to have, and cannot wait for their
+    /// confirmation.
     pub fn is_in_doubt(&self) -> bool {
         matches!(&self.role, Role::Follower(following) if following.reads.is_in_doubt())
     }
@@ -139,7 +141,8 @@ impl Quorum {
         self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
     }
 
-    /// Whether this primary and the members that answer it are a majority, if the forgotten members do not count.
+    /// Whether this primary and the members that answer it are a majority, if the forgotten members do not
+    /// count.
     pub fn hears_most_remaining_members(&self, base: &Base) -> bool {
         let Some((own, members)) = self.own.as_ref().zip(self.members()) else { return false };
         let forgotten = own.forgotten_nodes(base, &self.peers);
@@ -169,7 +172,7 @@ impl Quorum {
     }
 
     pub fn standing(&self, config: &Config) -> Standing {
-        // One of two members confirms no write alone, also while a third one joins.
+        // One of two members confirms no write alone, even while a third one joins.
         let is_pair =
             self.members().is_some_and(|members| members.current.len() == 2 || members.previous.len() == 2);
         match (self.lacks_majority(), self.is_candidate() || !is_pair) {
@@ -189,7 +192,8 @@ impl Quorum {
         self.own.as_ref().is_some_and(|own| own.voter.owed().is_some())
     }
 
-    /// Whether this node cannot do its part: as a primary without its members, or in any role without its disk.
+    /// Whether this node cannot do its part: as a primary without its members, or in any role without its
+    /// disk.
     pub(super) fn is_unable(&self) -> bool {
         match self.role {
             Role::Off => false,
@@ -275,7 +279,9 @@ impl Quorum {
         let facts = facts_of(below, wiring.aof);
         let facts = Facts { synced: facts.synced.and(facts.offset), ..facts };
         let own = self.own.insert(Own::new(below, file, self.process));
-        if let Some(saved) = saved.filter(|_| below.is_durable()) {
+        if let Some(saved) = saved
+            && below.is_durable()
+        {
             own.restore(below, saved, facts)?;
         }
         if !own.file.write(below, own.voter.saved()) {
@@ -297,7 +303,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Makes this node a replica, or the replica of another server. Returns the permit for its first connection.
+    /// Makes this node a replica, or the replica of another server.
+    /// Returns the permit for its first connection.
     pub(super) fn follow(&mut self, below: &mut Below<'_>, primary: &mut Primary) -> Permit {
         if matches!(self.role, Role::Starting | Role::Stopped) {
             return Permit::Nothing;
@@ -354,7 +361,7 @@ impl Quorum {
         }
     }
 
-    /// Whether this node counts in its shard, also if only until a change of the members is complete.
+    /// Whether this node counts in its shard, even if only until a change of the members is complete.
     pub fn is_member(&self) -> bool {
         self.own
             .as_ref()
@@ -367,11 +374,8 @@ impl Quorum {
     /// This is not a primary, or it has no such member.
     pub fn forget(&mut self, base: &mut Base, name: &[u8]) -> Result<(), &'static str> {
         let is_primary = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
-        let own = self
-            .own
-            .as_mut()
-            .filter(|_| is_primary)
-            .ok_or("ERR Only a primary with 'durability' has members")?;
+        let own = if is_primary { self.own.as_mut() } else { None };
+        let own = own.ok_or("ERR Only a primary with 'durability' has members")?;
         let members = own.voter.members().into_iter().flat_map(Members::all);
         let id = members.clone().find(|member| member.name.as_bytes() == name).map(|member| member.id);
         let id = id.ok_or("ERR No member has this name. INFO replication lists them")?;
@@ -387,7 +391,9 @@ impl Quorum {
     /// Records that the process ends. With `is_saved`, its files have all data.
     pub fn stop(&mut self, below: &mut Below<'_>, is_saved: bool) {
         let Some(own) = &mut self.own else { return };
-        if let Some(offset) = below.stream().known_offset().filter(|_| is_saved) {
+        if let Some(offset) = below.stream().known_offset()
+            && is_saved
+        {
             own.with_disk(below, |voter, disk| voter.stop(offset, disk));
         }
         if below.is_durable() {
@@ -473,12 +479,19 @@ impl Quorum {
     }
 
     /// Records the report of another node. Returns true if that node hands its role over to this replica.
-    pub fn record_report(&mut self, base: &mut Base, caller: (Handle, &mut Session), report: Report) -> bool {
+    pub fn record_report(
+        &mut self,
+        base: &mut Base,
+        handle: Handle,
+        session: &mut Session,
+        report: Report,
+    ) -> bool {
         self.own.iter_mut().for_each(|own| own.forgotten.retain(|id| *id != report.id));
-        let voter = self.own.as_ref().map(|own| &own.voter).filter(|_| base.is_durable());
+        let voter = if base.is_durable() { self.own.as_ref().map(|own| &own.voter) } else { None };
         let is_replica = matches!(self.role, Role::Follower(_));
         let takes_over = is_replica && report.hands_over && voter.is_some();
-        self.peers.record(base, caller, report, voter.filter(|_| !is_replica).map(Voter::id));
+        let own_id = if is_replica { None } else { voter.map(Voter::id) };
+        self.peers.record(base, handle, session, report, own_id);
         takes_over
     }
 
@@ -486,7 +499,8 @@ impl Quorum {
         self.peers.record_ack(handle, offset);
     }
 
-    /// Accepts the connection that [`crate::Action::ConnectMember`] asked for. Returns `None` if it is not needed any more.
+    /// Accepts the connection that [`crate::Action::ConnectMember`] asked for.
+    /// Returns `None` if it is not needed any more.
     pub fn link_opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {
         self.uplink()?.opened(below, ticket, identity)
     }
@@ -525,7 +539,8 @@ impl Quorum {
         if let Role::Follower(following) = &mut self.role { Some(&mut following.link) } else { None }
     }
 
-    /// Whether all changes must be on the disk at the end of a turn. A member also serves a leader with `disk`.
+    /// Whether all changes must be on the disk at the end of a turn.
+    /// A member also serves a leader with `disk`.
     fn must_sync(&self, config: &Config) -> bool {
         let mut members =
             self.members().into_iter().chain(self.notice().and_then(Notice::lead).map(|lead| &lead.members));
@@ -573,7 +588,8 @@ impl Quorum {
                 wiring.aof.restart(below);
             }
         }
-        let slots = self.members().filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
+        let slots =
+            if below.is_cluster() { self.members().map(|members| members.open_slots.clone()) } else { None };
         let role = leader.map_or(Role::Off, |leader| {
             Role::Leader(Box::new(Leading::new(leader, below.now.monotonic, slots)))
         });
@@ -612,7 +628,10 @@ impl Quorum {
             self.force_at = None;
         }
         let is_due = self.force_at.is_some() && at <= below.now.monotonic && !self.is_fetching();
-        let Some(own) = self.own.as_mut().filter(|_| is_due) else { return };
+        if !is_due {
+            return;
+        }
+        let Some(own) = &mut self.own else { return };
         if own.voter.members().is_some() {
             below.warn(&format!(
                 "Forced promotion: this node continues at offset {} without a majority of the members {}. Confirmed writes \
@@ -660,7 +679,8 @@ impl Quorum {
         below: &mut Below<'_>,
         wiring: &mut Wiring<'_>,
     ) -> Option<(u64, shoal_replication::quorum::Epoch)> {
-        let (Role::Candidate(campaign), Some(own)) = (&mut self.role, &mut self.own) else { return None };
+        let Role::Candidate(campaign) = &mut self.role else { return None };
+        let own = self.own.as_mut()?;
         let wanted = campaign.candidate().wanted();
         let refuses = campaign.patient_until <= below.now.monotonic;
         below.set_gate(Some(Gate { stops: Hold::All, refuses }));
@@ -671,7 +691,8 @@ impl Quorum {
     }
 }
 
-/// Turns `durability` on in a member that starts without it. As a primary, it would replace the data of the other members.
+/// Turns `durability` on in a member that starts without it.
+/// As a primary, it would replace the data of the other members.
 fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool) {
     let level =
         if needs_disk && below.config().appendonly { Durability::Disk } else { Durability::Replicated };
@@ -693,7 +714,8 @@ fn facts_of(below: &Below<'_>, aof: &Aof) -> Facts {
 
 /// Brings all changes and the offset after them to the disk.
 fn sync_files(below: &mut Below<'_>, aof: &mut Aof) {
-    // Messages advance the offset without a command in the file, and a restart must find each acknowledged offset.
+    // Messages advance the offset without a command in the file, and a restart must find each acknowledged
+    // offset.
     if below.stream().has_backlog() {
         below.changes_mut().note_place();
     }

@@ -8,7 +8,8 @@ use shoal_state_machine::Monotonic;
 
 /// The interval between two notices. A leader's notice is its heartbeat.
 pub(super) const BEAT_MS: u64 = 100;
-/// A node is silent after this number of notices without a report. Time would mislead, because this node may have been busy.
+/// A node is silent after this number of notices without a report.
+/// Time would mislead, because this node may have been busy.
 const SILENT_BEATS: u32 = 5;
 /// The link of a node is closed after this number. A machine without power closes no connection itself.
 const ABSENT_BEATS: u32 = 50;
@@ -65,7 +66,8 @@ impl Peers {
     pub fn record(
         &mut self,
         base: &mut Base,
-        (handle, session): (Handle, &mut Session),
+        handle: Handle,
+        session: &mut Session,
         mut report: Report,
         own_id: Option<MemberId>,
     ) {
@@ -83,7 +85,8 @@ impl Peers {
         if running.is_some_and(|(other, _)| other.name != report.name) || own_id == Some(report.id) {
             return write(session, &Notice::Twin);
         }
-        // In a cluster, a copy also has the name of the member. The link of an ended process soon falls silent.
+        // In a cluster, a copy also has the name of the member.
+        // The link of an ended process soon falls silent.
         if running.is_some() && base.is_cluster() {
             return session.output.extend(b"-TRYAGAIN Another process of this member is still connected\r\n");
         }
@@ -92,7 +95,10 @@ impl Peers {
         }
         self.has_news = true;
         match self.index(handle) {
-            Some(index) => (self.reports[index], self.links[index].unanswered) = (report, 0),
+            Some(index) => {
+                self.reports[index] = report;
+                self.links[index].unanswered = 0;
+            }
             None => {
                 host_of(&session.identity.local_address).clone_into(&mut self.own_host);
                 self.reports.push(report);
@@ -106,7 +112,8 @@ impl Peers {
     pub fn record_ack(&mut self, handle: Handle, offset: u64) {
         if let Some(index) = self.index(handle) {
             let ack = &mut self.reports[index].ack;
-            (*ack, self.links[index].unanswered) = (ack.and(Some(offset)), 0);
+            *ack = ack.and(Some(offset));
+            self.links[index].unanswered = 0;
         }
     }
 
@@ -147,10 +154,12 @@ impl Peers {
     /// Makes the next call of [`Peers::notify`] send a notice, because this node has another role or epoch.
     pub fn restart(&mut self) {
         self.links.iter_mut().for_each(|link| link.target = None);
-        (self.has_news, self.has_newcomer) = (true, true);
+        self.has_news = true;
+        self.has_newcomer = true;
     }
 
-    /// Sends a notice to all nodes if one is due, or if it `has_changed`. `notice` receives the target of a link.
+    /// Sends a notice to all nodes if one is due, or if it `has_changed`.
+    /// `notice` receives the target of a link.
     pub fn notify(
         &mut self,
         base: &mut Base,
@@ -178,7 +187,8 @@ impl Peers {
         }
     }
 
-    /// Tells the replicas whose reads wait for it. A node that does not read gets the offset with a later notice.
+    /// Tells the replicas whose reads wait for it.
+    /// A node that does not read gets the offset with a later notice.
     pub fn announce_confirmed(&self, base: &mut Base, offset: u64) {
         let waiting = self.links.iter().zip(&self.reports).filter(|(_, report)| report.awaits_confirmations);
         for (link, _) in waiting {
@@ -195,7 +205,8 @@ impl Peers {
     }
 }
 
-/// The name that this node reports: its ID in a cluster, otherwise its port, behind the announced host if there is one.
+/// The name that this node reports: its ID in a cluster, otherwise its port, behind the announced host if
+/// there is one.
 pub(super) fn announced_name(base: &Base) -> String {
     let config = base.config();
     let port =

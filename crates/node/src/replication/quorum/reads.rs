@@ -1,13 +1,14 @@
 //! The reads at a replica. They show no write that a failover could take back.
 //!
-//! A replica that is a majority together with its leader has only confirmed data. Any other one holds its replies until the
-//! leader confirms their offset. If that cannot happen, the replica is *in doubt*, and refuses commands on data.
+//! A replica that is a majority together with its leader has only confirmed data. Any other one holds its
+//! replies until the leader confirms their offset. If that cannot happen, the replica is *in doubt*, and
+//! refuses commands on data.
 
 use super::held::{HELD_MAX_BYTES, HeldReplies, Need};
 use crate::base::Below;
 use shoal_state_machine::Monotonic;
 
-/// What a replica knows about the safety of its data.
+/// A replica's knowledge about the safety of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Safe {
     /// All data may be shown.
@@ -49,12 +50,14 @@ impl Reads {
         self.held.size_bytes()
     }
 
-    /// Runs at the end of each turn, before output is sent. `news` is `None` while no primary feeds this replica. Returns true
-    /// if replies were dropped.
+    /// Runs at the end of each turn, before output is sent.
+    /// `news` is `None` while no primary feeds this replica. Returns true if replies were dropped.
     pub fn advance(&mut self, below: &mut Below<'_>, news: Option<Safe>) -> bool {
-        let (now, offset) = (below.now.monotonic, below.stream().offset());
+        let now = below.now.monotonic;
+        let offset = below.stream().offset();
         if let Some(safe) = news.filter(|safe| *safe != self.safe) {
-            (self.safe, self.waiting_since) = (safe, None);
+            self.safe = safe;
+            self.waiting_since = None;
         }
         let safe = self.safe;
         self.held.release(below, |need| safe.covers(need.offset));

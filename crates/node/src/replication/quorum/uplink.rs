@@ -1,9 +1,9 @@
 //! The connection on which a replica reports to its primary, beside that of the stream.
 
 use crate::base::Below;
-use crate::change_log::encoded;
-use crate::clients::login;
 use crate::host::Action;
+use shoal_change_log::encoded;
+use shoal_coordinator::login;
 use shoal_replication::quorum::{MESSAGE_MAX_BYTES, Notice, Report};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};
 use shoal_state_machine::Monotonic;
@@ -23,7 +23,8 @@ enum State {
         ticket: u64,
     },
     Open(Handle),
-    /// The server does not know the protocol. The connection stays open to show that it is still the same one.
+    /// The server does not know the protocol. The connection stays open to show that it is still the same
+    /// one.
     Idle(Handle),
 }
 
@@ -43,7 +44,8 @@ pub(super) struct Uplink {
 
 impl Uplink {
     pub fn new() -> Self {
-        let (input, refusal) = (Vec::new(), String::new());
+        let input = Vec::new();
+        let refusal = String::new();
         Self { state: State::Closed, due_at: Monotonic(0), input, heard: None, is_report_due: false, refusal }
     }
 
@@ -61,15 +63,15 @@ impl Uplink {
     }
 
     /// Opens a connection if there is none, or if the server is silent.
-    pub fn keep_open(&mut self, below: &mut Below<'_>, (host, port): (&str, u16)) {
+    pub fn keep_open(&mut self, below: &mut Below<'_>, host: &str, port: u16) {
         if self.due_at().is_some_and(|at| at <= below.now.monotonic) {
             self.close(below);
             if host.is_empty() {
                 return;
             }
             let ticket = below.new_ticket();
-            (self.state, self.due_at) =
-                (State::Connecting { ticket }, below.now.monotonic.plus_ms(SILENT_MS));
+            self.state = State::Connecting { ticket };
+            self.due_at = below.now.monotonic.plus_ms(SILENT_MS);
             below.ask(Action::ConnectMember { ticket, host: host.to_owned(), port });
         }
     }
@@ -78,20 +80,25 @@ impl Uplink {
         if let State::Open(handle) | State::Idle(handle) = self.state {
             below.core_mut().close(handle, Close::Now);
         }
-        (self.state, self.due_at) = (State::Closed, below.now.monotonic.plus_ms(RETRY_MS));
-        (self.input, self.heard, self.is_report_due) = (Vec::new(), None, false);
+        self.state = State::Closed;
+        self.due_at = below.now.monotonic.plus_ms(RETRY_MS);
+        self.input = Vec::new();
+        self.heard = None;
+        self.is_report_due = false;
     }
 
     /// Returns `None` if this attempt was given up.
     pub fn opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {
         (self.state == State::Connecting { ticket }).then_some(())?;
         let mut session = below.base.core_mut().new_session(below.now, identity);
-        (session.kind, session.no_evict) = (ClientKind::Server, true);
+        session.kind = ClientKind::Server;
+        session.no_evict = true;
         let handle = below.core_mut().clients.insert(session);
         if let Some(bytes) = login(below.config()).map(|words| encoded(&words)) {
             below.write_to(handle, &mut None, &bytes);
         }
-        (self.state, self.is_report_due) = (State::Open(handle), true);
+        self.state = State::Open(handle);
+        self.is_report_due = true;
         Some(handle)
     }
 
@@ -138,14 +145,16 @@ impl Uplink {
     fn read_line(&mut self, below: &mut Below<'_>, handle: Handle, line: &str) {
         let now = below.now.monotonic;
         if let Some(notice) = line.strip_prefix('+').and_then(Notice::parse) {
-            (self.heard, self.is_report_due, self.due_at) =
-                (Some((notice, now)), true, now.plus_ms(SILENT_MS));
+            self.heard = Some((notice, now));
+            self.is_report_due = true;
+            self.due_at = now.plus_ms(SILENT_MS);
         } else if let Some(offset) = line.strip_prefix(CONFIRMED).and_then(|text| text.parse().ok()) {
             if let Some((Notice::Leading(lead), _)) = &mut self.heard {
                 lead.confirmed = Some(offset);
             }
         } else if line.starts_with(NOT_UNDERSTOOD) {
-            (self.heard, self.state) = (Some((Notice::Async, now)), State::Idle(handle));
+            self.heard = Some((Notice::Async, now));
+            self.state = State::Idle(handle);
         } else if line.starts_with("-TRYAGAIN") {
             self.close(below);
         } else if line != "+OK" {

@@ -1,7 +1,8 @@
-//! Saves the writes of a former primary or member that the new primary lacks, before a full synchronisation drops them.
+//! Saves the writes of a former primary or member that the new primary lacks, before a full synchronisation
+//! drops them.
 
 use crate::base::Below;
-use crate::change_log::encoded;
+use shoal_change_log::encoded;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::request::{Limits, RequestReader};
 use shoal_replication::Stream;
@@ -21,7 +22,8 @@ struct Script {
     is_in_transaction: bool,
 }
 
-/// `from` is the first offset that the new primary lacks. Returns whether the file has all writes from there on.
+/// `from` is the first offset that the new primary lacks.
+/// Returns whether the file has all writes from there on.
 pub(super) fn save(below: &mut Below<'_>, from: u64) -> bool {
     let stream = below.stream();
     let missing_bytes = stream.bytes().kept_from().saturating_sub(from);
@@ -59,7 +61,8 @@ pub(super) fn save(below: &mut Below<'_>, from: u64) -> bool {
 fn read(stream: &Stream, from: u64, last_database: usize) -> Script {
     let mut has_select = false;
     each_command(stream, |_, words| has_select |= words[0].eq_ignore_ascii_case(b"SELECT"));
-    let (mut script, mut database) = (Script::default(), (!has_select).then_some(last_database as i64));
+    let mut script = Script::default();
+    let mut database = (!has_select).then_some(last_database as i64);
     each_command(stream, |offset, words| match &words[0].to_ascii_uppercase()[..] {
         b"SELECT" => database = words.get(1).and_then(|word| parse_i64(word)),
         b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" | b"CLUSTER" => {}
@@ -72,8 +75,9 @@ fn read(stream: &Stream, from: u64, last_database: usize) -> Script {
 /// Visits the commands of the backlog with their offsets.
 fn each_command(stream: &Stream, mut visit: impl FnMut(u64, &[&[u8]])) {
     let limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
-    let (mut reader, mut offset, mut fed_until) =
-        (RequestReader::new(), stream.kept_from(), stream.kept_from());
+    let mut reader = RequestReader::new();
+    let mut offset = stream.kept_from();
+    let mut fed_until = stream.kept_from();
     for block in stream.slices(offset, usize::MAX) {
         reader.feed(&block);
         fed_until += block.len() as u64;
@@ -93,9 +97,12 @@ impl Script {
         let is_write = name != b"MULTI" && name != b"EXEC";
         // A transaction is saved whole. The backlog can begin inside one.
         let fits = self.is_in_transaction || self.bytes.len() < FILE_MAX_BYTES && name != b"EXEC";
-        let Some(number) = database.filter(|_| fits) else {
-            self.skipped += u64::from(is_write);
-            return;
+        let number = match database {
+            Some(number) if fits => number,
+            _ => {
+                self.skipped += u64::from(is_write);
+                return;
+            }
         };
         if self.selected.replace(number) != database {
             self.bytes.extend(encoded(&["SELECT", &number.to_string()]));
@@ -117,24 +124,24 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(shared: &[&str], own: &[&str], expected: &[&str], counts: (u64, u64)) {
+    fn check(shared: &[&str], own: &[&str], expected: &[&str], saved: u64, skipped: u64) {
         let script = read(&stream_of(&[shared, own].concat()), stream_of(shared).end(), 7);
         let expected: Vec<u8> =
             stream_of(expected).slices(1, 9).iter().flat_map(|slice| slice.to_vec()).collect();
         assert_eq!(String::from_utf8(script.bytes), String::from_utf8(expected));
-        assert_eq!((script.saved, script.skipped), counts);
+        assert_eq!((script.saved, script.skipped), (saved, skipped));
     }
 
     #[test]
     fn writes_keep_their_database_and_their_transaction() {
         let own = ["SET b 2", "PING", "SELECT 3", "MULTI", "INCR c", "PUBLISH x y", "EXEC"];
         let expected = ["SELECT 2", "SET b 2", "SELECT 3", "MULTI", "INCR c", "EXEC"];
-        check(&["SELECT 2", "SET a 1"], &own, &expected, (2, 0));
+        check(&["SELECT 2", "SET a 1"], &own, &expected, 2, 0);
     }
 
     #[test]
     fn a_backlog_without_its_beginning_gives_only_valid_commands() {
-        check(&[], &["INCR a", "EXEC", "DEL b"], &["SELECT 7", "INCR a", "DEL b"], (2, 0));
-        check(&[], &["INCR a", "SELECT 1", "DEL b"], &["SELECT 1", "DEL b"], (1, 1));
+        check(&[], &["INCR a", "EXEC", "DEL b"], &["SELECT 7", "INCR a", "DEL b"], 2, 0);
+        check(&[], &["INCR a", "SELECT 1", "DEL b"], &["SELECT 1", "DEL b"], 1, 1);
     }
 }

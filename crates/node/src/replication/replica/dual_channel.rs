@@ -1,13 +1,13 @@
 //! The replica side of a full synchronisation on two connections.
 //!
 //! ```text
-//!  main      parked ───────── snapshot's end known ─▶ handshake ─▶ stream, kept ──┐
-//!  snapshot  connecting ─▶ handshake ─┴─▶ snapshot ─▶ loaded ─────────────────────┴─▶ stream applied, link up
+//!  main      parked ───────── snapshot's end known ─▶ handshake ─▶ stream, kept ──┬─▶ stream applied,
+//!  snapshot  connecting ─▶ handshake ─┴─▶ snapshot ─▶ loaded ─────────────────────┘   link up
 //! ```
 //!
-//! The replica buffers the stream while the snapshot arrives. When the buffer is full, the replica stops reading the main
-//! connection. The rest of the stream then waits at the primary, as it does with a single connection. If a connection ends
-//! too early, the synchronisation fails and is retried from the beginning.
+//! The replica buffers the stream while the snapshot arrives. When the buffer is full, the replica stops
+//! reading the main connection. The rest of the stream then waits at the primary, as it does with a single
+//! connection. If a connection ends too early, the synchronisation fails and is retried from the beginning.
 
 use super::snapshot_receive::{Arrival, LoadKind, Loaded, SnapshotReceiver};
 use crate::base::{Base, Below};
@@ -146,9 +146,10 @@ impl DualChannel {
         matches!(self.channel, Channel::Connecting { ticket: awaited } if awaited == ticket)
     }
 
-    /// Whether a connection has been silent for too long. `main_io` is `None` while the node does not read the main connection.
+    /// Whether a connection has been silent for too long.
+    /// `main_io` is `None` while the node does not read the main connection.
     pub fn is_silent(&self, main_io: Option<Monotonic>, now: Monotonic, timeout_ms: u64) -> bool {
-        let main_io = main_io.filter(|_| !matches!(self.stream, MainStream::Parked));
+        let main_io = if matches!(self.stream, MainStream::Parked) { None } else { main_io };
         let channel_io = self.awaits_snapshot().then_some(self.channel_io);
         main_io.into_iter().chain(channel_io).any(|at| now.ms_since(at) > timeout_ms)
     }
@@ -161,8 +162,8 @@ impl DualChannel {
         converse(below, handle, outputs);
     }
 
-    /// Handles bytes from either connection. Returns the number of consumed bytes, and the progress of the snapshot.
-    /// `main_io` is the start of the main connection's timeout.
+    /// Handles bytes from either connection. Returns the number of consumed bytes, and the progress of the
+    /// snapshot. `main_io` is the start of the main connection's timeout.
     pub fn input(
         &mut self,
         below: &mut Below<'_>,
@@ -192,7 +193,8 @@ impl DualChannel {
                 Output::SnapshotEnd(end) => {
                     let mut outputs = Vec::new();
                     self.stream = MainStream::Handshake(Box::new(MainChannel::new(end, &mut outputs)));
-                    (self.end, *main_io) = (Some(end), below.now.monotonic);
+                    self.end = Some(end);
+                    *main_io = below.now.monotonic;
                     converse(below, self.main, outputs);
                 }
                 Output::Snapshot { origin, framing } => {
@@ -219,7 +221,10 @@ impl DualChannel {
 
     /// Returns the snapshot and the stream, when the snapshot is loaded and the stream has begun.
     pub fn join(&mut self) -> Option<Joined> {
-        let end = self.end.filter(|_| matches!(self.channel, Channel::Done(..)))?;
+        let end = self.end?;
+        if !matches!(self.channel, Channel::Done(..)) {
+            return None;
+        }
         let MainStream::Kept { blocks, .. } = &mut self.stream else { return None };
         let Channel::Done(loaded, kind) = std::mem::replace(&mut self.channel, Channel::Gone) else {
             return None;

@@ -23,7 +23,8 @@ pub(crate) enum Standing {
     Up,
 }
 
-/// The servers whose stream a replica may ask for. With `durability`, only an elected leader may change its data.
+/// The servers whose stream a replica may ask for.
+/// With `durability`, only an elected leader may change its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Permit {
     Any,
@@ -53,7 +54,8 @@ impl Permit {
 pub(crate) struct Guard {
     /// A random number by which this process recognises itself at the other end of a link.
     process: u64,
-    /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
+    /// The files had keys when the process started.
+    /// Sentinels tell from it whether a primary has lost its data.
     has_started_with_keys: bool,
     /// The name of the primary in the cluster.
     node: Option<NodeId>,
@@ -105,7 +107,8 @@ impl Guard {
 
     /// Whether this node has keys. Keys that a replica has kept from another shard do not count.
     pub fn has_keys_of_shard(&self, base: &Base, standing: Option<Standing>) -> bool {
-        let (keys, config) = (base.keys(), base.config());
+        let keys = base.keys();
+        let config = base.config();
         let primary = base.view().and_then(|view| view.node(view.node(view.myself)?.primary?));
         let has_keys = |slot| keys.slot_len(slot) > 0;
         // A node without persistence can have loaded the snapshot of a full synchronisation of any age.
@@ -129,7 +132,8 @@ impl Guard {
         self.objection
     }
 
-    /// Whether a user has chosen the server of the present attempt with REPLICAOF, and has thus given up the old data.
+    /// Whether a user has chosen the server of the present attempt with REPLICAOF, and has thus given up the
+    /// old data.
     pub fn has_consent_of_user(&self) -> bool {
         matches!(self.consent, Consent::Next | Consent::Process(_)) && !self.is_sent_by_sentinel
     }
@@ -151,7 +155,8 @@ impl Guard {
         self.vouched_until = Some(offset);
     }
 
-    /// Whether the server of the present attempt may lack writes that were confirmed with the help of this node.
+    /// Whether the server of the present attempt may lack writes that were confirmed with the help of this
+    /// node.
     pub fn risks_confirmed_writes(&self) -> bool {
         self.vouched_until.is_some_and(|offset| self.common_end.is_none_or(|from| from <= offset))
     }
@@ -167,13 +172,15 @@ impl Guard {
         *self = Self { consent: Consent::Next, was_primary, sentinel_seen_at, ..self.reset() };
     }
 
-    /// Limits the consent if a Sentinel has given it. Its client name ends with the replication ID that it means.
+    /// Limits the consent if a Sentinel has given it.
+    /// Its client name ends with the replication ID that it means.
     pub fn record_caller(&mut self, now: Monotonic, client_name: &[u8]) {
         let name = std::str::from_utf8(client_name).unwrap_or_default();
         self.is_sent_by_sentinel = name.starts_with("sentinel-");
         let id = name.strip_prefix("sentinel-").and_then(|rest| rest.split_once("-for-"));
         if let Some(id) = id.and_then(|(_, id)| ReplicationId::parse(id.as_bytes())) {
-            (self.consent, self.sentinel_seen_at) = (Consent::History(id), Some(now));
+            self.consent = Consent::History(id);
+            self.sentinel_seen_at = Some(now);
         }
     }
 
@@ -223,7 +230,9 @@ impl Guard {
         }
         let common_end = own.common_end(other);
         self.has_saved_tail &= common_end == self.common_end;
-        (self.objection, self.was_primary, self.common_end) = (None, false, common_end);
+        self.objection = None;
+        self.was_primary = false;
+        self.common_end = common_end;
     }
 
     /// Returns whether the objection is new.

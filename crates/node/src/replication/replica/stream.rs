@@ -1,17 +1,17 @@
 //! The stream of the primary, from its arrival until its commands are applied.
 
 use crate::base::Base;
-use crate::change_log::{FailedEffect, encoded};
 use crate::persistence::Aof;
+use shoal_change_log::{FailedEffect, encoded};
 use shoal_protocol::request::{ProtocolError, RequestReader};
 use shoal_server_core::Handle;
 use std::collections::VecDeque;
 
 /// The reason why a stream cannot be applied any further.
 ///
-/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are excepted, because
-/// they fail on both sides. So are commands that a writable replica understands (`replica-read-only no`), because its own clients
-/// change data, too.
+/// A command that fails at the replica has succeeded at the primary, so their data would differ. Scripts are
+/// excepted, because they fail on both sides. So are commands that a writable replica understands
+/// (`replica-read-only no`), because its own clients change data, too.
 pub(crate) enum Stop {
     Malformed(ProtocolError),
     Failed(FailedEffect),
@@ -41,7 +41,8 @@ pub(super) struct Incoming {
 impl Incoming {
     /// `kept` is the part of the stream that has arrived already.
     pub fn new(handle: Handle, is_pre_psync: bool, kept: VecDeque<Vec<u8>>) -> Self {
-        let (reader, unapplied) = (RequestReader::new(), Vec::new());
+        let reader = RequestReader::new();
+        let unapplied = Vec::new();
         Self {
             handle,
             reader,
@@ -94,7 +95,8 @@ impl Incoming {
 
     /// Returns whether the end of the buffered stream was in the reader.
     pub fn return_reader(&mut self, reader: RequestReader, is_held: bool) -> bool {
-        (self.reader, self.is_held) = (reader, is_held);
+        self.reader = reader;
+        self.is_held = is_held;
         std::mem::take(&mut self.is_catching_up)
     }
 

@@ -87,7 +87,8 @@ fn keys_that_stay_for_a_replica_cannot_be_trimmed() {
     source.check(TRIM, STILL_NEEDED);
 }
 
-/// A replaced primary that still has a granted slot does not follow at once. Its deletions would reach the candidate.
+/// A replaced primary that still has a granted slot does not follow at once.
+/// Its deletions would reach the candidate.
 #[test]
 fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
     for (is_same_shard, count) in [(true, 1), (false, 0)] {
@@ -165,7 +166,8 @@ fn writes_wait_and_then_everything_waits() {
     pair.source.run("SET {b}k v");
     pair.go_to_the_pause();
     assert_eq!(state(&mut pair.source), "failover-paused");
-    let (writer, reader) = (pair.source.connect(), pair.source.connect());
+    let writer = pair.source.connect();
+    let reader = pair.source.connect();
     pair.source.check_as(writer, "SET {a}k w", "");
     pair.source.check_all(&[("GET {a}k", "\"v\""), ("SET {b}k w", "+OK")]);
     pair.forth();
@@ -208,7 +210,8 @@ fn a_delayed_target_continues_if_its_replicas_have_all_data() {
     assert_eq!(state(&mut pair.target), "failover-requested");
 }
 
-/// The link is lost after the grant. The source asks the target, which has either given up or taken the slots.
+/// The link is lost after the grant. The source asks the target, which has either given up or taken the
+/// slots.
 #[test]
 fn a_link_lost_after_the_grant_is_opened_again() {
     for is_taken in [false, true] {
@@ -301,7 +304,8 @@ fn a_command_that_fails_ends_the_import() {
     assert_eq!(pair.target.node.keyspace().len(), 0);
 }
 
-/// A replica of the target, or a restarted target, learns about the import from the stream, a snapshot or a file.
+/// A replica of the target, or a restarted target, learns about the import from the stream, a snapshot or a
+/// file.
 #[test]
 fn a_node_promoted_during_an_import_deletes_the_keys() {
     let name = "f".repeat(40);
@@ -343,8 +347,8 @@ fn a_node_promoted_during_an_import_deletes_the_keys() {
     }
 }
 
-/// The primary has taken the slots, and has given some of them away again. This replica does not know yet that the import
-/// has ended.
+/// The primary has taken the slots, and has given some of them away again.
+/// This replica does not know yet that the import has ended.
 #[test]
 fn a_promoted_replica_keeps_the_keys_of_its_remaining_slots() {
     let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
@@ -353,7 +357,8 @@ fn a_promoted_replica_keeps_the_keys_of_its_remaining_slots() {
     show(&mut fixture, replica, Vec::new());
     let client = fixture.connect();
     fixture.node.base.session_mut(client).unwrap().kind = shoal_server_core::ClientKind::Primary;
-    let (name, gone) = ("f".repeat(40), key_slot(b"b"));
+    let name = "f".repeat(40);
+    let gone = key_slot(b"b");
     let begin = format!("CLUSTER SYNCSLOTS ESTABLISH NAME {name} SLOTSRANGE {SLOT} {SLOT} {gone} {gone}");
     for line in [begin.as_str(), "SET {a}k v", "SET {b}k v"] {
         let words: Vec<&str> = line.split(' ').collect();
@@ -570,11 +575,13 @@ fn the_waiting_changes_of_an_export_evict_nothing() {
 
 #[test]
 fn an_export_over_the_budget_slows_its_writers_and_then_ends() {
-    let (mut pair, value) = (Pair::new(), "v".repeat(20_000));
+    let mut pair = Pair::new();
+    let value = "v".repeat(20_000);
     pair.source.configure(&["maxmemory-extra", "2mb"]);
     pair.begin();
     pair.run();
-    let (source, mut waits) = (&mut pair.source, 0);
+    let source = &mut pair.source;
+    let mut waits = 0;
     let other = source.connect();
     for _ in 0..200 {
         source.check_as(other, &format!("SET b {value}"), "+OK");

@@ -1,4 +1,5 @@
-//! Two nodes. The first node moves slots to the second one. The tests carry the bytes between them step by step.
+//! Two nodes. The first node moves slots to the second one.
+//! The tests carry the bytes between them step by step.
 
 use crate::ClientService as _;
 use crate::NodeLink;
@@ -135,7 +136,8 @@ impl Pair {
     /// Carries bytes and advances the time until no bytes are left.
     pub fn run(&mut self) {
         for _ in 0..20 {
-            let (forth, back) = (self.forth(), self.back());
+            let forth = self.forth();
+            let back = self.back();
             self.source.advance_ms(1);
             self.target.advance_ms(1);
             if !forth && !back {
