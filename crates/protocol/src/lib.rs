@@ -7,6 +7,7 @@ pub mod arguments;
 pub mod cluster_nodes;
 pub mod command;
 pub mod encoded;
+pub mod error_code;
 pub mod errors;
 mod features;
 pub mod fixed_point;
@@ -36,6 +37,7 @@ pub mod value_types;
 
 pub use arguments::Arguments;
 pub use command::{Command, CommandId};
+pub use error_code::{ErrorCode, Prospect};
 pub use features::Features;
 pub use library::Library;
 pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};

@@ -1,5 +1,7 @@
 //! The errors MOVED and ASK, with which a node of a cluster names another one.
 
+use crate::ErrorCode;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirection {
     /// Only the next request belongs to the other node, and not the whole slot.
@@ -13,8 +15,12 @@ pub struct Redirection {
 impl Redirection {
     /// Reads the text of an error, without the minus.
     pub fn parse(error: &[u8]) -> Option<Self> {
-        let mut words = str::from_utf8(error).ok()?.split_whitespace();
-        let is_ask = words.next().filter(|word| matches!(*word, "MOVED" | "ASK"))? == "ASK";
+        let is_ask = match ErrorCode::of(error) {
+            ErrorCode::Moved => false,
+            ErrorCode::Ask => true,
+            _ => return None,
+        };
+        let mut words = str::from_utf8(error).ok()?.split_whitespace().skip(1);
         let slot = words.next()?.parse().ok()?;
         let (host, port) = words.next()?.rsplit_once(':')?;
         Some(Self { is_ask, slot, host: host.to_owned(), port: port.parse().ok()? })

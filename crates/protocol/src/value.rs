@@ -104,6 +104,14 @@ impl Value {
         }
     }
 
+    /// The kind of the error, or `None` if the reply is not an error.
+    pub fn error_code(&self) -> Option<crate::ErrorCode> {
+        match self {
+            Self::Error(text) => Some(crate::ErrorCode::of(text)),
+            _ => None,
+        }
+    }
+
     pub const fn is_error(&self) -> bool {
         matches!(self, Self::Error(_))
     }

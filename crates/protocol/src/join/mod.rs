@@ -284,7 +284,7 @@ impl Join {
 
 /// Whether a reply says that a server runs no script.
 pub fn is_not_busy(reply: &[u8]) -> bool {
-    reply.starts_with(b"-NOTBUSY ")
+    crate::ErrorCode::of_reply(reply) == Some(crate::ErrorCode::NotBusy)
 }
 
 /// Combines the numbers that have the same place in all lists. Other elements come from the first list.

@@ -1,0 +1,60 @@
+//! Tests of the kinds of errors.
+
+use super::*;
+use crate::errors;
+
+#[test]
+fn the_errors_of_shoal_have_their_kinds() {
+    for (error, code) in [
+        (errors::LOADING, ErrorCode::Loading),
+        (errors::TRY_AGAIN, ErrorCode::TryAgain),
+        (errors::BUSY_KEY, ErrorCode::BusyKey),
+        (errors::OUT_OF_MEMORY, ErrorCode::OutOfMemory),
+        (errors::NO_SUCH_KEY, ErrorCode::NoSuchKey),
+        (errors::SYNTAX, ErrorCode::General),
+        (errors::unknown_command(b"x", &[b"payload"]), ErrorCode::UnknownCommand),
+        (errors::unknown_subcommand("cluster", b"x"), ErrorCode::UnknownArgument),
+    ] {
+        assert_eq!(ErrorCode::of(error.as_bytes()), code, "{error}");
+    }
+}
+
+#[test]
+fn only_the_whole_first_word_is_the_code() {
+    assert_eq!(ErrorCode::of_reply(b"-BUSY\r\n"), Some(ErrorCode::Busy));
+    assert_eq!(ErrorCode::of_reply(b"-BUSYGROUP exists\r\n"), Some(ErrorCode::Other));
+    assert_eq!(ErrorCode::of_reply(b"-ERR LOADING\r\n"), Some(ErrorCode::General));
+    assert_eq!(ErrorCode::of_reply(b"+LOADING\r\n"), None);
+    assert_eq!(ErrorCode::of(""), ErrorCode::Other);
+    assert!(ErrorCode::of("ERR").is_general() && ErrorCode::of("ERR no such key").is_general());
+    assert!(!ErrorCode::of("ERROR").is_general());
+}
+
+#[test]
+fn temporary_errors_prove_that_the_request_has_not_run() {
+    for text in ["TRYAGAIN", "CLUSTERDOWN", "LOADING", "BUSY", "READONLY", "UNBLOCKED force unblock from"] {
+        let code = ErrorCode::of(text);
+        assert!(code.is_temporary() && code.has_not_run(), "{text}");
+    }
+    for text in ["UNBLOCKED client unblocked via CLIENT UNBLOCK", "ERR timeout", "IOERR", "BUSYKEY"] {
+        let code = ErrorCode::of(text);
+        assert!(!code.is_temporary() && !code.has_not_run(), "{text}");
+    }
+}
+
+#[test]
+fn an_inner_error_counts_only_on_request() {
+    let migrated = "ERR Target instance replied with error: LOADING Redis is loading";
+    assert_eq!(ErrorCode::of(migrated), ErrorCode::General);
+    assert_eq!(ErrorCode::of_cause(migrated), ErrorCode::Loading);
+    let aborted = "EXECABORT Transaction discarded because of: OOM full";
+    assert_eq!(ErrorCode::of(aborted), ErrorCode::ExecAbort);
+    assert_eq!(ErrorCode::of_cause(aborted), ErrorCode::OutOfMemory);
+}
+
+#[test]
+fn an_unknown_command_is_found_with_both_quotes() {
+    assert!(is_unknown_command(b"ERR unknown command 'RESTRICT', with args", "RESTRICT"));
+    assert!(is_unknown_command(b"ERR unknown command `RESTRICT`, with args", "RESTRICT"));
+    assert!(!is_unknown_command(b"ERR unknown command 'X', with args 'RESTRICT'", "RESTRICT"));
+}
