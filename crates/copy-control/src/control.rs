@@ -9,10 +9,10 @@
 //! Each failure leads back to the admission, which reads the destination again. So a new process loses nothing by starting there.
 
 use crate::judge::{Basis, Held, Permit, Primary, Ruling, judge};
+use shoal_state_machine::Backoff;
 
 /// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy. It ends after a calm time.
-const PAUSE_MIN_MS: u64 = 1000;
-const PAUSE_MAX_MS: u64 = 300_000;
+const PAUSES: Backoff = Backoff::new(1000, 300_000);
 const CALM_MS: u64 = 600_000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -190,9 +190,9 @@ impl Control {
     fn extend_pause(&mut self, now_ms: u64, phase: &Phase, observation: &Observation) {
         let has_failed = matches!(observation, Observation::Failed | Observation::Lost);
         let last = self.pause.filter(|pause| now_ms < pause.end_ms.saturating_add(CALM_MS));
-        let doubled_ms = last.map_or(PAUSE_MIN_MS, |pause| (pause.duration_ms * 2).min(PAUSE_MAX_MS));
+        let doubled_ms = PAUSES.next_ms(last.map_or(0, |pause| pause.duration_ms));
         let duration_ms = match phase {
-            Phase::Beginning(..) if has_failed => PAUSE_MIN_MS,
+            Phase::Beginning(..) if has_failed => PAUSES.first_ms(),
             Phase::Awaiting(_) | Phase::SettingAside(Way::Snapshots) if has_failed => doubled_ms,
             Phase::Supplying(Way::Snapshots) => doubled_ms,
             _ => return,

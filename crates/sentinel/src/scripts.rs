@@ -2,7 +2,7 @@
 
 use crate::interface::{Output, ScriptEnd};
 use crate::settings::Timing;
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Backoff, Monotonic};
 use std::collections::VecDeque;
 
 /// The maximum number of scripts in the queue. The oldest waiting one is dropped.
@@ -105,7 +105,7 @@ impl Scripts {
         let script = self.queue.get_mut(index)?;
         let wants_more = matches!(end, ScriptEnd::Exited(1) | ScriptEnd::Killed(_));
         if wants_more && script.runs < RUNS_MAX {
-            let delay_ms = timing.script_retry_delay_ms.saturating_mul(1 << (script.runs - 1));
+            let delay_ms = Backoff::new(timing.script_retry_delay_ms, u64::MAX).doubled_ms(script.runs - 1);
             script.is_running = false;
             script.process_id = 0;
             script.is_killed = false;

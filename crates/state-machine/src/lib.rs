@@ -5,12 +5,14 @@
 //! a socket, a file or a global random generator. So the same code runs in production and in the simulator, and every run
 //! can be replayed.
 
+mod backoff;
 mod random;
 mod situations;
 mod time;
 mod timers;
 mod waiver;
 
+pub use backoff::Backoff;
 pub use random::Rng;
 pub use situations::{record_situation, take_situations};
 pub use time::{Monotonic, Now};

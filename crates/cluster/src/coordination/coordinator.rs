@@ -9,7 +9,7 @@ use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_foun
 use crate::{LogLevel, NodeId};
 use shoal_planner::steps::{lacks_members, unfit_members};
 use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
-use shoal_state_machine::{Monotonic, record_situation};
+use shoal_state_machine::{Backoff, Monotonic, record_situation};
 
 /// A shorter silence of a node is the usual delay of its reports.
 const SILENCE_MS: u64 = 3000;
@@ -17,10 +17,9 @@ const SILENCE_MS: u64 = 3000;
 /// further failovers.
 const CALM_MS: u64 = 3000;
 /// The delays before a step is repeated.
-const FIRST_RETRY_MS: u64 = 1000;
-const RETRY_MAX_MS: u64 = 30_000;
-/// The same limit for a step that only spreads the nodes.
-const VOLUNTARY_RETRY_MAX_MS: u64 = 600_000;
+const RETRIES: Backoff = Backoff::new(1000, 30_000);
+/// The same for a step that only spreads the nodes.
+const VOLUNTARY_RETRIES: Backoff = Backoff::new(1000, 600_000);
 /// A status names at most this number of unfit members.
 const UNFIT_MAX: usize = 256;
 
@@ -236,8 +235,8 @@ impl Coordinator {
             return failure.map_or_else(|| self.working(), |text| (State::Waiting, text));
         }
         let is_voluntary = matches!(cause, Cause::CrowdedMembers | Cause::CrowdedPrimaries);
-        let limit_ms = if is_voluntary { VOLUNTARY_RETRY_MAX_MS } else { RETRY_MAX_MS };
-        let retry_ms = repeated.map_or(FIRST_RETRY_MS, |last| (2 * last.retry_ms).min(limit_ms));
+        let retries = if is_voluntary { VOLUNTARY_RETRIES } else { RETRIES };
+        let retry_ms = retries.next_ms(repeated.map_or(0, |last| last.retry_ms));
         let mut number = 0;
         match task.zip(self.reports.report(id)) {
             Some((task, report)) => {

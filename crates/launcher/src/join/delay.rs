@@ -1,17 +1,18 @@
 //! The delay before the restart of a process that has ended.
 
+use shoal_state_machine::Backoff;
 use std::time::Duration;
 
 /// The delay doubles between these bounds.
-const DELAY_MIN: Duration = Duration::from_millis(250);
-const DELAY_MAX: Duration = Duration::from_secs(30);
+const DELAYS: Backoff = Backoff::new(250, 30_000);
 /// A process that has run for this time gets the shortest delay again.
 const STABLE_TIME: Duration = Duration::from_secs(60);
 /// A longer delay means that the process has ended four times in a row, each time soon after its start.
 pub(super) const ROUTINE_DELAY_MAX: Duration = Duration::from_secs(1);
 
 pub(super) fn next_delay(last: Duration, uptime: Duration) -> Duration {
-    if uptime >= STABLE_TIME { DELAY_MIN } else { (last * 2).clamp(DELAY_MIN, DELAY_MAX) }
+    let last_ms = if uptime >= STABLE_TIME { 0 } else { last.as_millis() as u64 };
+    Duration::from_millis(DELAYS.next_ms(last_ms))
 }
 
 #[cfg(test)]
@@ -24,6 +25,6 @@ mod tests {
             std::iter::successors(Some(Duration::ZERO), |last| Some(next_delay(*last, Duration::ZERO)));
         let delays_ms: Vec<u128> = delays.skip(1).take(9).map(|delay| delay.as_millis()).collect();
         assert_eq!(delays_ms, [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]);
-        assert_eq!(next_delay(DELAY_MAX, STABLE_TIME), DELAY_MIN);
+        assert_eq!(next_delay(Duration::from_secs(30), STABLE_TIME), Duration::from_millis(250));
     }
 }

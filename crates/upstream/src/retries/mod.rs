@@ -30,11 +30,11 @@ use order::{find_lost, is_way_clear, precedes};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
-use shoal_state_machine::{Monotonic, Now};
+use shoal_state_machine::{Backoff, Monotonic, Now};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time until the next attempt is half of the time that the request has waited, within these limits.
-const PAUSE_MS: std::ops::RangeInclusive<u64> = 10..=250;
+const PAUSES: Backoff = Backoff::new(10, 250);
 /// The number of servers that a request is sent to without a pause.
 const REDIRECTIONS_MAX: u8 = 5;
 
@@ -333,9 +333,7 @@ impl Retries {
         }
         state.client_mut(to.client).wait_for_replies();
         if held.named.is_none() && held.expected.task != Task::Probe {
-            let waited = now.monotonic.ms_since(held.expected.since);
-            let pause_ms = (waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
-            self.holds.set_retry_at(to.client, now.monotonic.plus_ms(pause_ms));
+            self.holds.set_retry_at(to.client, PAUSES.retry_at(now.monotonic, held.expected.since));
         } else if !self.has_held(to.client) {
             self.holds.set_retry_at(to.client, now.monotonic);
         }
