@@ -45,7 +45,7 @@ use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, MachineMessage, NodeId, SlotRanges, SlotSet};
 use shoal_replication::quorum::Rule;
-use shoal_state_machine::{Monotonic, Rng};
+use shoal_state_machine::{Backoff, Monotonic, Rng};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -60,16 +60,12 @@ const CLAIMS_PER_MESSAGE: usize = 16;
 /// The number of votes for claims that this node remembers. If a claimant asks again, it receives the same vote again.
 const VOTES_REMEMBERED: usize = 64;
 
-/// The first interval at which this node asks the primaries again. It doubles each time. Redis answers at once, before it
-/// has saved the epoch, so a later answer is necessary.
-const ASK_AGAIN_MS: u64 = 4;
-/// The maximum interval at which this node asks the primaries again.
-const ASK_AGAIN_MAX_MS: u64 = 128;
+/// The intervals at which this node asks the primaries again. Redis answers at once, before it has saved the
+/// epoch, so a later answer is necessary.
+const ASK_AGAIN: Backoff = Backoff::new(4, 128);
 /// The minimum time until this node asks for votes in another epoch. A random time of up to the same length is added. The
 /// votes of the first epoch may have been given to another node. The time doubles with each attempt.
-const ATTEMPT_MS: u64 = 50;
-/// The maximum of `ATTEMPT_MS` after it has doubled.
-const ATTEMPT_MAX_MS: u64 = 800;
+const ATTEMPTS: Backoff = Backoff::new(50, 800);
 
 const CONTESTED: &str = "I have voted for a replica that claims these slots";
 
@@ -142,8 +138,8 @@ impl SlotClaim {
             slots: Arc::new(slots),
             attempts: Vec::new(),
             next_at: state.now(),
-            attempt_ms: ATTEMPT_MS,
-            interval_ms: ASK_AGAIN_MS,
+            attempt_ms: ATTEMPTS.first_ms(),
+            interval_ms: ASK_AGAIN.first_ms(),
             doubtful_epoch: None,
         }
     }
@@ -231,7 +227,7 @@ impl SlotClaims {
             self.claims.iter_mut().filter(|claim| state.me().is_provisional || claim.is_outdated(state))
         {
             claim.attempts.clear();
-            claim.next_at = now.plus_ms(ATTEMPT_MS);
+            claim.next_at = now.plus_ms(ATTEMPTS.first_ms());
         }
         for index in 0..self.claims.len() {
             if self.claims.get(index).is_some_and(|agreement| agreement.next_at <= now) {
@@ -253,7 +249,7 @@ impl SlotClaims {
     pub fn record_asked(&mut self, state: &mut State) {
         self.count_agreements(state);
         for agreement in &mut self.claims {
-            agreement.interval_ms = (agreement.interval_ms * 2).min(ASK_AGAIN_MAX_MS);
+            agreement.interval_ms = ASK_AGAIN.next_ms(agreement.interval_ms);
         }
         let now = state.now();
         let due = |agreement: &SlotClaim| {
@@ -402,8 +398,8 @@ impl SlotClaims {
             Some(_) => agreement.until.unwrap_or(now.plus_ms(AGREEMENT_MAX_MS)),
             None => now.plus_ms(agreement.attempt_ms + jitter_ms),
         };
-        agreement.attempt_ms = (agreement.attempt_ms * 2).min(ATTEMPT_MAX_MS);
-        agreement.interval_ms = ASK_AGAIN_MS;
+        agreement.attempt_ms = ATTEMPTS.next_ms(agreement.attempt_ms);
+        agreement.interval_ms = ASK_AGAIN.first_ms();
         state.raise_epoch(known.unwrap_or(epoch));
         if own_vote && known.is_none() && !is_confirmation {
             state.record_vote(epoch);
