@@ -3,7 +3,10 @@
 //! The node parses the arguments. It answers invalid ones itself, for example with `Invalid or out of range slot`, and uses
 //! the texts below. A command also contains facts that the state machine cannot know, such as the number of keys in a slot.
 
+use crate::slot_migration::EPOCH_IS_OLD;
+use shoal_protocol::ErrorReply;
 use std::borrow::Cow;
+use std::fmt;
 use std::sync::Arc;
 
 /// A state-changing CLUSTER subcommand.
@@ -152,8 +155,62 @@ impl CommandReply {
     }
 }
 
-/// A reply, or an error line with its code word (`ERR …`).
-pub type CommandResult = Result<CommandReply, Cow<'static, str>>;
+/// The reply to a command, or the reason why there is none.
+pub type CommandResult = Result<CommandReply, CommandError>;
+
+/// The reason why a command has no reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CommandError {
+    /// The command has failed with this error line.
+    Refused(Cow<'static, str>),
+    /// The change is in force, but not in nodes.conf yet. The error line begins with [`NOT_SAVED`].
+    NotSaved(String),
+    /// A claim can be repeated with another epoch, because the node has reached a greater one.
+    EpochIsOld,
+    /// The cluster bus has not answered in time. The command may still run.
+    NoAnswer,
+}
+
+impl CommandError {
+    /// The error for a change that could not be saved for this reason.
+    pub fn not_saved(reason: &str) -> Self {
+        Self::NotSaved(format!("{NOT_SAVED}: {reason}"))
+    }
+
+    /// The error line for clients and logs.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Refused(text) => text,
+            Self::NotSaved(text) => text,
+            Self::EpochIsOld => EPOCH_IS_OLD,
+            Self::NoAnswer => "CLUSTERDOWN The cluster bus does not answer",
+        }
+    }
+}
+
+impl fmt::Display for CommandError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.as_str())
+    }
+}
+
+impl From<&'static str> for CommandError {
+    fn from(text: &'static str) -> Self {
+        Self::Refused(text.into())
+    }
+}
+
+impl From<String> for CommandError {
+    fn from(text: String) -> Self {
+        Self::Refused(text.into())
+    }
+}
+
+impl From<CommandError> for ErrorReply {
+    fn from(error: CommandError) -> Self {
+        error.to_string().into()
+    }
+}
 
 /// The error for an argument that is not a slot.
 pub const INVALID_SLOT: &str = "ERR Invalid or out of range slot";
@@ -169,8 +226,8 @@ pub fn range_error(first: u16, last: u16) -> String {
 }
 
 /// Returns the error for a name that no known node has (FORGET, REPLICATE, REPLICAS, COUNT-FAILURE-REPORTS, SETSLOT NODE).
-pub fn unknown_node(name: &[u8]) -> Cow<'static, str> {
-    Cow::Owned(format!("ERR Unknown node {}", String::from_utf8_lossy(name)))
+pub fn unknown_node(name: &[u8]) -> CommandError {
+    format!("ERR Unknown node {}", String::from_utf8_lossy(name)).into()
 }
 
 /// The error for REPLICAS of a node that is itself a replica.

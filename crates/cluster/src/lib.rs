@@ -44,7 +44,7 @@ pub mod view;
 pub mod wire;
 
 pub use client_address::{ClientAddress, ClientNetwork};
-pub use command::{ClusterCommand, CommandReply, CommandResult, FailoverKind, ResetKind};
+pub use command::{ClusterCommand, CommandError, CommandReply, CommandResult, FailoverKind, ResetKind};
 pub use config::{ClusterConfig, EndpointKind};
 pub use digests::join_digest;
 pub use failure_reports::FailureReports;

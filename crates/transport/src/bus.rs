@@ -202,7 +202,7 @@ impl BusHandle {
                 // This is the late answer to a command that was given up.
                 Ok(BusEvent::Reply(..)) => {}
                 Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-                    return ClusterAnswer::Done(Err("CLUSTERDOWN The cluster bus does not answer".into()));
+                    return ClusterAnswer::Done(Err(shoal_cluster::CommandError::NoAnswer));
                 }
             }
         }

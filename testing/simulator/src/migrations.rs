@@ -5,10 +5,10 @@ use crate::event::Event;
 use crate::peers::{Peer, PeerLink, PeerMessage};
 use crate::steps::Step;
 use crate::world::World;
-use shoal_cluster::command::NOT_SAVED;
+use shoal_cluster::command::CommandError;
 use shoal_cluster::slot_migration::{
-    EPOCH_IS_OLD, Export, ExportInput, ExportOutput, ExportState, Import, ImportInput, ImportOutput,
-    ImportState, JobName, LinkMessage, Outcome, PAUSE_MAX_MS, PauseLimits, SlotsOf,
+    Export, ExportInput, ExportOutput, ExportState, Import, ImportInput, ImportOutput, ImportState, JobName,
+    LinkMessage, Outcome, PAUSE_MAX_MS, PauseLimits, SlotsOf,
 };
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{ClusterCommand, ClusterView, NodeFlags, NodeId, NodeMessage, SlotRanges};
@@ -635,16 +635,15 @@ impl World {
             self.claims.remove(&key);
             // An unsaved claim is in force, too. Other nodes learn about it after the save.
             let is_good = self.reply_of(node, key.2).is_some_and(|reply| {
-                reply.as_ref().map_or_else(|reason| reason.starts_with(NOT_SAVED), |_| true)
+                reply.as_ref().map_or_else(|reason| matches!(reason, CommandError::NotSaved(_)), |_| true)
             });
             if is_good {
                 self.restrict_safe_writes(node, name);
                 let source = self.migrations(node).and_then(|migrations| migrations.import_mut(name)?.source);
                 self.come_to_step(name, Step::Claimed, (source, self.id(node)));
             }
-            let is_old = self
-                .reply_of(node, key.2)
-                .is_some_and(|reply| reply.as_ref().is_err_and(|reason| reason.starts_with(EPOCH_IS_OLD)));
+            let is_old =
+                self.reply_of(node, key.2).is_some_and(|reply| *reply == Err(CommandError::EpochIsOld));
             let input = match is_good {
                 true => ImportInput::Claimed(Ok(())),
                 false if is_old => ImportInput::EpochIsOld { epoch_max },

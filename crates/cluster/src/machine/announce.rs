@@ -12,7 +12,7 @@
 use super::effects::{Action, Check, Effect, Save};
 use super::state::State;
 use super::views::Views;
-use crate::command::NOT_SAVED;
+use crate::command::CommandError;
 use crate::messages::{Body, Header};
 use crate::nodes_conf::NodesConf;
 use crate::tables::OpenSlots;
@@ -241,9 +241,12 @@ impl Announcements {
         let mut effects = Vec::from_iter(hands_over.then_some(Effect::HandOver));
         self.waiting.retain(|waiting| {
             let Action::Reply { ticket, save, .. } = waiting.action else { return true };
-            let text =
-                if save == Save::Requested { "ERR error saving the cluster node config" } else { NOT_SAVED };
-            effects.push(Effect::Reply(ticket, Err(format!("{text}: {reason}").into())));
+            let error = if save == Save::Requested {
+                format!("ERR error saving the cluster node config: {reason}").into()
+            } else {
+                CommandError::not_saved(reason)
+            };
+            effects.push(Effect::Reply(ticket, Err(error)));
             false
         });
         effects

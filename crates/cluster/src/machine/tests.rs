@@ -261,7 +261,7 @@ impl Outputs {
         Some(match pick!(self.all, Output::CommandReply { ticket: 7, result } => result).pop()? {
             Ok(CommandReply::Ok) => Ok("OK"),
             Ok(CommandReply::Text(text)) => Ok(text),
-            Err(text) => Err(text),
+            Err(error) => Err(error.as_str()),
         })
     }
 }

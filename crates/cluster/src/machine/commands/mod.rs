@@ -15,11 +15,9 @@ use crate::{
     NodeId, NodeOrder, ResetKind,
 };
 use shoal_protocol::slot::SLOT_COUNT;
-use std::borrow::Cow;
 use std::net::IpAddr;
 
-/// The error is the text of the refusal.
-type Outcome<T = ()> = Result<T, Cow<'static, str>>;
+type Outcome<T = ()> = Result<T, crate::CommandError>;
 
 impl ClusterMachine {
     /// Runs a command. A refusal is answered at once. Any other reply follows after the save, and after the views that the

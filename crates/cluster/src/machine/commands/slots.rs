@@ -92,7 +92,9 @@ impl ClusterMachine {
         let source_epoch = source.map_or(0, |key| self.state.nodes().config_epoch(key));
         // No primary has voted for a claim with the greater epoch of this node. A replica that was elected meanwhile would lose
         // the slots.
-        refuse_if(epoch < self.state.me().config_epoch, crate::slot_migration::EPOCH_IS_OLD)?;
+        if epoch < self.state.me().config_epoch {
+            return Err(crate::CommandError::EpochIsOld);
+        }
         let is_claimed = slots.iter().any(|slot| !self.state.slots().unclaimed().contains(slot));
         refuse_if(
             epoch > epoch_max || is_claimed && epoch <= source_epoch,

@@ -506,7 +506,7 @@ pub(super) fn input_after_grant(result: CommandResult, safe: &SafeSlots) -> Expo
     match result.map(|reply| reply.number()) {
         Ok(Some(epoch)) => ExportInput::GrantMade { config_epoch: safe.epoch_to_exceed(epoch) },
         Ok(None) => ExportInput::NotGranted(NO_EPOCH.to_owned()),
-        Err(reason) => ExportInput::NotGranted(reason.into_owned()),
+        Err(reason) => ExportInput::NotGranted(reason.to_string()),
     }
 }
 

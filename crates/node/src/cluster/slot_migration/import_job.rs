@@ -9,18 +9,15 @@ use super::key_deletion::Drops;
 use crate::base::Below;
 use crate::change_log::encoded;
 use crate::clients::Own;
-use shoal_cluster::command::NOT_SAVED;
+use shoal_cluster::command::CommandError;
 use shoal_cluster::slot_migration::{
-    EPOCH_IS_OLD, Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage, Outcome,
+    Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage, Outcome,
 };
 use shoal_cluster::view::{RestartStage, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
-
-/// The error code if the cluster bus does not answer. Then it is unknown whether the slots are claimed.
-const NO_ANSWER: &str = "CLUSTERDOWN";
 
 /// The word after GAVE-UP if the keys do not fit. Sources that do not know it ignore it.
 pub(super) const NO_ROOM: &str = "OOM";
@@ -162,10 +159,8 @@ impl ImportJob {
         let input = match result {
             Ok(_) => ImportInput::Claimed(Ok(())),
             // The cluster state machine may still claim the slots. Then the next view shows it.
-            Err(reason) if reason.starts_with(NO_ANSWER) || reason.starts_with(NOT_SAVED) => return,
-            Err(reason) if reason.starts_with(EPOCH_IS_OLD) => {
-                ImportInput::EpochIsOld { epoch_max: self.epoch_max }
-            }
+            Err(CommandError::NoAnswer | CommandError::NotSaved(_)) => return,
+            Err(CommandError::EpochIsOld) => ImportInput::EpochIsOld { epoch_max: self.epoch_max },
             Err(reason) => ImportInput::Claimed(Err(reason.to_string())),
         };
         self.input(below, drops, input, &mut None);

@@ -210,8 +210,7 @@ impl ClusterBus for Cluster {
                 }
             })
         });
-        answer
-            .unwrap_or_else(|| ClusterAnswer::Done(Err("CLUSTERDOWN The cluster bus does not answer".into())))
+        answer.unwrap_or(ClusterAnswer::Done(Err(shoal_cluster::CommandError::NoAnswer)))
     }
 
     fn next_message(&mut self) -> Option<MachineMessage> {
