@@ -20,7 +20,7 @@ use crate::introduction::{Expectation, INTRODUCTION_CAPABILITY, Introduction, Ob
 use crate::line::{ByLine, LineReader};
 use crate::sync_buffer::sync_buffer_capability;
 use crate::transfer::{Framing, MARK_BYTES};
-use shoal_protocol::Features;
+use shoal_protocol::{ErrorCode, Features};
 
 const NEEDS_PASSWORD: &str =
     "The master needs a password. Set masterauth on this replica; with ACLs also masteruser.";
@@ -207,19 +207,16 @@ impl Handshake {
     fn handle_pong(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
         // A primary that cannot save its data also refuses PING. Such a primary especially needs a replica.
         // A full server of Shoal gives a place to the REPLCONF that follows.
-        let accepted: [&[u8]; 6] = [
-            b"+",
-            b"-NOAUTH",
-            b"-NOPERM",
-            b"-ERR operation not permitted",
-            b"-MISCONF",
-            b"-ERR max number of clients",
-        ];
-        if !accepted.iter().any(|start| line.starts_with(start)) {
+        let code = ErrorCode::of_reply(line);
+        let needs_login =
+            matches!(code, Some(ErrorCode::NoAuth | ErrorCode::NoPerm | ErrorCode::NotPermitted));
+        let is_tolerated =
+            needs_login || matches!(code, Some(ErrorCode::Misconf | ErrorCode::TooManyClients));
+        if !line.starts_with(b"+") && !is_tolerated {
             warn(outputs, format!("Error reply to PING from master: '{}'", show(line)));
             return self.fail(Failure::Refused, outputs);
         }
-        if line.starts_with(b"-ERR max") {
+        if code == Some(ErrorCode::TooManyClients) {
             notice(outputs, format!("Master has no place for clients: '{}'", show(line)));
         } else {
             notice(outputs, "Master replied to PING, replication can continue...".to_owned());
@@ -261,7 +258,7 @@ impl Handshake {
     fn handle_capabilities(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
         tolerate("capa", line, outputs);
         // Before a login, a request may have only ten words. The primary then closes the connection.
-        if line.ends_with(b"unauthenticated multibulk length") {
+        if ErrorCode::of_reply(line) == Some(ErrorCode::TooLongBeforeLogin) {
             warn(outputs, NEEDS_PASSWORD.to_owned());
         }
         let introduction = line.strip_prefix(b"+OK ").and_then(Introduction::parse);
@@ -280,13 +277,14 @@ impl Handshake {
 
     /// Handles a line of the reply to CLUSTER MYID.
     fn handle_node_name(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
+        let code = ErrorCode::of_reply(line);
         match line.first() {
             Some(b'$') => {}
-            _ if line.starts_with(b"-LOADING") || line.starts_with(b"-BUSY") => {
+            _ if matches!(code, Some(ErrorCode::Loading | ErrorCode::Busy)) => {
                 self.fail(Failure::Transient, outputs);
             }
             // The user of a replica needs no right to this command.
-            Some(b'-') if !line.ends_with(b"cluster support disabled") => {
+            Some(b'-') if code != Some(ErrorCode::ClusterDisabled) => {
                 notice(outputs, format!("(Non critical) Master does not tell its node ID: {}", show(line)));
                 self.send_psync(outputs);
             }
@@ -325,6 +323,7 @@ impl Handshake {
         if line.is_empty() {
             return;
         }
+        let code = ErrorCode::of_reply(line);
         if let Some(rest) = line.strip_prefix(b"+FULLRESYNC") {
             self.origin = parse_origin(rest);
             match &self.origin {
@@ -339,20 +338,20 @@ impl Handshake {
             notice(outputs, "The snapshot will come on a connection of its own (dual channel).".to_owned());
             self.phase = Phase::Over;
             outputs.push(Output::DualChannel);
-        } else if line.starts_with(b"-NOMASTERLINK") || line.starts_with(b"-LOADING") {
+        } else if matches!(code, Some(ErrorCode::NoMasterLink | ErrorCode::Loading)) {
             let text =
                 format!("Master is currently unable to PSYNC but should be in the future: {}", show(line));
             notice(outputs, text);
             self.fail(Failure::Transient, outputs);
         } else {
-            if line.starts_with(b"-ERR") {
+            if code.is_some_and(ErrorCode::is_general) {
                 let text =
                     format!("Master does not support PSYNC or is in error state (reply: {})", show(line));
                 notice(outputs, text);
             } else {
                 warn(outputs, format!("Unexpected reply to PSYNC from master: {}", show(line)));
             }
-            if line.starts_with(b"-NOAUTH") {
+            if code == Some(ErrorCode::NoAuth) {
                 warn(outputs, NEEDS_PASSWORD.to_owned());
             }
             if self.settings.is_failover || self.needs_origin {

@@ -7,6 +7,7 @@ use shoal_client::{Client, ClientError, Timeouts};
 use shoal_config::Config;
 use shoal_event_loop::error_text;
 use shoal_planner::Durability;
+use shoal_protocol::ErrorCode;
 use shoal_sentinel::{Address, CHANNEL, GroupState, Hello, Report, Role, Settings, State};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -173,7 +174,7 @@ impl<'a> GroupCheck<'a> {
         log_in(&mut client, &settings.user, &settings.password)
             .map_err(|error| format!("it does not accept `sentinel auth-pass {} …`: {error}", self.name))?;
         match client.run(&[self.command("PING")]) {
-            Err(ClientError::Refused(error)) if error.starts_with("NOAUTH") => Err(format!(
+            Err(ClientError::Refused(error)) if ErrorCode::of(&error) == ErrorCode::NoAuth => Err(format!(
                 "it needs a password, but the file has none: `sentinel auth-pass {} …`",
                 self.name
             )),
@@ -340,7 +341,7 @@ fn log_in(client: &mut Client, user: &str, password: &str) -> Result<(), ClientE
         _ => client.run(&["AUTH", user, password]),
     };
     match result {
-        Err(ClientError::Refused(error)) if error.contains("without any password") => Ok(()),
+        Err(error) if error.code() == Some(ErrorCode::NoPasswordSet) => Ok(()),
         other => other.map(|_| ()),
     }
 }

@@ -16,7 +16,7 @@ use crate::vote::raise_epoch;
 use crate::watch::ask_program;
 use shoal_config::LogLevel;
 use shoal_protocol::value::Value;
-use shoal_protocol::{ErrorReply, glob};
+use shoal_protocol::{ErrorCode, ErrorReply, glob};
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -346,8 +346,8 @@ impl Sentinel {
         link.replied_at = now;
         link.rejects_pings = value.is_error();
         let is_pong = *value == Value::Simple(b"PONG".to_vec());
-        let error = value.as_error().unwrap_or_default();
-        if is_pong || error.starts_with("LOADING") || error.starts_with("MASTERDOWN") {
+        let code = value.error_code();
+        if is_pong || matches!(code, Some(ErrorCode::Loading | ErrorCode::MasterDown)) {
             link.valid_at = now;
             link.has_answered = true;
             link.unanswered_since = None;
@@ -358,7 +358,7 @@ impl Sentinel {
         if is_pong {
             server.rebooted_at = None;
         }
-        if error.starts_with("BUSY") && server.down_since.is_some() && !server.is_script_killed {
+        if code == Some(ErrorCode::Busy) && server.down_since.is_some() && !server.is_script_killed {
             server.is_script_killed = true;
             let words = group.request(&["SCRIPT", "KILL"]);
             common.links.send(key, vec![words], Asked::Nothing, &mut common.outputs);

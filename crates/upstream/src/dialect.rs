@@ -1,13 +1,14 @@
 //! The rules for connections to servers, and the texts of their errors. The old proxies differ in them.
 
+use shoal_protocol::ErrorCode;
 use shoal_protocol::join::PartErrors;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkDialect {
     /// Whether requests may be sent again.
     pub repeats_requests: bool,
-    /// The beginnings of errors after which a connection is given up.
-    pub fatal_errors: &'static [&'static [u8]],
+    /// The errors after which a connection is given up.
+    pub fatal_errors: &'static [ErrorCode],
     /// Whether a connection ends if the server refuses its password, its database or a similar request.
     pub needs_setup: bool,
     /// Whether a connection with a password selects its database.

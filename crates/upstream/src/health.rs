@@ -5,6 +5,7 @@ use crate::pool::{LinkEnd, Role};
 use crate::questions;
 use crate::settings::Settings;
 use crate::state::State;
+use shoal_protocol::ErrorCode;
 use shoal_server_core::ClientCore;
 use shoal_state_machine::Now;
 
@@ -12,8 +13,6 @@ use shoal_state_machine::Now;
 pub(crate) const BAD_REPLY: &str = "Invalid argument";
 pub(crate) const TIMED_OUT: &str = "Connection timed out";
 pub(crate) const HUNG_UP: &str = "unknown";
-/// The replies to PING of a server that runs, but serves no keys yet. Other errors, such as a missing permission, concern only PING.
-const UNREADY: [&[u8]; 3] = [b"-LOADING ", b"-BUSY ", b"-MASTERDOWN "];
 
 /// Records that a connection to a server has failed.
 pub(crate) fn record_failure(state: &mut State, now: Now, server: usize, reason: &str) {
@@ -46,7 +45,11 @@ pub(crate) fn record_reply(state: &mut State, server: usize, bytes: usize) -> bo
 /// Takes the reply to the test of a failed server. An ejected server gets its keys again if it can serve them. The other servers
 /// keep these keys meanwhile, whereas the server of a shard returns with any reply, because its requests can only wait for it.
 pub(crate) fn take_test(state: &mut State, server: usize, reply: &[u8]) {
-    let is_unready = UNREADY.iter().any(|start| reply.starts_with(start));
+    // This server runs, but serves no keys yet. Other errors, such as a missing permission, concern only PING.
+    let is_unready = matches!(
+        ErrorCode::of_reply(reply),
+        Some(ErrorCode::Loading | ErrorCode::Busy | ErrorCode::MasterDown)
+    );
     if state.server(server).is_away() && !is_unready {
         state.pool_mut().readmit(server);
         state.notice(server, "returns to the pool");

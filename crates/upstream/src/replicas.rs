@@ -9,7 +9,7 @@ use crate::pool::Data;
 use crate::replies::elements;
 use crate::state::State;
 use crate::{link_choice, questions};
-use shoal_protocol::{Command, CommandId};
+use shoal_protocol::{Command, CommandId, ErrorCode};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now};
 
@@ -130,7 +130,11 @@ pub fn needs_primary(command: &Command) -> bool {
 pub(crate) fn data_in(reply: &[u8]) -> Data {
     let has = |start: &str| has_line(reply, start);
     // The operator can forbid or rename INFO.
-    if has("master_link_status:up") || has("-NOPERM") || has("-ERR unknown") {
+    let lacks_info = matches!(
+        ErrorCode::of_reply(reply),
+        Some(ErrorCode::NoPerm | ErrorCode::UnknownCommand | ErrorCode::UnknownArgument)
+    );
+    if has("master_link_status:up") || lacks_info {
         Data::Current
     } else if has("db") && !has("loading:1") {
         Data::Old
@@ -156,7 +160,7 @@ fn may_be_miss(command: CommandId, reply: &[u8]) -> bool {
         Id::Mget => elements(reply).is_some_and(|values| values.into_iter().any(is_empty)),
         Id::Bitpos if reply == b":-1\r\n" => true,
         _ if reply.starts_with(b"-") => {
-            reply.starts_with(b"-ERR no such key") || reply.starts_with(b"-NOGROUP ")
+            matches!(ErrorCode::of_reply(reply), Some(ErrorCode::NoSuchKey | ErrorCode::NoGroup))
         }
         // An array has only empty elements if all its further lines are empty values.
         _ => {

@@ -4,21 +4,11 @@
 //! only if the server refuses the probe too.
 
 use crate::encoded::{ACCEPTED, encoded_words};
-use shoal_protocol::{Command, CommandId, RequestReader, keys};
+use shoal_protocol::error_code::is_script_refusal;
+use shoal_protocol::{Command, CommandId, ErrorCode, RequestReader, keys};
 
 /// The first line declares that the script writes, so a replica refuses it.
 const PROBE: &[u8] = b"#!lua\nreturn 1";
-
-/// Parts of the texts with which servers refuse a script.
-const REFUSALS: [&str; 7] = [
-    "-TRYAGAIN Multiple keys request",
-    " is loading the dataset in memory",
-    "-CLUSTERDOWN The cluster is down",
-    "-CLUSTERDOWN Hash slot not served",
-    "-READONLY You can't write against",
-    "-READONLY Can not run script",
-    "-MASTERDOWN Link with ",
-];
 
 pub(super) fn is_script(command: &Command) -> bool {
     matches!(command.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
@@ -30,11 +20,11 @@ pub(super) fn is_own_error(command: &Command, slot: Option<usize>, reply: &[u8])
     if !is_script(command) {
         return false;
     }
-    let text = String::from_utf8_lossy(reply);
-    match text.strip_prefix("-MOVED ").or_else(|| text.strip_prefix("-ASK ")) {
-        Some(rest) => rest.split(' ').next().and_then(|word| word.parse().ok()) != slot,
-        None => !REFUSALS.iter().any(|part| text.contains(part)),
+    if ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_redirection) {
+        let text = String::from_utf8_lossy(reply);
+        return text.split(' ').nth(1).and_then(|word| word.parse().ok()) != slot;
     }
+    !is_script_refusal(reply)
 }
 
 /// The probe for an encoded request.

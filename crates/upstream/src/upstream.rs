@@ -19,7 +19,7 @@ use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
 use crate::{handover, health, link_choice, questions, recalls, replicas, rights, stops, tunnels, versions};
-use shoal_protocol::{Command, CommandId};
+use shoal_protocol::{Command, CommandId, ErrorCode};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
 use std::borrow::Cow;
@@ -594,7 +594,7 @@ impl Upstream {
     #[inline]
     fn take_reply(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) -> Option<Origin> {
         let fatal_errors = self.state.settings().dialect.fatal_errors;
-        if reply[0] == b'-' && fatal_errors.iter().any(|start| reply.starts_with(start)) {
+        if ErrorCode::of_reply(reply).is_some_and(|code| fatal_errors.contains(&code)) {
             self.fail_open_link(core, now, index, BAD_REPLY);
             return None;
         }
@@ -708,7 +708,7 @@ impl Upstream {
             }
             _ if matches!(task, Task::Ignored | Task::Resume) || reply[0] != b'-' => {}
             // A server that runs a script must still get SCRIPT KILL.
-            _ if link.purpose() == Purpose::Aside && !reply.starts_with(b"-BUSY ") => {
+            _ if link.purpose() == Purpose::Aside && ErrorCode::of_reply(reply) != Some(ErrorCode::Busy) => {
                 self.fail_open_link(core, now, index, BAD_REPLY);
             }
             (_, Some(server)) => {

@@ -1,5 +1,6 @@
 //! The rules and texts that the clients and operators of a pool expect. The format of the file chooses them.
 
+use shoal_protocol::ErrorCode;
 use shoal_protocol::join::PartErrors;
 use shoal_upstream::{FailureText, LinkDialect, RelayDialect};
 
@@ -51,7 +52,7 @@ impl Dialect {
         login: Login::Password,
         links: LinkDialect {
             repeats_requests: false,
-            fatal_errors: &[b"-OOM ", b"-BUSY ", b"-LOADING "],
+            fatal_errors: &[ErrorCode::OutOfMemory, ErrorCode::Busy, ErrorCode::Loading],
             needs_setup: false,
             // twemproxy sends SELECT first, and a server with a password refuses it then. So with a password, all data are in
             // database 0, where pools with its files must find them.

@@ -1,16 +1,17 @@
 //! The replies to requests that travel as one, such as MULTI, its commands and EXEC. Only the last reply has a recipient.
 
 use super::Redirection;
+use shoal_protocol::ErrorCode;
+use shoal_protocol::error_code::{abort_cause, is_unknown_command};
 
-const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of";
-const UNKNOWN: &[u8] = b"-ERR unknown command ";
+const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
 const CANNOT_RESTRICT: &[u8] =
     b"-NOPERM The node of these keys cannot limit a script to the rights of this user. \
     Connect to that node, or replace it with Shoal\r\n";
 
 /// The reply to the only command of a transaction, or the reason why the command has not run.
 pub fn only_result(reply: &[u8]) -> Vec<u8> {
-    match reply.strip_prefix(ABORTED).and_then(|rest| rest.strip_prefix(b": ")) {
+    match reply.strip_prefix(b"-").and_then(abort_cause) {
         Some(cause) => [b"-", cause].concat(),
         None => reply.strip_prefix(b"*1\r\n").unwrap_or(reply).to_vec(),
     }
@@ -30,10 +31,8 @@ impl Batch {
             return false;
         }
         self.count += 1;
-        if reply.starts_with(b"-") {
-            // Versions of Redis differ in the quote before the name.
-            let name = reply.strip_prefix(UNKNOWN).and_then(|rest| rest.get(1..));
-            let lacks_restrict = name.is_some_and(|name| name.starts_with(b"RESTRICT"));
+        if let Some(text) = reply.strip_prefix(b"-") {
+            let lacks_restrict = is_unknown_command(text, "RESTRICT");
             self.first_error
                 .get_or_insert_with(|| if lacks_restrict { CANNOT_RESTRICT } else { reply }.to_vec());
         }
@@ -43,8 +42,10 @@ impl Batch {
     /// Ends the batch. If the server has discarded the transaction, returns a reply with the cause. A redirection stands alone.
     pub fn finish(&mut self, reply: &[u8]) -> Option<Vec<u8>> {
         let first_error = std::mem::take(self).first_error;
-        let rest = reply.strip_prefix(ABORTED)?;
-        let cause = first_error.or_else(|| Some([b"-", rest.strip_prefix(b": ")?].concat()))?;
-        Some(if Redirection::read(&cause).is_some() { cause } else { [ABORTED, b": ", &cause[1..]].concat() })
+        if ErrorCode::of_reply(reply) != Some(ErrorCode::ExecAbort) {
+            return None;
+        }
+        let cause = first_error.or_else(|| Some([b"-", abort_cause(&reply[1..])?].concat()))?;
+        Some(if Redirection::read(&cause).is_some() { cause } else { [ABORTED, &cause[1..]].concat() })
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::layout::Address;
 use crate::stops::STOPPED;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::redirection::Redirection as Named;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,20 +15,10 @@ pub enum Redirection {
     Later,
 }
 
-/// The beginnings of errors that end by themselves. READONLY and UNBLOCKED come from a primary that has become a replica.
-const TEMPORARY: [&[u8]; 6] = [
-    b"-TRYAGAIN ",
-    b"-LOADING ",
-    b"-CLUSTERDOWN ",
-    b"-READONLY ",
-    b"-MASTERDOWN ",
-    b"-UNBLOCKED force unblock",
-];
-
 impl Redirection {
     /// The meaning of an error reply, or `None` if the client must get it.
     pub fn read(reply: &[u8]) -> Option<Self> {
-        if reply == STOPPED || TEMPORARY.iter().any(|start| reply.starts_with(start)) {
+        if reply == STOPPED || ErrorCode::of_reply(reply).is_some_and(is_worth_waiting) {
             return Some(Self::Later);
         }
         let Named { is_ask, slot, host, port } = Named::parse(reply.strip_prefix(b"-")?)?;
@@ -37,6 +28,12 @@ impl Redirection {
         let address = Address::Tcp { host, port };
         Some(if is_ask { Self::Ask { address } } else { Self::Moved { slot, address } })
     }
+}
+
+/// Whether a request waits for the end of this error. `BUSY` and `NOREPLICAS` are exceptions: they are not
+/// part of a failover or a slot migration, so the client gets them as it would from the server itself.
+fn is_worth_waiting(code: ErrorCode) -> bool {
+    code.is_temporary() && !matches!(code, ErrorCode::Busy | ErrorCode::NoReplicas)
 }
 
 #[cfg(test)]

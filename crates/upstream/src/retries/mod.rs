@@ -28,7 +28,7 @@ use crate::{questions, scripts};
 use holds::{Holds, Named};
 use order::{find_lost, is_way_clear, precedes};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{CommandId, RequestReader, keys};
+use shoal_protocol::{CommandId, ErrorCode, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Backoff, Monotonic, Now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -482,7 +482,9 @@ fn way_of(state: &mut State, held: &Held) -> Option<Way> {
 /// Whether the pool can follow a redirection, or the error will end by itself. Independent servers only end to load.
 fn is_temporary(state: &State, redirection: &Redirection, reply: &[u8]) -> bool {
     match redirection {
-        Redirection::Later => state.settings().has_views || reply.starts_with(b"-LOADING "),
+        Redirection::Later => {
+            state.settings().has_views || ErrorCode::of_reply(reply) == Some(ErrorCode::Loading)
+        }
         _ => state.pool().is_cluster(),
     }
 }
@@ -518,7 +520,7 @@ fn refuse_all(state: &mut State, core: &mut ClientCore, ended: Vec<Held>) {
 
 /// The error for a client whose request cannot be sent again.
 fn shown(reply: &[u8]) -> &[u8] {
-    if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") || reply == STOPPED {
+    if ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_redirection) || reply == STOPPED {
         UNSETTLED
     } else {
         reply
