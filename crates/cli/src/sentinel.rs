@@ -2,6 +2,7 @@
 
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, wait_for};
 use shoal_manager::Login;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::address::host_and_port;
 use std::time::Duration;
 
@@ -61,8 +62,8 @@ impl Group {
         let mut client = client.map_err(|error| io_error_text(&error))?;
         let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name];
         let mut reply = client.run(&words);
-        if let (Err(ClientError::Refused(error)), Some(words)) = (&reply, login.words())
-            && error.starts_with("NOAUTH")
+        if let (Err(error), Some(words)) = (&reply, login.words())
+            && error.code() == Some(ErrorCode::NoAuth)
         {
             client.run(&words).map_err(|error| error.to_string())?;
             reply = client.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name]);

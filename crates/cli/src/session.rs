@@ -18,6 +18,7 @@ use crate::text::lossy;
 use hints::Hints;
 use replies::Replies;
 use shoal_client::{Address, Client, ClientError, io_error_text, redirection_in};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
 use shoal_terminal::exit::{Exit, Outcome, fail};
@@ -224,7 +225,7 @@ impl Session {
         let reply = self.ask(&[b"SELECT", wanted.to_string().as_bytes()])?;
         if let Some(error) = reply.as_error() {
             err!("SELECT {wanted} failed: {error}");
-            self.is_database_refused = !error.starts_with("NOAUTH");
+            self.is_database_refused = reply.error_code() != Some(ErrorCode::NoAuth);
             return Err(Failed);
         }
         self.database = wanted;

@@ -1,6 +1,7 @@
 //! Why a request got no usable reply.
 
 use shoal_protocol::value::DecodeError;
+use shoal_protocol::{ErrorCode, Prospect};
 use std::fmt;
 use std::io;
 
@@ -48,6 +49,14 @@ impl From<ClientError> for String {
 }
 
 impl ClientError {
+    /// The kind of the server's error reply, or `None` if the request has failed in another way.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Refused(text) => Some(ErrorCode::of(text)),
+            _ => None,
+        }
+    }
+
     /// Whether the time limit for a reply has passed. The reply can still arrive.
     pub fn is_timeout(&self) -> bool {
         matches!(self, Self::Io(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut))
@@ -77,5 +86,5 @@ pub fn io_error_text(error: &io::Error) -> String {
 
 /// Whether an error reply with this code ends by itself, so that the request can be repeated.
 pub fn is_passing(code: &str) -> bool {
-    ["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOREPLICAS", "BUSY"].contains(&code)
+    ErrorCode::of(code).prospect() == Prospect::Later
 }

@@ -4,6 +4,8 @@ use serde_json::{Value as Json, json};
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_manager::Access;
 use shoal_manager::entrance::address_of;
+use shoal_manager::layout::silence_of;
+use shoal_planner::Silence;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -63,10 +65,16 @@ pub(crate) fn connect(access: &Access, address: &str) -> Result<Client, ClientEr
 
 /// Explains a failed request.
 pub(crate) fn cause(error: ClientError) -> String {
-    match error.is_timeout() {
-        true => format!("Timeout after {} s", TIMEOUT.as_secs()),
-        false => error.to_string().trim_end_matches('.').to_owned(),
+    silence(error).text
+}
+
+/// Describes a failed request for the planner.
+pub(crate) fn silence(error: ClientError) -> Silence {
+    if error.is_timeout() {
+        return Silence::timeout(TIMEOUT.as_secs());
     }
+    let Silence { kind, text } = silence_of(&error);
+    Silence::new(kind, text.trim_end_matches('.'))
 }
 
 /// Asks nodes side by side.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_client::{Address, Client, ClientError, Timeouts};
-use shoal_planner::layout::NOT_RUNNING;
+use shoal_manager::layout::silence_of;
+use shoal_planner::{Silence, SilenceKind};
+use shoal_protocol::ErrorCode;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 
 use crate::directives::Directives;
@@ -19,12 +21,6 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The user of the password in `REDISCLI_AUTH`.
 pub(crate) const USER_VARIABLE: &str = "SHOAL_USER";
-/// A full server sends this error instead of any reply.
-pub(crate) const TOO_MANY_CLIENTS: &str = "max number of clients";
-/// The reason for the silence of a node of `--join` without a process.
-pub(crate) const NO_PROCESS: &str = "is not running";
-/// The same for one whose process takes no connections.
-pub(crate) const NO_SOCKET: &str = "does not answer";
 
 pub(crate) fn connect(port: u16) -> Result<Client, ClientError> {
     connect_to(&Address::local(port))
@@ -60,27 +56,28 @@ pub(crate) fn needs_password(port: u16) -> bool {
 
 pub(crate) fn is_locked(client: Result<Client, ClientError>) -> bool {
     let reply = client.and_then(|mut client| client.run(&["PING"]));
-    reply.is_err_and(|error| error.to_string().contains("NOAUTH"))
+    reply.is_err_and(|error| error.code() == Some(ErrorCode::NoAuth))
 }
 
 /// Connects to a node only if it runs in this directory. A copied socket could lead to the original.
-pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client, String> {
+pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client, Silence> {
     if directory.mode() == Mode::Local {
-        directory.process(port).ok_or(NOT_RUNNING)?;
-        return Ok(connect(port)?);
+        directory.process(port).ok_or_else(Silence::not_running)?;
+        return connect(port).map_err(|error| silence_of(&error));
     }
-    directory.process(port).ok_or(NO_PROCESS)?;
+    directory.process(port).ok_or_else(|| Silence::new(SilenceKind::NotRunning, "is not running"))?;
     let common = directory.common();
     let socket = directory.work_path(port).join("socket");
     // A node that is starting has its configuration, and no socket yet.
     let address = if socket.exists() || directory.config_path(port).exists() {
         Address::Unix(socket)
     } else {
-        use_certificates(&common).map_err(|error| error.text)?;
+        use_certificates(&common).map_err(|error| Silence::new(SilenceKind::NotAsked, error.text))?;
         let host = common.text("bind-source-addr").unwrap_or_else(|| "127.0.0.1".to_owned());
         Address::Tcp { host, port: port.into() }
     };
-    let mut client = Client::connect(&address, Timeouts::all(JOIN_TIMEOUT)).map_err(|_| NO_SOCKET)?;
+    let mut client = Client::connect(&address, Timeouts::all(JOIN_TIMEOUT))
+        .map_err(|_| Silence::new(SilenceKind::ConnectionRefused, "does not answer"))?;
     log_in(&mut client, &common).map_err(|error| format!("does not answer ({error})"))?;
     Ok(client)
 }
@@ -93,7 +90,8 @@ pub(crate) fn log_in(client: &mut Client, common: &Directives) -> Result<(), Cli
         match client
             .run(&Vec::from_iter([Some(b"AUTH".to_vec()), user, Some(password)].into_iter().flatten()))
         {
-            Err(ClientError::Refused(text)) if !text.contains(TOO_MANY_CLIENTS) => {}
+            // A full server sends its error instead of any reply.
+            Err(error) if error.code().is_some_and(|code| code != ErrorCode::TooManyClients) => {}
             outcome => return outcome.map(drop),
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use shoal_manager::layout::{answered, listed};
 use shoal_planner::facts::{Facts, Form};
-use shoal_planner::{Layout, Node, Place};
+use shoal_planner::{Layout, Node, Place, Silence};
 use shoal_protocol::cluster_nodes::Node as Line;
 
 use crate::survey::{self, Answer, NodeReport, Role};
@@ -17,7 +17,7 @@ const DISCONNECTED: &str = "disconnected";
 const WITHOUT_LINK: [&str; 3] = [DISCONNECTED, "fail", "fail?"];
 
 /// The facts of a node, or the reason why it gave none.
-pub(crate) type Reply = Result<Facts, String>;
+pub(crate) type Reply = Result<Facts, Silence>;
 
 /// The source of the members, roles and slots.
 #[derive(Clone, Copy)]

@@ -124,7 +124,7 @@ fn node_json(mode: Mode, report: &NodeReport) -> Value {
     };
     node["pid"] = json!(report.process);
     let Ok(answer) = &report.answer else {
-        node["error"] = json!(report.answer.as_ref().err());
+        node["error"] = json!(report.answer.as_ref().err().map(|silence| &silence.text));
         return node;
     };
     node["role"] = json!(role_name(mode, answer));
@@ -158,7 +158,12 @@ mod tests {
         [
             NodeReport { port: 30001, added_host: None, process: Some(12), answer: Ok(primary) },
             NodeReport { port: 30004, added_host: None, process: Some(345), answer: Ok(replica) },
-            NodeReport { port: 30005, added_host: None, process: None, answer: Err("not running".into()) },
+            NodeReport {
+                port: 30005,
+                added_host: None,
+                process: None,
+                answer: Err(shoal_planner::Silence::not_running()),
+            },
         ]
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use shoal_client::{Client, ClientError};
 use shoal_planner::NodeFault;
 use shoal_planner::facts::Facts;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_field, info_number};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,7 +91,7 @@ pub(crate) fn advice(option: &str) -> String {
 }
 
 fn is_busy(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused(text) if text.starts_with("BUSY "))
+    error.code() == Some(ErrorCode::Busy)
 }
 
 fn refusal(info: &str) -> String {

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use shoal_client::{Client, ClientError};
+use shoal_manager::layout::silence_of;
 use shoal_planner::facts::{Facts, Form, zones_in};
-use shoal_planner::layout::{fault_of, is_login_error};
+use shoal_planner::{Silence, SilenceKind};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{info_field, property};
 
@@ -20,7 +22,7 @@ pub(crate) struct NodeReport {
     /// The process id, if the node is running.
     pub process: Option<i32>,
     /// The answer of the node, or the reason why there is none.
-    pub answer: Result<Answer, String>,
+    pub answer: Result<Answer, Silence>,
 }
 
 /// The answer of a node about itself.
@@ -61,7 +63,7 @@ impl NodeReport {
     pub(crate) fn of(directory: &DataDirectory, port: u16, form: Form) -> Self {
         let process = directory.process(port);
         let answer = connect_own(directory, port).and_then(|mut client| match directory.mode() {
-            Mode::Local => Ok(ask(client, port, form)?),
+            Mode::Local => ask(client, port, form).map_err(|error| silence_of(&error)),
             Mode::Join => examine(&mut client, port).map_err(|error| describe_refusal(&error)),
         });
         Self { port, added_host: None, process, answer }
@@ -164,7 +166,7 @@ pub(crate) fn ask(mut client: Client, port: u16, form: Form) -> Result<Answer, C
         }
         Form::Cluster => {
             match client.run(&["PING"]) {
-                Err(ClientError::Refused(text)) if !text.starts_with("LOADING") => {}
+                Err(error) if error.code().is_some_and(|code| code != ErrorCode::Loading) => {}
                 other => drop(other?),
             }
             // `examine` hides the reason why this command fails.
@@ -184,18 +186,19 @@ fn examine(client: &mut Client, port: u16) -> Result<Answer, ClientError> {
     Ok(Answer::of_member(port, facts, view))
 }
 
-fn describe_refusal(error: &ClientError) -> String {
-    let cause = error.to_string();
-    let refusal = format!("{} ({cause})", fault_of(&cause));
-    if cause.contains("NOPERM") {
+fn describe_refusal(error: &ClientError) -> Silence {
+    let cause = silence_of(error);
+    let refusal = format!("{} ({cause})", cause.fault());
+    let text = if cause.kind == SilenceKind::Reply(ErrorCode::NoPerm) {
         format!(
             "{refusal}. Give the user this right, or set {USER_VARIABLE} and REDISCLI_AUTH for another user"
         )
-    } else if is_login_error(&cause) {
+    } else if cause.is_login_error() {
         format!("{refusal}. Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default")
     } else {
         refusal
-    }
+    };
+    Silence { text, ..cause }
 }
 
 #[cfg(test)]
@@ -235,7 +238,7 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
 
     #[test]
     fn the_advice_fits_the_refusal() {
-        let text = |error: &str| describe_refusal(&ClientError::Refused(error.to_owned()));
+        let text = |error: &str| describe_refusal(&ClientError::Refused(error.to_owned())).text;
         assert!(text("NOPERM User a has no permissions").contains("Give the user this right"));
         assert!(text("NOAUTH Authentication required.").contains("Set REDISCLI_AUTH"));
         assert!(!text("ERR unknown command").contains("REDISCLI_AUTH"));

@@ -2,6 +2,7 @@
 
 use crate::timeouts::TimeLimits;
 use shoal_client::{Address, Client, ClientError, Encryption, Timeouts};
+use shoal_protocol::error_code::without_arguments;
 
 /// The user, the password and the time limits for all servers. It has no `Debug`, which would print the
 /// password.
@@ -74,8 +75,8 @@ impl Access {
     /// Cuts off the arguments that a server repeats in an error. A server without AUTH repeats the password
     /// there.
     pub(crate) fn without_password(&self, error: &str) -> String {
-        let start = error.split_once(", with args beginning").map(|(start, _)| start);
-        start.filter(|_| self.login.password.is_some()).unwrap_or(error).to_owned()
+        let shown = if self.login.password.is_some() { without_arguments(error) } else { error };
+        shown.to_owned()
     }
 }
 

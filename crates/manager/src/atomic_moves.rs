@@ -20,17 +20,14 @@ use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use shoal_client::Waiting;
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step;
+use shoal_protocol::ErrorCode;
+use shoal_protocol::error_code::{is_refused_handshake, lacks_contact};
 use shoal_protocol::value::Value;
 use std::time::{Duration, Instant};
 
 /// The interval at which nodes are asked for their progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The error of a node that accepts no more migrations.
-const NO_ROOM: &str = "Too many slot migrations";
-/// The beginning of the error when the target refuses before any data is sent. The slots can then move one by one.
-const REFUSED: &str = "Received error during handshake to target";
-/// The errors of a node that needs a message from another node first, and the time that it gets for that.
-const NO_CONTACT: [&str; 2] = ["has not heard from", "Unknown node name"];
+/// The time for a node that needs a message from another node first.
 const CONTACT_TIME: Duration = Duration::from_secs(10);
 
 fn sorted_ranges(slots: &[u16]) -> Vec<(u16, u16)> {
@@ -186,10 +183,6 @@ fn can_move_at_once(cluster: &mut Cluster, index: usize) -> bool {
     rows.is_some_and(|words| words > 0)
 }
 
-fn lacks_contact(reason: &str) -> bool {
-    NO_CONTACT.iter().any(|text| reason.contains(text))
-}
-
 fn warn(cluster: &Cluster, batch: &Transfer, reason: &str) {
     let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
     log!(
@@ -206,7 +199,7 @@ fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Advance> {
     words.extend(["NODE".to_owned(), target.clone()]);
     match cluster.members[batch.source].call(&words) {
         Ok(_) => {}
-        Err(CallError::Refused(text)) if text.contains(NO_ROOM) => return Ok(Advance::Goes),
+        Err(error) if error.code() == Some(ErrorCode::TooManyMigrations) => return Ok(Advance::Goes),
         Err(CallError::Refused(text)) => return Ok(Advance::Refused(Some(text))),
         Err(error) => return complain(cluster, batch.source, &error.to_string()),
     }
@@ -248,7 +241,8 @@ fn look(cluster: &mut Cluster, batch: &Transfer, job: &mut Job, context: &Contex
     let message = text(job, "message");
     match text(job, "state").as_str() {
         "success" => return Ok(Advance::Moved),
-        "failed" if message.starts_with(REFUSED) => return Ok(Advance::Refused(Some(message))),
+        // No data were sent, so the slots can move one by one.
+        "failed" if is_refused_handshake(&message) => return Ok(Advance::Refused(Some(message))),
         "failed" | "cancelled" => {
             let reason = if message.is_empty() { "the migration was cancelled" } else { &message };
             return complain(cluster, batch.source, reason);

@@ -2,13 +2,15 @@
 
 use crate::context::{Context, Entry};
 use crate::entrance::{needs_host_names, use_host_names};
-use crate::error::{Error, ErrorKind, Outcome, fail};
-use crate::hints::{Side, WITHOUT_TLS, hint_on};
+use crate::error::{Cause, Error, ErrorKind, Outcome, fail};
+use crate::hints::{ENABLE_CLUSTER, Side, WITHOUT_TLS, hint_on};
+use crate::layout::silence_of;
 use crate::node::{Node, parse_nodes};
 use crate::operator::{Operator, log};
 use crate::timeouts::{Deadline, shown};
-use shoal_client::{Address, Client, ClientError, SlotMap, Timeouts, Waiting, io_error_text, uses_tls};
-use shoal_planner::layout::{OTHER_ID, is_login_error};
+use shoal_client::{Address, Client, ClientError, SlotMap, Timeouts, Waiting, uses_tls};
+use shoal_planner::Silence;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::value::Value;
@@ -19,11 +21,6 @@ use std::time::Duration;
 const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
 /// The longest time of one read from a node.
 const READ_TIME: Duration = Duration::from_secs(1);
-
-/// The end of the error for a server without cluster mode.
-pub(crate) const NOT_A_NODE: &str = "is not configured as a cluster node.";
-/// The beginning of the error for a failed connection, as `redis-cli` prints it.
-const NO_CONNECTION: &str = "Could not connect to Redis at";
 
 /// A node and the connection to it.
 pub(crate) struct LinkedNode {
@@ -57,7 +54,7 @@ pub(crate) struct Cluster {
     /// The connections to those of these nodes that answer, although the cluster says that they have failed.
     pub failed_members: Vec<LinkedNode>,
     /// The reasons why these nodes gave no answer, by ID, where they are known.
-    pub silences: BTreeMap<String, String>,
+    pub silences: BTreeMap<String, Silence>,
 }
 
 /// The reason why a call to a member failed.
@@ -67,6 +64,33 @@ pub(crate) enum CallError {
     Connection(ClientError),
     /// The node did not reply within this time.
     Late(Duration),
+}
+
+impl CallError {
+    /// The kind of the node's error reply, or `None` if the call has failed in another way.
+    pub(crate) fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Refused(text) => Some(ErrorCode::of(text)),
+            Self::Connection(_) | Self::Late(_) => None,
+        }
+    }
+
+    /// Like [`Self::code`], but reads the error of the target if the command was MIGRATE.
+    pub(crate) fn inner_code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Refused(text) => Some(ErrorCode::of_cause(text)),
+            Self::Connection(_) | Self::Late(_) => None,
+        }
+    }
+
+    /// Describes the failure for the planner.
+    pub(crate) fn silence(&self) -> Silence {
+        match self {
+            Self::Refused(text) => Silence::of_reply(text),
+            Self::Connection(error) => silence_of(error),
+            Self::Late(_) => self.to_string().into(),
+        }
+    }
 }
 
 impl std::fmt::Display for CallError {
@@ -94,7 +118,7 @@ impl LinkedNode {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
         let timeouts = Timeouts { connect: Some(context.access.limits.connect), reply: None };
         let connection = Client::connect_with(&address, timeouts, context.access.encryption.as_ref())
-            .or_else(|error| fail!(Node: "{NO_CONNECTION} {address}: {}", io_error_text(&error)))?;
+            .map_err(|error| no_connection(&address, error))?;
         let limits = (context.access.limits.reply, context.access.limits.reply_to_migrate());
         let mut member = Self {
             node,
@@ -183,8 +207,8 @@ impl LinkedNode {
         let deadline = Deadline::of_answer(self.limits.0, &self.operator);
         loop {
             match self.call(words) {
-                Err(CallError::Refused(text))
-                    if text.starts_with("LOADING ")
+                Err(error)
+                    if error.code() == Some(ErrorCode::Loading)
                         && deadline.allows_another_look(|| load_of(&self.node)) => {}
                 outcome => return outcome.map_err(|error| self.complain(&error)),
             }
@@ -199,7 +223,11 @@ impl LinkedNode {
 
     pub(crate) fn complain(&self, error: &CallError) -> Error {
         let text = format!("Node {} replied with error:\n{error}", self.node.address());
-        Error::in_output(ErrorKind::Node, text).with_hint(self.hint(error))
+        let complaint = Error::in_output(ErrorKind::Node, text).with_hint(self.hint(error));
+        match error {
+            CallError::Refused(text) => complaint.caused_by(Cause::Reply(Silence::of_reply(text))),
+            CallError::Connection(_) | CallError::Late(_) => complaint,
+        }
     }
 
     fn hint(&self, error: &CallError) -> Option<&'static str> {
@@ -207,7 +235,7 @@ impl LinkedNode {
             CallError::Connection(error) if error.is_disconnect() && !self.has_replied && !uses_tls() => {
                 Some(WITHOUT_TLS)
             }
-            _ => hint_on(&error.to_string(), self.side),
+            _ => hint_on(error.inner_code()?, self.side),
         }
     }
 
@@ -220,7 +248,7 @@ impl LinkedNode {
     /// Waits while the node loads its data. It then answers CLUSTER NODES, but no command that changes it.
     pub(crate) fn known_nodes(&mut self) -> Outcome<Vec<Node>> {
         match self.call(&["PING"]) {
-            Err(CallError::Refused(text)) if text.starts_with("LOADING ") => {
+            Err(error) if error.code() == Some(ErrorCode::Loading) => {
                 drop(self.call_or_complain(&["PING"])?);
             }
             Ok(_) | Err(CallError::Refused(_)) => {}
@@ -289,11 +317,18 @@ impl LinkedNode {
             Ok(info) if info_number(&info.as_text().unwrap_or_default(), "cluster_enabled") == 1 => {
                 return Ok(());
             }
-            Ok(_) => CallError::Refused(NOT_A_NODE.to_owned()),
+            Ok(_) => {
+                let text = format!("[ERR] Node {} is not configured as a cluster node.", self.node.address());
+                let complaint = Error::in_output(ErrorKind::Node, text).with_hint(ENABLE_CLUSTER);
+                return Err(complaint.caused_by(Cause::NotANode));
+            }
             Err(error) => error,
         };
         let text = format!("[ERR] Node {} {error}", self.node.address());
-        Err(Error::in_output(ErrorKind::Node, text).with_hint(self.hint(&error)))
+        let complaint = Error::in_output(ErrorKind::Node, text).with_hint(self.hint(&error));
+        // A pool in the format of twemproxy refuses INFO.
+        let is_proxy = error.code() == Some(ErrorCode::Unsupported);
+        Err(if is_proxy { complaint.caused_by(Cause::NotANode) } else { complaint })
     }
 
     pub(crate) fn has_keys(&mut self) -> Outcome<bool> {
@@ -378,6 +413,13 @@ impl LinkedNode {
         }
         false
     }
+}
+
+/// The error for a failed connection, as `redis-cli` prints it.
+fn no_connection(address: &Address, error: std::io::Error) -> Error {
+    let silence = silence_of(&error.into());
+    let text = format!("Could not connect to Redis at {address}: {silence}");
+    Error::new(ErrorKind::Node, text).caused_by(Cause::NoConnection(silence))
 }
 
 /// The socket refuses a limit of zero.
@@ -492,16 +534,19 @@ impl Cluster {
                     node.address()
                 );
                 self.unreachable_primaries += usize::from(has_slots);
-                self.silences.insert(node.id.clone(), OTHER_ID.to_owned());
+                self.silences.insert(node.id.clone(), Silence::other_id());
             }
             Ok(member) => self.failed_members.extend((member.node.id == node.id).then_some(member)),
             Err(error) => {
                 self.unreachable_primaries += usize::from(has_slots);
-                let reply = error.text.lines().find(|line| is_login_error(line) && !node.has_flag("fail"));
-                let of_connection =
-                    error.text.strip_prefix(NO_CONNECTION).and_then(|rest| rest.split_once(": "));
-                let reason = reply.or(of_connection.map(|(_, reason)| reason));
-                self.silences.extend(reason.map(|reason| (node.id.clone(), reason.to_owned())));
+                let silence = match error.cause {
+                    Some(Cause::NoConnection(silence)) => Some(silence),
+                    Some(Cause::Reply(reply)) if reply.is_login_error() && !node.has_flag("fail") => {
+                        Some(reply)
+                    }
+                    _ => None,
+                };
+                self.silences.extend(silence.map(|silence| (node.id.clone(), silence)));
             }
         }
         self.unreachable.push(node);

@@ -3,11 +3,9 @@
 use crate::access::Access;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::{Facts, Form};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::{Node, parse_address};
 use shoal_protocol::info::{info_field, info_fields, info_number, numbered_fields, property};
-
-/// The refusal of a pool in the format of twemproxy.
-pub(crate) const NO_INFO: &str = "unsupported command 'info'";
 
 /// A server of a proxy's pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +23,8 @@ pub struct PoolServer {
 /// The connection has failed, or the command is refused.
 pub fn ask_for_info(client: &mut Client) -> Result<String, ClientError> {
     match client.text(&["INFO"]) {
-        Err(ClientError::Refused(text)) if text.contains(NO_INFO) => {
-            client.text(&["INFO", "proxy", "server"]).map_err(|_| ClientError::Refused(text))
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+            client.text(&["INFO", "proxy", "server"]).map_err(|_| error)
         }
         outcome => outcome,
     }

@@ -2,6 +2,7 @@
 
 use crate::operator::{Level, Operator};
 use shoal_client::io_error_text;
+use shoal_planner::Silence;
 use std::{fmt, io};
 
 pub type Outcome<T = ()> = Result<T, Error>;
@@ -28,6 +29,19 @@ pub struct Error {
     hints: Vec<String>,
     /// The level of the message. `None` if the operator knows the reason already.
     level: Option<Level>,
+    /// The failure of a node behind the message, if callers need to know it.
+    pub(crate) cause: Option<Cause>,
+}
+
+/// The failure of a node that has ended a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The connection could not be opened.
+    NoConnection(Silence),
+    /// The node has replied with an error.
+    Reply(Silence),
+    /// The port belongs to a server without cluster mode, to a proxy, or is a forwarding port.
+    NotANode,
 }
 
 /// Returns an error that is shown beside the output. The kind is `Refused`, unless another precedes the text.
@@ -49,7 +63,7 @@ pub(crate) use {abort, fail};
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, text: impl Into<String>) -> Self {
-        Self { kind, text: text.into(), hints: Vec::new(), level: Some(Level::Aside) }
+        Self { kind, text: text.into(), hints: Vec::new(), level: Some(Level::Aside), cause: None }
     }
 
     pub(crate) fn in_output(kind: ErrorKind, text: impl Into<String>) -> Self {
@@ -58,6 +72,10 @@ impl Error {
 
     pub(crate) fn at(self, level: Option<Level>) -> Self {
         Self { level, ..self }
+    }
+
+    pub(crate) fn caused_by(self, cause: Cause) -> Self {
+        Self { cause: Some(cause), ..self }
     }
 
     pub(crate) fn with_hint<'a>(mut self, hint: impl Into<Option<&'a str>>) -> Self {

@@ -15,14 +15,13 @@ use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::plans::step::{Action, PlannedStep, Risk};
 use shoal_protocol::value::Value;
+use shoal_protocol::{ErrorCode, Prospect};
 use std::time::Duration;
 
 /// The time between two questions while the command waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time limit for a reply while the command waits. After it, another node is asked.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The codes of errors that pass without help.
-const PASSING_ERRORS: [&str; 4] = ["LOADING", "CLUSTERDOWN", "TRYAGAIN", "BUSY"];
 
 #[derive(Clone, Debug)]
 pub struct Goal {
@@ -229,8 +228,12 @@ impl<'a> Contact<'a> {
             return Setback::Passing(format!("Node {address} does not answer: {error}"));
         };
         let cause = format!("Node {address} replied with error: {text}");
+        let code = ErrorCode::of(text);
+        // These two last until another node is repaired, and the user can name a different node at once.
+        let is_exception = matches!(code, ErrorCode::MasterDown | ErrorCode::NoReplicas);
+        let is_temporary = code.prospect() == Prospect::Later && !is_exception;
         // Another address can belong to a different program by now.
-        let can_pass = *address != self.entry || PASSING_ERRORS.iter().any(|code| text.starts_with(code));
+        let can_pass = *address != self.entry || is_temporary;
         if can_pass { Setback::Passing(cause) } else { Setback::Lasting(cause) }
     }
 }

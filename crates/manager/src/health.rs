@@ -9,7 +9,6 @@ use crate::operator::{Operator, log, out};
 use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
-use shoal_planner::layout::fault_of;
 use shoal_planner::verdict::{Remark, Start};
 use shoal_planner::{Durability, Layout, Node, Verdict};
 use shoal_protocol::cluster_nodes;
@@ -120,7 +119,7 @@ impl<'a> Health<'a> {
     fn absence(&self, absent @ Node { id, address, .. }: &Node) -> String {
         match self.unreachable.iter().find(|node| node.id == *id) {
             _ if absent.refuses_login() => {
-                let fault = fault_of(absent.silence().unwrap_or_default());
+                let fault = absent.silence().map_or("", shoal_planner::Silence::fault);
                 format!(
                     "Node {address} {fault}. Give all nodes the same user and password, with the same rights."
                 )
@@ -380,7 +379,7 @@ mod tests {
     }
 
     fn layout(answers: &[Node], silent: &[u16]) -> Layout {
-        let silent = silent.iter().map(|port| convert(node(*port), Err(String::new())));
+        let silent = silent.iter().map(|port| convert(node(*port), Err(String::new().into())));
         Layout { nodes: answers.iter().cloned().chain(silent).collect(), ..Layout::default() }
     }
 
@@ -396,7 +395,7 @@ mod tests {
     #[test]
     fn a_missing_right_is_not_a_wrong_password() {
         for (error, fault) in [("NOPERM no", "refuses a command"), ("WRONGPASS no", "refuses the login")] {
-            let absent = convert(node(1), Err(error.to_owned()));
+            let absent = convert(node(1), Err(shoal_planner::Silence::of_reply(error)));
             let text = Health::new(&layout(&[], &[]), &[]).absence(&absent);
             assert!(text.starts_with(&format!("Node h:1 {fault}.")), "{text}");
         }

@@ -235,7 +235,8 @@ fn migrate(
     }
     source.call(&words).map(drop).map_err(|error| {
         let text = format!("Source {} replied with error:\n{error}", source.node.address());
-        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), Side::Cluster))
+        let hint = error.inner_code().and_then(|code| hint_on(code, Side::Cluster));
+        Error::in_output(ErrorKind::Node, text).with_hint(hint)
     })
 }
 

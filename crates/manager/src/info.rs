@@ -5,6 +5,7 @@ use crate::client::{CallError, Cluster, LinkedNode};
 use crate::error::Outcome;
 use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// Length of the beginning of an id that is shown.
@@ -62,8 +63,8 @@ impl KeyCounts {
 fn key_count(primary: &mut LinkedNode) -> Outcome<i64> {
     match primary.call(&["DBSIZE"]) {
         Ok(_) => primary.size_in_info(),
-        Err(CallError::Refused(text)) if text.starts_with("NOREPLICAS") => primary.size_in_info(),
-        Err(CallError::Refused(text)) if text.starts_with("LOADING ") => primary.size(),
+        Err(error) if error.code() == Some(ErrorCode::NoReplicas) => primary.size_in_info(),
+        Err(error) if error.code() == Some(ErrorCode::Loading) => primary.size(),
         Err(error) => Err(primary.complain(&error)),
     }
 }

@@ -2,8 +2,7 @@
 
 use crate::client::{self, Cluster};
 use crate::context::{Context, Entry};
-use crate::entrance::NO_INFO;
-use crate::error::Outcome;
+use crate::error::{Cause, Outcome};
 use crate::health::Health;
 use crate::info::KeyCounts;
 use crate::operator::ManagerStyle;
@@ -62,7 +61,7 @@ fn load(entry: &Entry, context: &Context) -> Outcome<Cluster> {
     Cluster::load(entry, context).or_else(|error| {
         let behind =
             || context.access.node_behind(&entry.address(), Timeouts::all(context.access.limits.connect));
-        let is_other_port = [client::NOT_A_NODE, NO_INFO].iter().any(|text| error.to_string().contains(text));
+        let is_other_port = error.cause == Some(Cause::NotANode);
         match is_other_port.then(behind).flatten() {
             Some(Address::Tcp { host, port }) => Cluster::load(&Entry { host, port }, context),
             _ => Err(error),

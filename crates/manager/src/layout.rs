@@ -3,10 +3,12 @@
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::node::Node;
 use crate::timeouts::now_ms;
+use shoal_client::ClientError;
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_planner::replies::Replies;
-use shoal_planner::{Layout, Observation, Place, Standing};
+use shoal_planner::{Layout, Observation, Place, Silence, SilenceKind, Standing};
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 
 /// Converts a line of CLUSTER NODES to a node that was not asked yet. `zones` is the result of [`zones_in`].
 pub fn listed(line: &Node, zones: &BTreeMap<String, String>) -> shoal_planner::Node {
@@ -17,13 +19,27 @@ pub fn listed(line: &Node, zones: &BTreeMap<String, String>) -> shoal_planner::N
 }
 
 /// Adds the facts of a node, or the reason why it gave none. Without facts, the node keeps its listed zone.
-pub fn answered(node: shoal_planner::Node, answer: Option<Result<Facts, String>>) -> shoal_planner::Node {
+pub fn answered(node: shoal_planner::Node, answer: Option<Result<Facts, Silence>>) -> shoal_planner::Node {
     let observed = Observation { answer: answer.map(|answer| answer.map(Box::new)), ..node.observed };
     let mut asked = shoal_planner::Node::observe(&node.id, &node.address, observed);
     if asked.facts().is_none() {
         asked.place.zone = node.place.zone;
     }
     shoal_planner::Node { role: node.role, slots: node.slots, progress: node.progress, ..asked }
+}
+
+/// Describes a failed request for the planner. A caller that can name its time limit uses
+/// [`Silence::timeout`] instead when that limit has passed.
+pub fn silence_of(error: &ClientError) -> Silence {
+    let kind = match error {
+        ClientError::Io(error) => match error.kind() {
+            ErrorKind::ConnectionRefused => SilenceKind::ConnectionRefused,
+            ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => SilenceKind::NoRoute,
+            _ => SilenceKind::Other,
+        },
+        _ => error.code().map_or(SilenceKind::Other, SilenceKind::Reply),
+    };
+    Silence::new(kind, error.to_string())
 }
 
 /// Asks a cluster node for all that a verdict needs. Also returns the nodes that it knows. `ask` sends one command.
@@ -68,14 +84,15 @@ pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     let has_zones = nodes.iter().any(|node| !node.place.zone.is_empty());
     let zones = if has_zones && !cluster.unreachable.is_empty() { zones(cluster) } else { BTreeMap::new() };
     for absent in cluster.unreachable.iter().filter(|node| !node.has_flag("handshake")) {
-        let reason = cluster.silences.get(&absent.id).map_or("it cannot be reached", String::as_str);
-        nodes.push(convert(listed(absent, &zones), Err(reason.to_owned())));
+        let known = cluster.silences.get(&absent.id).cloned();
+        let silence = known.unwrap_or_else(|| Silence::new(SilenceKind::Other, "it cannot be reached"));
+        nodes.push(convert(listed(absent, &zones), Err(silence)));
     }
     Layout { nodes, ..Layout::default() }
 }
 
 pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
-    let info = member.call(&["INFO"]).map_err(|error| error.to_string());
+    let info = member.call(&["INFO"]).map_err(|error| error.silence());
     let answer = info.map(|info| Facts::read(&info.as_text().unwrap_or_default(), ""));
     let mut node = convert(listed(&member.node, &BTreeMap::new()), answer);
     // The user may know this machine by another name than the other nodes do.
@@ -86,7 +103,7 @@ pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
 }
 
 /// The manager judges a node only by its own connection. The check has its own words for the flags of failure.
-pub(crate) fn convert(mut node: shoal_planner::Node, answer: Result<Facts, String>) -> shoal_planner::Node {
+pub(crate) fn convert(mut node: shoal_planner::Node, answer: Result<Facts, Silence>) -> shoal_planner::Node {
     node.observed.is_connected &= node.observed.standing == Standing::Trusted;
     node.observed.standing = Standing::Trusted;
     answered(node, Some(answer))

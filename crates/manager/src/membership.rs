@@ -11,6 +11,7 @@ use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use crate::{check, links};
 use serde_json::json;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 
@@ -379,7 +380,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operat
         }
         match cluster.members[index].call(&["CLUSTER", "FORGET", id]) {
             // The nodes tell each other about this command, so a node may have forgotten already.
-            Err(CallError::Refused(error)) if error.contains("Unknown node") => {}
+            Err(error) if error.code() == Some(ErrorCode::UnknownNode) => {}
             Err(error) => return Err(cluster.members[index].complain(&error)),
             Ok(_) => {}
         }

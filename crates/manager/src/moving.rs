@@ -6,12 +6,11 @@ use crate::error::{Outcome, abort, fail};
 use crate::operator::{log, out};
 use crate::{databases, node_settings, saved_keys, value_types};
 use shoal_planner::plans::slots::Transfer;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The error of a source that became a replica when it lost its last slot.
-const SOURCE_IS_A_REPLICA: &str = "ERR Please use SETSLOT only with masters.";
 const NO_KEY_DIGEST: &[u8] = b"0000000000000000000000000000000000000000";
 
 /// Bytes that are equal for equal values. `None` for a missing key.
@@ -173,8 +172,9 @@ impl Cluster {
         self.set_slot(target, slot, "node", target)?;
         let id = self.members[target].node.id.clone();
         let words = ["CLUSTER", "SETSLOT", &slot.to_string(), "node", &id];
+        // The source may have become a replica when it lost its last slot.
         if let Err(error) = self.members[source].call(&words)
-            && !error.to_string().starts_with(SOURCE_IS_A_REPLICA)
+            && error.code() != Some(ErrorCode::SetSlotOnReplica)
         {
             abort!(Node: "Node {} replied with error:\n{error}", self.address(source));
         }
@@ -241,7 +241,7 @@ impl Cluster {
         moving: MoveOptions<'_>,
         context: &Context,
     ) -> Outcome {
-        let exists = error.to_string().contains("BUSYKEY");
+        let exists = error.inner_code() == Some(ErrorCode::BusyKey);
         let is_served = exists || self.members[source].knows_owner_of(slot)?;
         if !exists && is_served {
             return Err(self.members[source].complain(error));

@@ -5,6 +5,7 @@ use crate::databases;
 use crate::definitions::RECORDS;
 use crate::error::{Outcome, fail};
 use crate::operator::log;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_field, info_number};
 use shoal_protocol::quoting::quote;
 use shoal_protocol::slot::key_slot;
@@ -92,7 +93,7 @@ pub(crate) fn require_held(source: &mut LinkedNode, slots: &BTreeSet<u16>) -> Ou
 pub(crate) fn require_search(cluster: &mut Cluster, source: usize, target: usize) -> Outcome {
     let reply = cluster.members[source].call(&["INFO", "server", "search"]).ok();
     let info = reply.as_ref().and_then(Value::as_text).unwrap_or_default();
-    let is_unknown = |error| matches!(error, CallError::Refused(text) if text.contains("unknown command"));
+    let is_unknown = |error: CallError| error.code() == Some(ErrorCode::UnknownCommand);
     if info_field(&info, "shoal_version").is_some()
         && info_number(&info, "search_number_of_indexes") > 0
         && cluster.members[target].call(&RECORDS).is_err_and(is_unknown)

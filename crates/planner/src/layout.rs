@@ -3,13 +3,9 @@
 use crate::durability::Durability;
 use crate::facts::{Facts, Form, GoalReport};
 use crate::goal::Progress;
+use crate::silence::Silence;
 use shoal_protocol::address::host_of;
 use shoal_protocol::cluster_nodes::{self, ranges};
-
-/// The reason for the silence of a node whose process is known to have ended.
-pub const NOT_RUNNING: &str = "not running";
-/// The reason for the silence of a member whose address leads to another node.
-pub const OTHER_ID: &str = "A node with another id answers at its address";
 
 /// A cluster as one observer sees it. Findings also accept a server with its replicas, and the groups of
 /// Sentinels.
@@ -40,7 +36,7 @@ pub struct Node {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observation {
     /// The node's facts, or the reason why it gave none. `None` if it was not asked.
-    pub answer: Option<Result<Box<Facts>, String>>,
+    pub answer: Option<Result<Box<Facts>, Silence>>,
     pub standing: Standing,
     /// Whether the node or the Sentinel that lists this node has an open connection to it.
     pub is_connected: bool,
@@ -79,7 +75,7 @@ pub enum Role {
 }
 
 impl Observation {
-    pub fn of(answer: Result<Facts, String>) -> Self {
+    pub fn of(answer: Result<Facts, Silence>) -> Self {
         Self { answer: Some(answer.map(Box::new)), ..Self::default() }
     }
 }
@@ -173,7 +169,7 @@ impl Node {
     }
 
     /// Creates a node from its line in another node's CLUSTER NODES, and from its own answer, if it was asked.
-    pub fn of_line(line: &cluster_nodes::Node, answer: Option<Result<Facts, String>>) -> Self {
+    pub fn of_line(line: &cluster_nodes::Node, answer: Option<Result<Facts, Silence>>) -> Self {
         let standing = Standing::of(line.has_flag("fail?"), line.has_flag("fail"));
         let is_connected = !line.has_flag("disconnected") && !line.has_flag("noaddr");
         let observed =
@@ -196,8 +192,8 @@ impl Node {
     }
 
     /// The reason why the node does not answer the observer.
-    pub fn silence(&self) -> Option<&str> {
-        self.observed.answer.as_ref()?.as_ref().err().map(String::as_str)
+    pub fn silence(&self) -> Option<&Silence> {
+        self.observed.answer.as_ref()?.as_ref().err()
     }
 
     pub fn is_unreachable(&self) -> bool {
@@ -206,7 +202,7 @@ impl Node {
 
     /// Whether the node runs, but does not accept the user or the password of the observer.
     pub fn refuses_login(&self) -> bool {
-        self.observed.standing == Standing::Trusted && self.silence().is_some_and(is_login_error)
+        self.observed.standing == Standing::Trusted && self.silence().is_some_and(Silence::is_login_error)
     }
 
     /// Whether the node does not answer the observer, although the other nodes have contact with it.
@@ -216,7 +212,7 @@ impl Node {
 
     /// Whether there is a sign that the process runs: any reply, or the contact of other nodes.
     pub fn shows_life(&self) -> bool {
-        self.facts().is_some() || self.silence().is_some_and(is_reply) || self.is_out_of_reach()
+        self.facts().is_some() || self.silence().is_some_and(Silence::shows_life) || self.is_out_of_reach()
     }
 
     pub fn durability(&self) -> Option<&Durability> {
@@ -247,30 +243,6 @@ impl Node {
     pub fn is_lost(&self) -> bool {
         self.lost_for_ms.is_some()
     }
-}
-
-/// What a node does that fails with this error, as the end of a sentence about the node.
-pub fn fault_of(error: &str) -> &'static str {
-    if error.contains("NOPERM") {
-        "refuses a command"
-    } else if is_login_error(error) {
-        "refuses the login"
-    } else if is_reply(error) {
-        "refuses requests"
-    } else {
-        "does not answer"
-    }
-}
-
-/// Whether a text contains the error of a server about a user, a password or a right.
-pub fn is_login_error(text: &str) -> bool {
-    ["NOAUTH", "WRONGPASS", "NOPERM", "ERR AUTH"].iter().any(|code| text.contains(code))
-}
-
-/// Whether a text contains an error that only a running server sends.
-pub(crate) fn is_reply(text: &str) -> bool {
-    let signs = ["BUSY", "LOADING", "DENIED", "MISCONF", "max number of clients"];
-    is_login_error(text) || signs.iter().any(|sign| text.contains(sign))
 }
 
 /// Whether only the programs of one machine can use this `host:port`.

@@ -1,5 +1,6 @@
 //! The faults that a node shows in INFO.
 
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_field, info_number};
 
 const USE_DIRECTORY: &str = "use its directory, which was deleted";
@@ -26,14 +27,15 @@ pub enum NodeFault {
 impl NodeFault {
     /// Reads the default sections of INFO.
     pub fn find_all(info: &str) -> Vec<Self> {
-        let refusals: Vec<&str> = match info_field(info, "write_refusals") {
-            Some(codes) => codes.split(',').collect(),
+        let refusals: Vec<ErrorCode> = match info_field(info, "write_refusals") {
+            Some(codes) => codes.split(',').map(ErrorCode::of).collect(),
             None => likely_refusals(info),
         };
         let failing = DISK_WORK.iter().find(|(field, value, _)| info_field(info, field) == Some(value));
-        let disk = failing.map(|(.., work)| Self::Disk { work, stops_writes: refusals.contains(&"MISCONF") });
-        let full = refusals.contains(&"OOM").then_some(Self::Full);
-        let lonely = refusals.contains(&"NOREPLICAS").then_some(Self::TooFewReplicas);
+        let disk = failing
+            .map(|(.., work)| Self::Disk { work, stops_writes: refusals.contains(&ErrorCode::Misconf) });
+        let full = refusals.contains(&ErrorCode::OutOfMemory).then_some(Self::Full);
+        let lonely = refusals.contains(&ErrorCode::NoReplicas).then_some(Self::TooFewReplicas);
         [disk, full, lonely].into_iter().flatten().collect()
     }
 
@@ -74,14 +76,14 @@ pub fn counted_memory_bytes(info: &str) -> u64 {
 }
 
 /// The error codes that writes get at a server without the field `write_refusals`, as far as its other fields show them.
-fn likely_refusals(info: &str) -> Vec<&'static str> {
+fn likely_refusals(info: &str) -> Vec<ErrorCode> {
     let has = |name, value| info_field(info, name) == Some(value);
     let limit_bytes = u64::try_from(info_number(info, "maxmemory")).unwrap_or(0);
     let is_over_limit = limit_bytes > 0 && counted_memory_bytes(info) > limit_bytes;
     let signs = [
-        ("OOM", is_over_limit && has("maxmemory_policy", "noeviction")),
-        ("MISCONF", has("aof_last_write_status", "err")),
-        ("NOREPLICAS", has("min_slaves_good_slaves", "0")),
+        (ErrorCode::OutOfMemory, is_over_limit && has("maxmemory_policy", "noeviction")),
+        (ErrorCode::Misconf, has("aof_last_write_status", "err")),
+        (ErrorCode::NoReplicas, has("min_slaves_good_slaves", "0")),
     ];
     let is_primary = !has("role", "slave");
     signs.into_iter().filter(|(_, is_shown)| *is_shown && is_primary).map(|(code, _)| code).collect()

@@ -2,7 +2,8 @@
 //! of `shoal status` without sockets.
 
 use crate::facts::{Facts, Form};
-use crate::layout::{Layout, Node, OTHER_ID, Observation, Role};
+use crate::layout::{Layout, Node, Observation, Role};
+use crate::silence::Silence;
 use shoal_protocol::cluster_nodes::{Node as Line, parse_nodes};
 
 /// The replies of one node. Those of CLUSTER are empty outside a cluster.
@@ -14,7 +15,7 @@ pub struct Replies {
 }
 
 /// Returns the replies of the node at a `host:port`, or the reason why there are none.
-pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, String>;
+pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, Silence>;
 
 impl Replies {
     /// The facts of the node, and the members that it knows.
@@ -41,7 +42,7 @@ pub fn cluster(addresses: &[String], ask: Ask<'_>) -> Option<Layout> {
             None => ask(&address).map(|replies| replies.read().0),
         };
         let answer = answer.and_then(|facts| match &facts.id {
-            Some(id) if *id != line.id => Err(OTHER_ID.to_owned()),
+            Some(id) if *id != line.id => Err(Silence::other_id()),
             _ => Ok(facts),
         });
         Node { address, ..Node::of_line(line, Some(answer)) }

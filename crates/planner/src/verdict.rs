@@ -68,7 +68,7 @@ impl Verdict {
     }
 
     /// The verdict while no member is known. `problem` says why the first address does not answer.
-    pub fn of_seed(address: &str, problem: Option<&str>) -> Self {
+    pub fn of_seed(address: &str, problem: Option<&crate::Silence>) -> Self {
         let (text, advice) = match problem {
             Some(cause) => (absence::failure(address, cause), absence::remedy(cause)),
             None => (format!("{address} has not named its nodes yet."), "Wait. It may be loading its data."),

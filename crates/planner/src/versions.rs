@@ -63,7 +63,8 @@ mod tests {
     /// An empty text is a node without an answer.
     fn lines(infos: &[&str]) -> Vec<String> {
         let node = |(index, info): (usize, &&str)| {
-            let answer = if info.is_empty() { Err("Timeout".to_owned()) } else { Ok(Facts::read(info, "")) };
+            let answer =
+                if info.is_empty() { Err(crate::Silence::timeout(2)) } else { Ok(Facts::read(info, "")) };
             Node::observe("", &format!("h:{index}"), Observation::of(answer))
         };
         let nodes = infos.iter().enumerate().map(node).collect();

@@ -4,6 +4,7 @@ use crate::arguments::{check_address, database_in, option, refuse, tcp_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use shoal_copy::{Choice, Topology};
 use shoal_manager::operator::{Manner, Operator};
+use shoal_protocol::ErrorCode;
 use shoal_source::Error;
 use shoal_source::servers::Servers;
 use shoal_terminal::access::{AccessOptions, variable};
@@ -101,7 +102,8 @@ impl Logins {
 
 /// Names the ways to give each side its own password, if a server has refused the login.
 pub(crate) fn with_login_hint(error: Error) -> Error {
-    let is_login = ["WRONGPASS", "NOAUTH"].iter().any(|code| error.to_string().contains(code));
+    let message = error.to_string();
+    let is_login = ErrorCode::WrongPass.is_quoted_in(&message) || ErrorCode::NoAuth.is_quoted_in(&message);
     if is_login { error.kind.error(format!("{error}\n{LOGIN_HINT}")) } else { error }
 }
 

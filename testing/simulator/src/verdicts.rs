@@ -42,7 +42,7 @@ impl Sample {
 }
 
 impl Samples {
-    pub fn ask(&self, address: &str) -> Result<Replies, String> {
+    pub fn ask(&self, address: &str) -> Result<Replies, shoal_planner::Silence> {
         Ok(self.sample(address)?.replies.clone())
     }
 

@@ -18,6 +18,7 @@ use mio::event::{Event, Source};
 use mio::net::{TcpStream, UnixStream};
 use mio::{Events, Interest, Poll, Token};
 use shoal_client::{Address, io_error_text};
+use shoal_protocol::{ErrorCode, Prospect};
 use shoal_tls::TlsStream;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -34,9 +35,6 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of connections opened between two pauses. The pauses are needed because the listen queue of a server is short.
 const CONNECT_BURST: usize = 64;
 const CONNECT_PAUSE: Duration = Duration::from_millis(5);
-
-/// Errors of a server that is not the primary, or not yet.
-const LOST_PRIMARY: [&str; 4] = ["READONLY", "LOADING", "MASTERDOWN", "UNBLOCKED"];
 
 /// A resolved address to connect to.
 #[derive(Clone, Debug)]
@@ -357,17 +355,20 @@ impl<'a> Worker<'a> {
     /// Ends the run after an error reply, because the results would be useless. In cluster mode, a redirection of a request
     /// with hash tags only reloads the slots.
     fn bear(&self, index: usize, error: &str) -> Result<(), LoadError> {
+        let code = ErrorCode::of(error);
         if self.shared.members.is_empty() {
             let mut text = format!("Error from server: {error}");
-            if error.starts_with("MOVED") {
+            if code == ErrorCode::Moved {
                 text.push_str(
                     "\nThe server belongs to a cluster. With --cluster, each request goes to the right node.",
                 );
             }
-            let is_lost = LOST_PRIMARY.iter().any(|code| error.starts_with(code));
+            // The server is not the primary, or not yet.
+            let is_lost = code.prospect() == Prospect::NewPrimary
+                || matches!(code, ErrorCode::Loading | ErrorCode::MasterDown | ErrorCode::Unblocked);
             return Err(if is_lost { LoadError::lost(text) } else { LoadError::new(text) });
         }
-        let moved = ["MOVED", "ASK", "CLUSTERDOWN"].iter().any(|code| error.starts_with(code));
+        let moved = code.is_redirection() || code == ErrorCode::ClusterDown;
         let target = self.clients[index].target;
         let address =
             self.shared.members.get(target).map(|member| member.address.to_string()).unwrap_or_default();

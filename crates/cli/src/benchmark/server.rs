@@ -2,6 +2,7 @@
 
 use super::options::Options;
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::Value;
 use shoal_terminal::exit::{Exit, Outcome};
 use shoal_terminal::output::err;
@@ -22,7 +23,9 @@ impl ServerConfiguration {
         let Some(mut connection) = open(address, options)? else { return Ok(None) };
         let mut setting = |name: &str| -> Outcome<Option<String>> {
             let Ok(reply) = connection.call(&["CONFIG", "GET", name]) else { return Ok(None) };
-            if let Some(error) = reply.as_error().filter(|error| error.starts_with("NOAUTH")) {
+            if let Some(error) =
+                reply.as_error().filter(|error| ErrorCode::of(error.as_bytes()) == ErrorCode::NoAuth)
+            {
                 return Err(complain(address, &error));
             }
             Ok(reply.field(name).and_then(Value::as_text).map(|text| text.into_owned()))
@@ -56,7 +59,7 @@ pub(super) fn open(address: &Address, options: &Options) -> Outcome<Option<Clien
 
 fn complain(address: &Address, error: &str) -> Exit {
     err!("Node {address} replied with error:\n{error}");
-    if error.starts_with("NOAUTH") {
+    if ErrorCode::of(error) == ErrorCode::NoAuth {
         err!("Hint: Give the password with -a; with ACLs also --user.");
     }
     Exit(1)

@@ -2,13 +2,14 @@
 
 use super::call;
 use crate::session::{Complaints, Session};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_terminal::exit::{Outcome, fail};
 
 /// Whether the connected server belongs to a cluster. Scripts give `-c` to single servers, too.
 pub(super) fn is_cluster(session: &mut Session) -> Outcome<bool> {
     let reply = call(session, &[b"CLUSTER", b"NODES"])?;
-    Ok(!reply.as_error().is_some_and(|error| error.starts_with("ERR ")))
+    Ok(!reply.error_code().is_some_and(ErrorCode::is_general))
 }
 
 /// Asks the connected node for the primaries with slots.

@@ -1,6 +1,7 @@
 //! Advice for errors that an option avoids. It goes to standard error, once in a run.
 
 use shoal_client::{Address, Client, Timeouts};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::Value;
 use shoal_terminal::output::err;
 use std::time::Duration;
@@ -10,15 +11,15 @@ const PROBE_LIMIT: Duration = Duration::from_secs(2);
 const CLOSED_BY_SERVER: &str = "The server still answers, and has closed only this connection. Its log says if the request or \
     the reply has exceeded a limit, such as client-query-buffer-limit, client-output-buffer-limit or maxmemory.";
 
-/// The beginnings of errors, and the advice for them.
-const HINTS: [(&[&str], &str); 3] = [
+/// The kinds of errors, and the advice for them.
+const HINTS: [(&[ErrorCode], &str); 3] = [
     (
-        &["MOVED ", "ASK "],
+        &[ErrorCode::Moved, ErrorCode::Ask],
         "Another node of the cluster has the key. With -c, each command goes to the right node.",
     ),
-    (&["NOAUTH "], "Give the password with -a, or in REDISCLI_AUTH; with ACLs also --user."),
+    (&[ErrorCode::NoAuth], "Give the password with -a, or in REDISCLI_AUTH; with ACLs also --user."),
     (
-        &["ERR SELECT is not allowed in cluster mode"],
+        &[ErrorCode::SelectInCluster],
         "This cluster has only database 0. For more, set cluster-databases on all nodes.",
     ),
 ];
@@ -42,9 +43,9 @@ impl Hints {
     /// Makes the advice for a reply due, if there is any.
     pub(crate) fn note(&mut self, reply: &Value) {
         self.is_tls_settled = true;
-        let Value::Error(error) = reply else { return };
-        for (stage, (beginnings, _)) in self.stages.iter_mut().zip(HINTS) {
-            if *stage == Stage::Unused && beginnings.iter().any(|text| error.starts_with(text.as_bytes())) {
+        let Some(code) = reply.error_code() else { return };
+        for (stage, (codes, _)) in self.stages.iter_mut().zip(HINTS) {
+            if *stage == Stage::Unused && codes.contains(&code) {
                 *stage = Stage::Due;
             }
         }

@@ -11,6 +11,7 @@ use crate::http::Refusal;
 use crate::text::elements;
 use hyper::StatusCode;
 use shoal_client::ClientError;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::Value;
 
 /// The number of transactions that may fail because other clients write other elements of the key.
@@ -103,7 +104,7 @@ impl Write {
 fn field_expiry(link: &mut Link<'_>, key: &[u8], field: &[u8]) -> Result<Option<Words>, ClientError> {
     let reply = match link.run(&[b"HPEXPIRETIME", key, b"FIELDS", b"1", field]) {
         // Fields cannot expire before Redis 7.4.
-        Err(ClientError::Refused(text)) if text.starts_with("ERR unknown command") => return Ok(None),
+        Err(error) if error.code() == Some(ErrorCode::UnknownCommand) => return Ok(None),
         outcome => outcome?,
     };
     let at_ms = elements(&reply).first().and_then(Value::as_integer).filter(|at_ms| *at_ms >= 0);

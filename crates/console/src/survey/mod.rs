@@ -28,8 +28,8 @@ use load::Load;
 use probe::Reading;
 use serde_json::{Value as Json, json};
 use shoal_manager::entrance::PoolServer;
+use shoal_planner::Silence;
 use shoal_planner::facts::{Facts, Link};
-use shoal_planner::layout::fault_of;
 use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
 use topology::{KnownServer, Role, Topology};
@@ -74,7 +74,7 @@ struct Observed {
     /// The load between the last two readings.
     rates: Option<Load>,
     /// Why the node does not answer, and since when.
-    problem: Option<(String, u64)>,
+    problem: Option<(Silence, u64)>,
     /// The number of the last event that the node has reported.
     event_number: u64,
     has_events: bool,
@@ -150,7 +150,7 @@ impl Survey {
     }
 
     /// Records the answers of a node, or why there are none.
-    fn record(&mut self, address: &str, outcome: Result<Reading, String>, now_ms: u64) {
+    fn record(&mut self, address: &str, outcome: Result<Reading, Silence>, now_ms: u64) {
         let logged = match outcome {
             Ok(reading) => self.record_reading(address, reading, now_ms),
             Err(cause) => {
@@ -167,15 +167,15 @@ impl Survey {
         }
     }
 
-    fn record_failure(&mut self, address: &str, cause: String, now_ms: u64) {
+    fn record_failure(&mut self, address: &str, cause: Silence, now_ms: u64) {
         let Some(node) = self.nodes.get_mut(address) else { return };
         let since_ms = node.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
-        let text = format!("{address} {}", fault_of(&cause));
+        let text = format!("{address} {}", cause.fault());
         if node.problem.is_none() && !self.topology.members.is_empty() {
-            self.events.add(now_ms, Level::Warning, text, &cause);
+            self.events.add(now_ms, Level::Warning, text, &cause.text);
         } else if now_ms.saturating_sub(since_ms) <= SAME_EVENT_MS {
             // A dying process resets connections before its port refuses them, and the refusal says more.
-            self.events.revise(since_ms, &text, &cause);
+            self.events.revise(since_ms, &text, &cause.text);
         }
         (node.problem, node.rates) = (Some((cause, since_ms)), None);
     }

@@ -10,15 +10,14 @@ use shoal_manager::layout::answered;
 use shoal_manager::{domains_json, goal_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
-use shoal_planner::layout::{OTHER_ID, is_login_error};
 use shoal_planner::verdict::Remark;
-use shoal_planner::{Layout, Node, Observation, Standing, Verdict};
+use shoal_planner::{Layout, Node, Observation, Silence, Standing, Verdict};
 
 pub(crate) struct Picture<'a> {
     /// The address that the user gave.
     pub seed: &'a str,
     /// Why that address does not answer, while the survey needs it.
-    pub seed_problem: Option<&'a str>,
+    pub seed_problem: Option<&'a Silence>,
     /// The node at that address, if it is kept out of the cluster that it names.
     outsider: Option<&'a Facts>,
     /// The servers behind that address, if it is a proxy.
@@ -41,7 +40,7 @@ pub(crate) struct Row<'a> {
     /// The zone from its last answer, or else from gossip.
     pub zone: &'a str,
     /// Why it does not answer.
-    pub problem: Option<&'a str>,
+    pub problem: Option<Silence>,
     /// The part of the replication stream that a linked replica lacks.
     pub lag_bytes: Option<u64>,
     /// Whether a node that answers has a connection to the member.
@@ -94,7 +93,8 @@ impl<'a> Picture<'a> {
 
     /// The verdict on the [layout](Self::layout).
     pub fn verdict(&self, layout: &Layout) -> Verdict {
-        let (seed, problem) = (self.seed, self.seed_problem);
+        let seed = self.seed;
+        let problem = self.seed_problem;
         let Some(pool) = self.pool.filter(|_| problem.is_none()) else {
             let needs_seed = self.rows.is_empty() || self.pool.is_some();
             return if needs_seed { Verdict::of_seed(seed, problem) } else { Verdict::of(layout) };
@@ -119,7 +119,7 @@ impl<'a> Picture<'a> {
     /// The servers that hold data. Among independent servers, only their proxy knows the place of a key.
     pub fn peers(&self) -> Vec<Peer> {
         if let Some(pool) = self.pool.filter(|_| self.form != Form::Cluster) {
-            let problem = self.seed_problem.map(str::to_owned);
+            let problem = self.seed_problem.map(Silence::to_string);
             return vec![Peer {
                 address: self.seed.to_owned(),
                 is_primary: true,
@@ -133,7 +133,7 @@ impl<'a> Picture<'a> {
             is_primary: row.role == Role::Primary && (self.form != Form::Cluster || row.member.has_slots()),
             slots: row.member.slots.clone(),
             is_sharding_proxy: false,
-            problem: row.problem.map(str::to_owned),
+            problem: row.problem.as_ref().map(Silence::to_string),
         };
         self.servers().map(peer).collect()
     }
@@ -194,15 +194,17 @@ impl<'a> Row<'a> {
             is_connected: false,
         };
         if facts.and_then(|facts| facts.id.as_ref()).is_some_and(|id| *id != member.id) {
-            row.problem = Some(OTHER_ID);
+            row.problem = Some(Silence::other_id());
         } else if let Some(observed) = observed {
-            (row.facts, row.rates, row.problem) = (facts, observed.rates.as_ref(), problem_of(observed));
+            row.facts = facts;
+            row.rates = observed.rates.as_ref();
+            row.problem = problem_of(observed).cloned();
         }
         row
     }
 
     fn to_node(&self) -> Node {
-        let answer = self.facts.cloned().map(Ok).or(self.problem.map(|cause| Err(cause.into())));
+        let answer = self.facts.cloned().map(Ok).or_else(|| self.problem.clone().map(Err));
         let mut node = answered(self.member.clone(), answer);
         node.place.zone = self.zone.to_owned();
         node.observed.is_connected = self.is_connected;
@@ -214,7 +216,7 @@ impl<'a> Row<'a> {
         let link = self.facts.and_then(|facts| facts.link.as_ref());
         match (self.member.observed.standing, self.facts) {
             (Standing::Failed, _) => "failed",
-            _ if self.problem.is_some_and(is_login_error) => "unknown",
+            _ if self.problem.as_ref().is_some_and(Silence::is_login_error) => "unknown",
             (Standing::Trusted, _) if self.problem.is_some() && self.is_connected => "unreachable",
             _ if self.problem.is_some() => "down",
             (Standing::Suspected, _) => "suspected",
@@ -237,7 +239,8 @@ impl<'a> Row<'a> {
         add(json!({
             "id": member.id, "address": member.address, "role": self.role.name(), "shard": self.shard,
             "slots": member.slots, "group": member.observed.group.as_ref().map(|(name, _)| name),
-            "state": self.state(), "problem": self.problem, "lag_bytes": self.lag_bytes,
+            "state": self.state(), "problem": self.problem.as_ref().map(Silence::to_string),
+            "lag_bytes": self.lag_bytes,
             "zone": Some(self.zone).filter(|zone| !zone.is_empty()),
         }));
         if let Some(facts) = facts {
@@ -257,6 +260,6 @@ impl<'a> Row<'a> {
     }
 }
 
-fn problem_of(observed: &Observed) -> Option<&str> {
-    observed.problem.as_ref().map(|(cause, _)| cause.as_str())
+fn problem_of(observed: &Observed) -> Option<&Silence> {
+    observed.problem.as_ref().map(|(cause, _)| cause)
 }

@@ -3,12 +3,13 @@
 use super::events::Logged;
 use super::load::Load;
 use super::topology::{KnownServer, Role, Topology};
-use crate::nodes::{TIMEOUT, connect};
+use crate::nodes::{TIMEOUT, connect, silence};
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_manager::entrance::{PoolServer, address_of, ask_for_info, pool_of};
 use shoal_manager::{Access, now_ms};
 use shoal_planner::facts::{Facts, Form, zones_in};
+use shoal_planner::{Silence, SilenceKind};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 
 /// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings. That reply grows
@@ -47,13 +48,16 @@ pub(crate) struct Probe {
 
 impl Probe {
     /// Connects to a node. A forwarding port leads to the ordinary port of its node.
-    pub fn open(access: &Access, address: &str) -> Result<Self, ClientError> {
-        let (mut client, mut address) = (connect(access, address)?, address.to_owned());
-        let info = ask_for_info(&mut client)?;
+    pub fn open(access: &Access, address: &str) -> Result<Self, Silence> {
+        let mut client = connect(access, address).map_err(silence)?;
+        let mut address = address.to_owned();
+        let info = ask_for_info(&mut client).map_err(silence)?;
         let given = (&address_of(&address), &mut client);
-        if let Some(ordinary) = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT))? {
+        let ordinary = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT));
+        let unreached = |error: ClientError| Silence::new(SilenceKind::ForwardingPort, error.to_string());
+        if let Some(ordinary) = ordinary.map_err(unreached)? {
             address = ordinary.to_string();
-            client = connect(access, &address)?;
+            client = connect(access, &address).map_err(silence)?;
         }
         Ok(Self {
             client,

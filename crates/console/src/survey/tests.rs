@@ -1,6 +1,7 @@
 //! Tests of the survey with prepared readings.
 
 use super::*;
+use shoal_planner::{Silence, SilenceKind};
 use shoal_protocol::cluster_nodes::parse_nodes;
 
 const NODES: &str = "\
@@ -27,9 +28,13 @@ fn of_server(address: &str, info: &str) -> Reading {
     Reading { view: Some(Topology::of_server(address, &facts)), facts, ..Reading::default() }
 }
 
-fn give(survey: &mut Survey, address: &str, outcome: Result<Reading, &str>, now_ms: u64) {
+fn refused() -> Silence {
+    Silence::new(SilenceKind::ConnectionRefused, "Connection refused")
+}
+
+fn give(survey: &mut Survey, address: &str, outcome: Result<Reading, Silence>, now_ms: u64) {
     survey.claim_addresses();
-    survey.record(address, outcome.map_err(str::to_owned), now_ms);
+    survey.record(address, outcome, now_ms);
 }
 
 fn cluster() -> Survey {
@@ -60,14 +65,14 @@ fn a_node_without_an_address_is_named_by_its_id() {
 #[test]
 fn a_machine_out_of_reach_does_not_suggest_tls() {
     let mut survey = cluster();
-    give(&mut survey, "h:3", Err("No route to host"), 5);
+    give(&mut survey, "h:3", Err(Silence::new(SilenceKind::NoRoute, "No route to host")), 5);
     assert!(column(&survey, "findings", "advice")[0].starts_with("Check whether its machine runs"));
 }
 
 #[test]
 fn a_refused_login_is_not_called_silence() {
     let mut survey = cluster();
-    give(&mut survey, "h:3", Err("NOAUTH Authentication required."), 5);
+    give(&mut survey, "h:3", Err(Silence::of_reply("NOAUTH Authentication required.")), 5);
     assert_eq!(column(&survey, "events", "text"), ["h:3 refuses the login"]);
 }
 
@@ -76,8 +81,8 @@ fn a_dead_primary_is_critical_until_it_is_replaced() {
     let mut survey = cluster();
     assert_eq!(survey.overview(0)["state"], "ok");
     assert_eq!(column(&survey, "nodes", "address"), ["h:1", "h:3", "h:2", "h:4"]);
-    give(&mut survey, "h:1", Err("Connection reset by peer"), 5);
-    give(&mut survey, "h:1", Err("Connection refused"), 10);
+    give(&mut survey, "h:1", Err(Silence::new(SilenceKind::Other, "Connection reset by peer")), 5);
+    give(&mut survey, "h:1", Err(refused()), 10);
     assert_eq!(column(&survey, "events", "cause"), ["Connection refused"]);
     assert_eq!(column(&survey, "findings", "text"), ["The primary h:1 does not answer. Connection refused."]);
     let advice = "send CLUSTER FAILOVER TAKEOVER to h:3. That loses the writes that this replica lacks.";
@@ -136,26 +141,26 @@ fn members_with_loopback_addresses_are_not_called_dead() {
     let nodes = NODES.replace("h:", "127.0.0.1:");
     give(&mut survey, "far:1", Ok(of_cluster("", WELL, &nodes)), 0);
     for port in 1..=4 {
-        give(&mut survey, &format!("127.0.0.1:{port}"), Err("Connection refused"), 1);
+        give(&mut survey, &format!("127.0.0.1:{port}"), Err(refused()), 1);
     }
     assert!(!survey.release("far:1"));
     assert_eq!(column(&survey, "nodes", "state"), ["unreachable"; 4]);
     assert!(column(&survey, "findings", "advice").iter().all(|advice| advice.contains("loopback")));
-    give(&mut survey, "far:1", Err("Connection refused"), 2);
+    give(&mut survey, "far:1", Err(refused()), 2);
     assert_eq!(column(&survey, "nodes", "state"), ["down"; 4]);
 }
 
 #[test]
 fn a_replica_leads_to_its_primary_and_stays_when_it_dies() {
     let mut survey = Survey::new("h:3".to_owned());
-    give(&mut survey, "h:3", Err("Connection refused"), 0);
+    give(&mut survey, "h:3", Err(refused()), 0);
     assert_eq!(column(&survey, "findings", "text"), ["h:3 does not answer. Connection refused."]);
     give(&mut survey, "h:3", Ok(of_server("h:3", &format!("{REPLICA}slave_repl_offset:70"))), 0);
     let primary = "master_repl_offset:100\nslave0:ip=h,port=3,state=online,offset=60,lag=0";
     give(&mut survey, "h:1", Ok(of_server("h:1", primary)), 0);
     assert_eq!(column(&survey, "nodes", "lag_bytes"), ["null", "30"]);
     give(&mut survey, "h:1", Ok(of_server("h:1", "")), 1000);
-    give(&mut survey, "h:3", Err("Connection refused"), 1000);
+    give(&mut survey, "h:3", Err(refused()), 1000);
     give(&mut survey, "h:1", Ok(of_server("h:1", "")), ABSENT_MS + 999);
     assert_eq!(column(&survey, "nodes", "state"), ["up", "down"]);
     give(&mut survey, "h:1", Ok(of_server("h:1", "")), ABSENT_MS + 1000);
@@ -280,7 +285,7 @@ fn a_proxy_shows_its_servers() {
     assert_eq!(column(&survey, "findings", "text"), ["p:1 is a proxy, and names no servers."]);
     give(&mut survey, "p:1", Ok(of_proxy(&[("h:1", true), ("h:2", true)])), 0);
     give(&mut survey, "h:1", Ok(of_server("h:1", "db0:keys=3")), 0);
-    give(&mut survey, "h:2", Err("Connection refused"), 0);
+    give(&mut survey, "h:2", Err(refused()), 0);
     let expected = [
         "The primary h:2 does not answer. Connection refused.",
         "The proxy p:1 avoids h:1, although that server answers.",
@@ -288,7 +293,7 @@ fn a_proxy_shows_its_servers() {
     assert_eq!(column(&survey, "findings", "text"), expected);
     assert_eq!(survey.overview(0)["totals"]["keys"], 3);
     assert_eq!(survey.picture().peers()[0].address, "p:1");
-    give(&mut survey, "p:1", Err("Connection refused"), 0);
+    give(&mut survey, "p:1", Err(refused()), 0);
     assert_eq!(column(&survey, "findings", "text"), ["p:1 does not answer. Connection refused."]);
 }
 

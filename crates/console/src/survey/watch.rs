@@ -2,9 +2,10 @@
 
 use super::Survey;
 use super::probe::{Probe, Reading};
-use crate::nodes::cause;
+use crate::nodes::silence;
 use shoal_client::{ClientError, io_error_text};
 use shoal_manager::{Access, now_ms};
+use shoal_planner::{Silence, SilenceKind};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};
@@ -44,7 +45,7 @@ impl Watch {
             let (watch, own) = (Arc::clone(self), address.clone());
             if let Err(error) = Builder::new().name("probe".to_owned()).spawn(move || watch.follow(&own)) {
                 let cause = format!("The console cannot start a thread for it: {}", io_error_text(&error));
-                survey.record_failure(&address, cause, now_ms());
+                survey.record_failure(&address, Silence::new(SilenceKind::NotAsked, cause), now_ms());
             }
         }
     }
@@ -56,7 +57,7 @@ impl Watch {
         let mut pause_min_ms = self.interval_ms / 2;
         loop {
             let is_witness = self.survey().is_witness(address);
-            let outcome = self.read(&mut probe, address, is_witness).map_err(cause);
+            let outcome = self.read(&mut probe, address, is_witness);
             let mut survey = self.survey();
             survey.record(address, outcome, now_ms());
             self.start_threads(&mut survey);
@@ -71,20 +72,15 @@ impl Watch {
         }
     }
 
-    fn read(
-        &self,
-        kept: &mut Option<Probe>,
-        address: &str,
-        is_witness: bool,
-    ) -> Result<Reading, ClientError> {
+    fn read(&self, kept: &mut Option<Probe>, address: &str, is_witness: bool) -> Result<Reading, Silence> {
         // A closed connection says little. A new one shows whether the process still runs.
         let earlier = kept.take().map(|mut probe| probe.read(is_witness).map(|reading| (probe, reading)));
         let (probe, reading) =
             match earlier.filter(|outcome| !outcome.as_ref().is_err_and(ClientError::is_disconnect)) {
-                Some(outcome) => outcome?,
+                Some(outcome) => outcome.map_err(silence)?,
                 None => {
                     let mut probe = Probe::open(&self.access, address)?;
-                    probe.read(is_witness).map(|reading| (probe, reading))?
+                    probe.read(is_witness).map(|reading| (probe, reading)).map_err(silence)?
                 }
             };
         *kept = Some(probe);

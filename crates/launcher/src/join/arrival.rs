@@ -5,10 +5,9 @@
 use std::time::Duration;
 
 use shoal_client::Waiting;
-use shoal_planner::Node;
+use shoal_planner::{Node, Silence, SilenceKind};
 
 use super::status::Status;
-use crate::connection::NO_SOCKET;
 use crate::directory::DataDirectory;
 use crate::progress::{POLL_INTERVAL, tell};
 use crate::report::Report;
@@ -19,6 +18,11 @@ const CONTACT_TIME: Duration = Duration::from_secs(2);
 /// A start that takes longer, such as one with much data, continues in the background.
 const START_TIME: Duration = Duration::from_secs(30);
 
+/// Whether a running node was asked, and has neither answered nor refused.
+fn has_missed_question(silence: &Silence) -> bool {
+    !silence.shows_life() && !matches!(silence.kind, SilenceKind::NotRunning | SilenceKind::NotAsked)
+}
+
 /// Returns the last report.
 pub(super) fn wait(directory: &DataDirectory) -> Report {
     let waiting = Waiting::begin();
@@ -26,10 +30,10 @@ pub(super) fn wait(directory: &DataDirectory) -> Report {
         let report = Status::of_cluster(directory).into_report();
         let Some(fault) = report.verdict.fault() else { return report };
         // A node on a busy machine can miss one question.
-        let is_silent = report.nodes.iter().any(|node| {
-            node.process.is_some()
-                && node.answer.as_ref().is_err_and(|silence| silence.starts_with(NO_SOCKET))
-        });
+        let is_silent = report
+            .nodes
+            .iter()
+            .any(|node| node.process.is_some() && node.answer.as_ref().is_err_and(has_missed_question));
         let needs_only_time = is_silent || report.verdict.is_starting() && !lacks_other_machines(&report);
         if waiting.elapsed() > if needs_only_time { START_TIME } else { CONTACT_TIME } {
             return report;

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use shoal_cluster::config::BUS_PORT_OFFSET;
+use shoal_planner::{Silence, SilenceKind};
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::settings;
 use super::share::{Held, SHARES};
-use crate::connection::{NO_PROCESS, NO_SOCKET, connect_own};
+use crate::connection::connect_own;
 use crate::directives::{self, Directives};
 use crate::directory::{COMMON_FILE, DataDirectory, STATE_FILE};
 use crate::error::{Outcome, error, fail};
@@ -141,10 +142,11 @@ pub(super) fn record_trust(directory: &DataDirectory, port: u16, is_trusted: boo
 }
 
 /// Whether the silence of a node is that of a routine start, provided that the supervisor runs.
-pub(super) fn is_being_started(directory: &DataDirectory, port: u16, silence: &str) -> bool {
+pub(super) fn is_being_started(directory: &DataDirectory, port: u16, silence: &Silence) -> bool {
     let age = || fs::metadata(directory.pid_path(port)).ok()?.modified().ok()?.elapsed().ok();
     directory.node_path(port).join(TRUSTED_FILE).exists()
-        && (silence == NO_PROCESS || silence == NO_SOCKET && age().is_none_or(|age| age < SOCKET_TIME))
+        && (silence.kind == SilenceKind::NotRunning
+            || silence.kind == SilenceKind::ConnectionRefused && age().is_none_or(|age| age < SOCKET_TIME))
 }
 
 /// An error is a reply too.

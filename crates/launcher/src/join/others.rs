@@ -1,15 +1,16 @@
 //! Asks the nodes of other machines, with the password and the certificates of the nodes of this machine.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_manager::layout::silence_of;
 use shoal_planner::facts::Facts;
-use shoal_planner::layout::OTHER_ID;
+use shoal_planner::{Silence, SilenceKind};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::Node;
 
-use crate::connection::{self, TOO_MANY_CLIENTS, log_in};
+use crate::connection::{self, log_in};
 use crate::directives::Directives;
 use crate::layout::Reply;
 
@@ -23,19 +24,20 @@ const PARALLEL_MAX: usize = 128;
 pub(super) struct Others {
     pub replies: BTreeMap<String, Reply>,
     /// The reasons of the nodes that do not talk to this program. They count as not asked.
-    pub refusals: BTreeMap<String, String>,
+    pub refusals: BTreeMap<String, Silence>,
 }
 
 #[derive(Clone, Debug)]
 enum NoAnswer {
     /// Clients and replicas would not reach the node either.
-    Absent(String),
+    Absent(Silence),
     /// The node may be well, but does not talk to this program. Protected mode is one cause.
-    Refused(String),
+    Refused(Silence),
 }
 
 pub(super) fn ask(lines: &[&Node], common: &Directives) -> Others {
-    let prepared = connection::use_certificates(common).map_err(|error| NoAnswer::Refused(error.text));
+    let prepared = connection::use_certificates(common)
+        .map_err(|error| NoAnswer::Refused(Silence::new(SilenceKind::NotAsked, error.text)));
     let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, common));
     let mut others = Others::default();
     for group in lines.chunks(PARALLEL_MAX) {
@@ -59,20 +61,19 @@ pub(super) fn ask(lines: &[&Node], common: &Directives) -> Others {
 
 impl From<ClientError> for NoAnswer {
     fn from(error: ClientError) -> Self {
-        use ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
-        let text = error.to_string();
-        match error {
-            _ if error.is_timeout() => Self::Absent(format!("Timeout after {} s", TIMEOUT.as_secs())),
-            ClientError::Io(error)
-                if [ConnectionRefused, HostUnreachable, NetworkUnreachable].contains(&error.kind()) =>
-            {
-                Self::Absent(text)
+        if error.is_timeout() {
+            return Self::Absent(Silence::timeout(TIMEOUT.as_secs()));
+        }
+        let silence = silence_of(&error);
+        match silence.kind {
+            SilenceKind::ConnectionRefused
+            | SilenceKind::NoRoute
+            | SilenceKind::Reply(ErrorCode::Busy | ErrorCode::TooManyClients) => Self::Absent(silence),
+            kind => {
+                // The text of protected mode is very long.
+                let sentence = silence.text.split(". ").next().unwrap_or_default();
+                Self::Refused(Silence::new(kind, sentence.trim_end_matches('.')))
             }
-            ClientError::Refused(_) if text.starts_with("BUSY") || text.contains(TOO_MANY_CLIENTS) => {
-                Self::Absent(text)
-            }
-            // The text of protected mode is very long.
-            _ => Self::Refused(text.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()),
         }
     }
 }
@@ -83,7 +84,7 @@ fn examine(line: &Node, common: &Directives) -> Result<Facts, NoAnswer> {
     log_in(&mut client, common)?;
     let (facts, _) = shoal_manager::examine(|words| client.text(words))?;
     match &facts.id {
-        Some(id) if *id != line.id => Err(NoAnswer::Absent(OTHER_ID.into())),
+        Some(id) if *id != line.id => Err(NoAnswer::Absent(Silence::other_id())),
         _ => Ok(facts),
     }
 }

@@ -45,9 +45,10 @@ impl Held {
     pub(super) fn review(self, directory: &DataDirectory, facts: &[&Facts], in_use: usize) {
         let ports = machine::ports(directory);
         let is_percentage = |port: &u16| {
-            let limit =
-                connect_own(directory, *port).and_then(|mut node| Ok(directive_at(&mut node, "maxmemory")?));
-            limit.ok().is_none_or(|limit| limit.ends_with(b"%"))
+            let limit = connect_own(directory, *port)
+                .ok()
+                .and_then(|mut node| directive_at(&mut node, "maxmemory").ok());
+            limit.is_none_or(|limit| limit.ends_with(b"%"))
         };
         if facts.len() < self.nodes || !self.may_end(facts, in_use) && ports.iter().any(is_percentage) {
             return;

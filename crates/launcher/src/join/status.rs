@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
-use shoal_planner::layout::is_login_error;
 use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Verdict, Versions};
 use shoal_protocol::cluster_nodes::Node;
@@ -154,8 +153,9 @@ impl Status {
             ));
         }
         self.held.into_iter().for_each(|held| verdict.add(held.remark()));
-        let refusal =
-            |line: &&Node| self.others.refusals.get(&line.id).is_some_and(|text| is_login_error(text));
+        let refusal = |line: &&Node| {
+            self.others.refusals.get(&line.id).is_some_and(shoal_planner::Silence::is_login_error)
+        };
         if let Some(line) = layout::gossip(&self.nodes).iter().find(refusal) {
             let text =
                 format!("{} refuses the password that the nodes of this machine accept.", line.address());

@@ -221,7 +221,7 @@ mod tests {
         for (second, expected) in [
             (second(&suspicious, WELL, ""), "127.0.0.1:2 cannot reach 127.0.0.1:1 on the bus"),
             (
-                NodeReport { port: 2, answer: Err("not running".into()), ..first.clone() },
+                NodeReport { port: 2, answer: Err(shoal_planner::Silence::not_running()), ..first.clone() },
                 "127.0.0.1:2: not running",
             ),
             (second(&primary(""), WELL, ""), "16383 of 16384 slots have an owner"),
@@ -252,8 +252,12 @@ mod tests {
     #[test]
     fn a_stopped_node_is_calm_only_while_shoal_up_starts_it() {
         let mut reports = shard("ok", 2, 1);
-        reports[1] =
-            NodeReport { port: 2, added_host: None, process: None, answer: Err("not running".into()) };
+        reports[1] = NodeReport {
+            port: 2,
+            added_host: None,
+            process: None,
+            answer: Err(shoal_planner::Silence::not_running()),
+        };
         let verdict = |work| super::report(&Plan::default(), reports.clone(), work).verdict;
         assert_eq!(verdict(Work::Idle).remarks[0].text, "The node 127.0.0.1:2 is not running.");
         assert_eq!(verdict(Work::Forming).state(), Level::Starting);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use shoal_client::{ClientError, Waiting};
 use shoal_cluster::config::BUS_PORT_OFFSET;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_field;
 
 use super::plan::Plan;
@@ -252,8 +253,7 @@ impl<'a> Nodes<'a> {
 fn answers(port: u16) -> bool {
     match call(port, &["PING"]) {
         Ok(_) => true,
-        Err(ClientError::Refused(error)) => !error.starts_with("LOADING"),
-        Err(_) => false,
+        Err(error) => error.code().is_some_and(|code| code != ErrorCode::Loading),
     }
 }
 

@@ -12,6 +12,7 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use shoal_client::ClientError;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::info_field;
 
@@ -175,7 +176,7 @@ fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Outcome {
     let subject = format!("127.0.0.1:{port} to begin a snapshot. It writes only one file at a time.");
     interrupt.wait_until(&subject, SAVE_TIMEOUT, || {
         reply = call(port, &["BGSAVE"]);
-        !matches!(&reply, Err(ClientError::Refused(text)) if text.contains("in progress") || text.contains("is active"))
+        !matches!(&reply, Err(error) if error.code() == Some(ErrorCode::InProgress))
     })?;
     reply.map_err(|error| refused(port, "BGSAVE", &error))?;
     let mut info = String::new();

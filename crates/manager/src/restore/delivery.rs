@@ -4,10 +4,11 @@ use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::error::{Outcome, fail};
 use crate::timeouts::Deadline;
-use shoal_client::{Address, SlotMap, is_passing, redirection_in};
+use shoal_client::{Address, SlotMap, redirection_in};
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::{Value, encode_request, request_bytes};
+use shoal_protocol::{ErrorCode, Prospect};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
@@ -289,7 +290,7 @@ impl<'a> Delivery<'a> {
     fn must_repeat(&mut self, at: usize, request: &mut Request, reply: &Value) -> bool {
         let Value::Error(text) = reply else { return false };
         let text = String::from_utf8_lossy(text);
-        let code = text.split(' ').next().unwrap_or_default();
+        let code = ErrorCode::of(text.as_bytes());
         match redirection_in(text.as_bytes(), &self.map.node(at).host) {
             Some(ask) if ask.is_ask => {
                 // The reply can have a host name, which the members lack.
@@ -299,8 +300,8 @@ impl<'a> Delivery<'a> {
                 self.is_stale |= request.asked.is_none();
             }
             Some(moved) => self.is_stale |= self.map.follow(&moved).is_none(),
-            None if code == "READONLY" => self.is_stale = true,
-            None if is_passing(code) => {}
+            None if code.prospect() == Prospect::NewPrimary => self.is_stale = true,
+            None if code.prospect() == Prospect::Later => {}
             None => return false,
         }
         self.trouble = format!(

@@ -5,6 +5,7 @@ use crate::client::{CallError, Cluster, LinkedNode};
 use crate::error::{Outcome, fail};
 use crate::node_settings::{Library, libraries};
 use crate::operator::log;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::quoting::split_arguments;
 use std::collections::BTreeSet;
 
@@ -124,7 +125,7 @@ fn function_names(code: &[u8]) -> BTreeSet<String> {
 fn libraries_of(member: &mut LinkedNode) -> Outcome<Option<Vec<Library>>> {
     match libraries(member) {
         Ok(listed) => Ok(Some(listed)),
-        Err(CallError::Refused(text)) if text.contains("unknown command") => Ok(None),
+        Err(error) if error.code() == Some(ErrorCode::UnknownCommand) => Ok(None),
         Err(error) => fail!("[ERR] Node {}: {error}", member.node.address()),
     }
 }

@@ -10,6 +10,7 @@ use crate::definitions::{
 use crate::error::{Outcome, fail};
 use crate::timeouts::Deadline;
 use shoal_client::wait_for;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_count;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,7 +98,9 @@ pub(super) fn await_scans(cluster: &mut Cluster) -> Outcome {
 fn plan(member: &mut LinkedNode, saved: &Catalogue, existing: Existing) -> Outcome<Vec<(Title, Words)>> {
     let (present, is_foreign) = match member.call(&RECORDS) {
         Ok(reply) => (Catalogue::of_reply(&reply).unwrap_or_default(), false),
-        Err(CallError::Refused(text)) => (Catalogue::default(), text.contains("unknown command")),
+        Err(CallError::Refused(text)) => {
+            (Catalogue::default(), ErrorCode::of(text) == ErrorCode::UnknownCommand)
+        }
         Err(error) => return Err(member.complain(&error)),
     };
     let mut wanted = saved.clone();

@@ -15,14 +15,13 @@ use shoal_formats::rdb::{
     Element, EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
 };
 use shoal_planner::plans::step::Arrival;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::rc::Rc;
 
-/// The error of RESTORE for an existing key.
-const KEY_EXISTS: &[u8] = b"BUSYKEY";
 const KEY_EXISTS_ADVICE: &str = "\n*** --cluster-replace puts the backup's value there; --cluster-if-needed leaves such keys as they are.";
 /// The clocks of the primaries may differ by this time. Otherwise no key may expire between them.
 const CLOCKS_APART_MAX_MS: u64 = 10_000;
@@ -107,7 +106,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     /// Notices if no key can exist or be forbidden. It must precede the first snapshot.
     pub fn look_for_keys(&mut self) {
         let allows_all = |member: &mut LinkedNode| match member.call(&[b"EXISTS", UNUSUAL_KEY]) {
-            Err(CallError::Refused(text)) => text.starts_with("MOVED"),
+            Err(CallError::Refused(text)) => ErrorCode::of(text) == ErrorCode::Moved,
             reply => reply.is_ok(),
         };
         self.are_all_new = !self.is_partial
@@ -281,7 +280,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     fn take_answers(&mut self) -> Outcome {
         for Answer { request, address, reply } in self.delivery.take_answers() {
             match reply {
-                Value::Error(text) if text.starts_with(KEY_EXISTS) => {
+                Value::Error(text) if ErrorCode::of(&text) == ErrorCode::BusyKey => {
                     self.see_existing(
                         &address,
                         request.key(),
@@ -322,17 +321,18 @@ impl<'a, 'b> Restoration<'a, 'b> {
             let words = &[b"RESTORE", name.as_slice(), b"1", payload, b"ABSTTL"];
             let Answer { address, reply, .. } = self.delivery.call(Request::new(self.database, words))?;
             let Value::Error(text) = reply else { break };
-            match String::from_utf8_lossy(&text) {
-                text if text.contains("payload") || text.contains("data format") => {
+            let text = String::from_utf8_lossy(&text);
+            match ErrorCode::of(text.as_bytes()) {
+                ErrorCode::BadPayload => {
                     fail!(
                         "{address} cannot read the value of {}: {text}. It needs a newer version. For Redis 7.0, save the data from \
                          servers with rdb-version-compat 10.",
                         key.escape_ascii()
                     )
                 }
-                text if text.as_bytes().starts_with(KEY_EXISTS) => break,
-                text if text.starts_with("NOPERM") && !is_last => {}
-                text => fail!(Node: "{address} refuses RESTORE: {text}"),
+                ErrorCode::BusyKey => break,
+                ErrorCode::NoPerm if !is_last => {}
+                _ => fail!(Node: "{address} refuses RESTORE: {text}"),
             }
         }
         Ok(())

@@ -4,11 +4,12 @@
 use super::delivery::{Answer, Delivery, Request};
 use super::division::{Division, Indivisible, Pipeline};
 use crate::error::{Outcome, fail};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::slot::{key_slot, tag_of_slot};
 use shoal_protocol::value::Value;
 
-/// Parts of errors that follow from lost or repeated commands. The key is then built again.
-const AFTEREFFECTS: [&str; 3] = ["no such key", "equal or smaller", "NOGROUP"];
+/// The errors that follow from lost or repeated commands. The key is then built again.
+const AFTEREFFECTS: [ErrorCode; 3] = [ErrorCode::NoSuchKey, ErrorCode::StreamIdTooSmall, ErrorCode::NoGroup];
 /// The number of times that a key is built, if connections break meanwhile.
 const ATTEMPTS_MAX: usize = 5;
 /// The number of names that are tried to find one in the same slot. About 16,384 are needed.
@@ -48,7 +49,8 @@ impl LargeKey<'_> {
             let (mut last, mut is_doubtful) = (Value::Integer(0), false);
             for Answer { request, address, reply } in delivery.call_all(requests)? {
                 let error = reply.as_error();
-                if let Some(text) = error.filter(|text| !AFTEREFFECTS.iter().any(|part| text.contains(part)))
+                if let Some(text) =
+                    error.filter(|text| !AFTEREFFECTS.contains(&ErrorCode::of(text.as_bytes())))
                 {
                     // The parts must not keep their memory.
                     _ = delivery.call(Request::new(self.database, &[b"UNLINK", name.as_slice()]));

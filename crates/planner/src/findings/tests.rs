@@ -19,7 +19,10 @@ pub(crate) fn layout(text: &str, info: &str) -> Layout {
         for (member, letter) in word.trim_start_matches('-').chars().enumerate() {
             let link = if member == 0 { &followers } else { "role:slave\nmaster_link_status:up\n" };
             let observed = match letter.is_uppercase() {
-                true => Observation::of(Err("refused".into())),
+                true => Observation::of(Err(crate::Silence::new(
+                    crate::SilenceKind::ConnectionRefused,
+                    "refused",
+                ))),
                 false => Observation::of(Ok(Facts::read(&format!("{link}{info}"), ""))),
             };
             let address = format!("{}:{shard}{member}", letter.to_lowercase());

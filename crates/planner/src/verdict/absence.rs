@@ -4,48 +4,54 @@
 
 use crate::facts::{Facts, Form};
 use crate::findings::other_cluster;
-use crate::layout::{Layout, NOT_RUNNING, Node, Standing, fault_of, is_loopback, is_reply};
+use crate::layout::{Layout, Node, Standing, is_loopback};
+use crate::silence::{Silence, SilenceKind};
+use shoal_protocol::ErrorCode;
 
 const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
 const START: &str = "Start the server. If it has crashed, its log names the reason.";
-const TIMEOUT: &str = "Timeout";
-/// A part of the cause of a failed request, and the advice for it. The first match counts.
-const REMEDIES: [(&str, &str); 14] = [
-    ("max number of clients", "Close idle clients, or raise maxclients and the limit of open files."),
-    ("forwarding port", "Give the ordinary port of a node. Only that one shows the cluster."),
-    ("No route to host", NETWORK),
-    ("is unreachable", NETWORK),
-    ("DENIED", "It is in protected mode. Give it a password, or ask it from its own machine."),
-    ("NOAUTH", "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user."),
-    ("WRONGPASS", "Check the user and the password."),
-    (
-        "AUTH",
-        "The user default takes no password there. Name your user with --user, or leave the password out.",
-    ),
-    ("NOPERM", "Give the user the right to run this command."),
-    (
-        "BUSY",
-        "Wait for the script, or end it with SCRIPT KILL. If it has written, SHUTDOWN NOSAVE ends the node.",
-    ),
-    ("LOADING", "Wait until it has loaded its data."),
-    (TIMEOUT, "Check whether its process is stopped or runs a slow command, and whether the network is up."),
-    ("refused", START),
-    (NOT_RUNNING, START),
-];
+const UNKNOWN_CAUSE: &str = "Check its address, its log, and whether it needs --tls.";
 
 /// Says what a node does, followed by its error.
-pub(super) fn failure(node: &str, cause: &str) -> String {
-    if cause == NOT_RUNNING {
+pub(super) fn failure(node: &str, cause: &Silence) -> String {
+    if cause.kind == SilenceKind::NotRunning {
         return format!("{node} is not running.");
     }
-    let end = if cause.ends_with(['.', '?']) { "" } else { "." };
-    format!("{node} {}. {cause}{end}", fault_of(cause))
+    let end = if cause.text.ends_with(['.', '?']) { "" } else { "." };
+    format!("{node} {}. {cause}{end}", cause.fault())
 }
 
 /// The advice for the cause of a failed request.
-pub(super) fn remedy(cause: &str) -> &'static str {
-    let found = REMEDIES.iter().find(|(sign, _)| cause.contains(sign));
-    found.map_or("Check its address, its log, and whether it needs --tls.", |(_, advice)| advice)
+pub(super) fn remedy(cause: &Silence) -> &'static str {
+    match cause.kind {
+        SilenceKind::NotRunning | SilenceKind::ConnectionRefused => START,
+        SilenceKind::NoRoute => NETWORK,
+        SilenceKind::Timeout => {
+            "Check whether its process is stopped or runs a slow command, and whether the network is up."
+        }
+        SilenceKind::ForwardingPort => "Give the ordinary port of a node. Only that one shows the cluster.",
+        SilenceKind::Reply(code) => remedy_of_reply(code),
+        SilenceKind::OtherId | SilenceKind::NotAsked | SilenceKind::Other => UNKNOWN_CAUSE,
+    }
+}
+
+fn remedy_of_reply(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::TooManyClients => "Close idle clients, or raise maxclients and the limit of open files.",
+        ErrorCode::Denied => "It is in protected mode. Give it a password, or ask it from its own machine.",
+        ErrorCode::NoAuth => "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user.",
+        ErrorCode::WrongPass => "Check the user and the password.",
+        ErrorCode::NoPasswordSet | ErrorCode::AuthFailed => {
+            "The user default takes no password there. Name your user with --user, or leave the password out."
+        }
+        ErrorCode::NoPerm => "Give the user the right to run this command.",
+        ErrorCode::Busy => {
+            "Wait for the script, or end it with SCRIPT KILL. If it has written, SHUTDOWN NOSAVE ends the \
+             node."
+        }
+        ErrorCode::Loading => "Wait until it has loaded its data.",
+        _ => UNKNOWN_CAUSE,
+    }
 }
 
 /// The text and the advice.
@@ -65,8 +71,10 @@ pub(super) fn absence(layout: &Layout, node: &Node) -> (String, String) {
         return (text, format!("{advice}{}", succession(layout, node)));
     }
     match node.silence() {
-        Some(cause) if is_reply(cause) => (failure(&name, cause), remedy(cause).to_owned()),
-        Some(cause) if cause != NOT_RUNNING && has_contact(layout, node) => out_of_reach(&name, node, cause),
+        Some(cause) if cause.shows_life() => (failure(&name, cause), remedy(cause).to_owned()),
+        Some(cause) if cause.kind != SilenceKind::NotRunning && has_contact(layout, node) => {
+            out_of_reach(&name, node, cause)
+        }
         Some(cause) => (failure(&name, cause), advice_for_loss(layout, node, remedy(cause))),
         None => {
             let text = format!("Other nodes cannot reach the {role} {}.", node.address);
@@ -93,13 +101,13 @@ fn has_contact(layout: &Layout, node: &Node) -> bool {
         || layout.form == Form::Server && others.any(|facts| feeds(facts) || follows(facts))
 }
 
-fn out_of_reach(name: &str, node: &Node, cause: &str) -> (String, String) {
+fn out_of_reach(name: &str, node: &Node, cause: &Silence) -> (String, String) {
     let text = format!("{} Other servers still have a link to it.", failure(name, cause));
     // A process that has ended closes its links. One that is stopped keeps them, and so does a lost machine.
-    if cause.contains(TIMEOUT) {
+    if cause.kind == SilenceKind::Timeout {
         return (text, format!("{} If it has failed, the other servers notice that soon.", remedy(cause)));
     }
-    if is_loopback(&node.address) && cause.contains("refused") {
+    if is_loopback(&node.address) && cause.kind == SilenceKind::ConnectionRefused {
         let advice = "It runs, but announces a loopback address, which clients on other machines cannot use. Run this \
                       command on its machine, or let it announce another address with cluster-announce-ip or \
                       replica-announce-ip.";
@@ -113,7 +121,7 @@ fn out_of_reach(name: &str, node: &Node, cause: &str) -> (String, String) {
 /// The advice for a node without a sign of life.
 fn advice_for_loss(layout: &Layout, node: &Node, first_step: &str) -> String {
     let may_only_hang = node.observed.standing != Standing::Failed
-        && node.silence().is_some_and(|cause| cause.contains(TIMEOUT));
+        && node.silence().is_some_and(|cause| cause.kind == SilenceKind::Timeout);
     if layout.serves(node) || layout.form != Form::Cluster || may_only_hang {
         format!("{first_step}{}", succession(layout, node))
     } else if layout.goal().is_some() {

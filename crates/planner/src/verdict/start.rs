@@ -8,8 +8,10 @@ use super::Remark;
 use super::words::named;
 use crate::facts::{Facts, Form, Pause};
 use crate::findings::{Finding, Level, Problem, Weakness, unfolded};
-use crate::layout::{Layout, NOT_RUNNING, Node};
+use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
+use crate::silence::SilenceKind;
+use shoal_protocol::ErrorCode;
 
 /// A new process has this time to find its links and votes. It equals the default of `cluster-node-timeout`.
 const SETTLING_S: u64 = 15;
@@ -48,7 +50,12 @@ impl Phase {
             // A replica also loads the snapshot of its primary, perhaps again and again.
             Some(facts) if facts.is_loading && !is_copying(facts) => Some(Self::Loading),
             Some(facts) => has_run_for_less(facts, SETTLING_S).then_some(Self::Settling),
-            None if node.silence().is_some_and(|cause| cause.contains("LOADING")) => Some(Self::Loading),
+            None if node
+                .silence()
+                .is_some_and(|cause| cause.kind == SilenceKind::Reply(ErrorCode::Loading)) =>
+            {
+                Some(Self::Loading)
+            }
             None if node.observed.is_being_started => Some(Self::Launching),
             None => is_awaited(layout, node).then_some(Self::Awaited),
         }
@@ -214,7 +221,7 @@ fn has_run_for_less(facts: &Facts, limit_s: u64) -> bool {
 fn is_awaited(layout: &Layout, node: &Node) -> bool {
     let mut running = layout.nodes.iter().filter_map(Node::facts).peekable();
     !node.shows_life()
-        && node.silence() != Some(NOT_RUNNING)
+        && node.silence().is_none_or(|cause| cause.kind != SilenceKind::NotRunning)
         && !node.address.ends_with(":0")
         && running.peek().is_some()
         && running.all(|facts| has_run_for_less(facts, REUNION_S) && facts.unheard.contains(&node.id))

@@ -219,7 +219,7 @@ fn a_member_that_cannot_save_has_no_vote() {
 #[test]
 fn a_password_without_a_user_gets_advice_about_the_user() {
     let cause = "ERR AUTH <password> called without any password configured for the default user";
-    assert!(Verdict::of_seed("h:1", Some(cause)).remarks[0].advice.contains("--user"));
+    assert!(Verdict::of_seed("h:1", Some(&Silence::of_reply(cause))).remarks[0].advice.contains("--user"));
 }
 
 #[test]
@@ -248,12 +248,14 @@ fn a_destination_shows_its_lag() {
 
 #[test]
 fn a_first_server_that_refuses_the_login_has_answered() {
-    let text = |cause| Verdict::of_seed("h:1", Some(cause)).remarks.remove(0).text;
+    let text = |cause| Verdict::of_seed("h:1", Some(&Silence::of_reply(cause))).remarks.remove(0).text;
     assert_eq!(
         text("NOAUTH Authentication required."),
         "h:1 refuses the login. NOAUTH Authentication required."
     );
     assert_eq!(text("NOPERM No right"), "h:1 refuses a command. NOPERM No right.");
     assert_eq!(text("ERR AUTH Are you sure?"), "h:1 refuses the login. ERR AUTH Are you sure?");
-    assert_eq!(text("Connection refused"), "h:1 does not answer. Connection refused.");
+    let refused = Silence::new(SilenceKind::ConnectionRefused, "Connection refused");
+    let verdict = Verdict::of_seed("h:1", Some(&refused));
+    assert_eq!(verdict.remarks[0].text, "h:1 does not answer. Connection refused.");
 }

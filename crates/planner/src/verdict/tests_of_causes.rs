@@ -3,7 +3,8 @@
 use super::*;
 use crate::facts::{Facts, Form, Pause};
 use crate::findings::tests::{DURABLE, facts_of, layout};
-use crate::layout::{NOT_RUNNING, Node, Observation, Standing};
+use crate::layout::{Node, Observation, Standing};
+use crate::silence::{Silence, SilenceKind};
 use shoal_protocol::cluster_nodes::parse_nodes;
 
 const SPREAD: &str = "abc bca cab";
@@ -134,14 +135,13 @@ fn a_replica_without_changes_is_named() {
 
 #[test]
 fn a_node_that_shows_life_is_not_to_be_started_or_removed() {
-    let unreached =
-        |cause: &str| Observation { is_connected: true, ..Observation::of(Err(cause.to_owned())) };
+    let unreached = |cause| Observation { is_connected: true, ..Observation::of(Err(cause)) };
     let signs = [
-        unreached("Connection refused"),
-        unreached("No route to host"),
-        unreached("Timeout after 2 s"),
-        Observation::of(Err("BUSY Redis is busy running a script".to_owned())),
-        Observation::of(Err("ERR max number of clients reached".to_owned())),
+        unreached(Silence::new(SilenceKind::ConnectionRefused, "Connection refused")),
+        unreached(Silence::new(SilenceKind::NoRoute, "No route to host")),
+        unreached(Silence::timeout(2)),
+        Observation::of(Err(Silence::of_reply("BUSY Redis is busy running a script"))),
+        Observation::of(Err(Silence::of_reply("ERR max number of clients reached"))),
         Observation { standing: Standing::Failed, ..Observation::of(Ok(Facts::default())) },
     ];
     for sign in signs {
@@ -167,7 +167,7 @@ fn a_loopback_address_is_named_as_the_cause() {
     assert!(printed(&layout).contains("Start the server."));
     layout.nodes[0].observed.is_connected = true;
     assert!(printed(&layout).contains("announces a loopback address"));
-    layout.nodes[0].observed = Observation::of(Err(NOT_RUNNING.to_owned()));
+    layout.nodes[0].observed = Observation::of(Err(Silence::not_running()));
     assert!(printed(&layout).starts_with("critical: The primary 127.0.0.1:7000 is not running.\n"));
 }
 

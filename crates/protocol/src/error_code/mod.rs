@@ -186,10 +186,9 @@ impl ErrorCode {
         matches!(self.prospect(), Prospect::Later | Prospect::NewPrimary)
     }
 
-    /// Whether the error concerns a user, a password or a permission.
+    /// Whether the error concerns a user, a password or a permission, in the words of Redis 6 or later.
     pub fn is_about_access(self) -> bool {
-        matches!(self, Self::NoAuth | Self::WrongPass | Self::NoPerm)
-            || matches!(self, Self::NoPasswordSet | Self::AuthFailed | Self::InvalidPassword)
+        matches!(self, Self::NoAuth | Self::WrongPass | Self::NoPerm | Self::NoPasswordSet | Self::AuthFailed)
     }
 
     /// Whether the error has the general code `ERR`, with any message.

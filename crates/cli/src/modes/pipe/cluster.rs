@@ -15,7 +15,7 @@ use shoal_protocol::redirection::Redirection;
 use shoal_protocol::request::{Limits, Request, RequestReader};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
-use shoal_protocol::{Command, CommandId, keys};
+use shoal_protocol::{Command, CommandId, ErrorCode, Prospect, keys};
 use shoal_terminal::exit::{Exit, OrFail, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::io::Read;
@@ -26,8 +26,6 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// How long commands are repeated while nodes redirect them, or a failover is running.
 const AGREEMENT_LIMIT: Duration = Duration::from_secs(30);
 const AGREEMENT_PAUSE: Duration = Duration::from_millis(100);
-/// Errors after which a command is sent again.
-const PASSING: [&str; 5] = ["MOVED ", "ASK ", "TRYAGAIN ", "CLUSTERDOWN ", "LOADING "];
 
 /// The tips of commands that go to all primaries.
 const FOR_ALL: [&str; 2] = ["request_policy:all_shards", "request_policy:all_nodes"];
@@ -182,9 +180,9 @@ impl Nodes {
             let mut again = Vec::new();
             for (mut unit, place) in units.into_iter().zip(places) {
                 let replies = self.receive(&unit, place)?;
-                let obstacle = replies.iter().filter_map(Value::as_error).find_map(|error| {
-                    PASSING.iter().any(|beginning| error.starts_with(beginning)).then(|| error.into_owned())
-                });
+                let mut errors = replies.iter().filter_map(Value::as_error);
+                let obstacle =
+                    errors.find(|error| is_repeated(ErrorCode::of(error.as_bytes()))).map(String::from);
                 match obstacle.filter(|_| !is_last) {
                     Some(error) => {
                         let redirection = redirection_in(error.as_bytes(), &self.map.node(place).host);
@@ -270,6 +268,13 @@ fn connect(session: &Session, host: &str, port: i64) -> Outcome<Client> {
     let mut own = Session::new(options);
     own.connect(Complaints::Print).or(Err(Exit(1)))?;
     own.connection.take().ok_or(Exit(1))
+}
+
+/// Whether a command is sent again after this error. The pipe waits only for the nodes to agree on the slots
+/// and to load their data. The exceptions can last much longer, so they are reported.
+fn is_repeated(code: ErrorCode) -> bool {
+    let is_exception = matches!(code, ErrorCode::Busy | ErrorCode::MasterDown | ErrorCode::NoReplicas);
+    code.is_redirection() || code.prospect() == Prospect::Later && !is_exception
 }
 
 #[cfg(test)]
