@@ -6,6 +6,7 @@
 mod directives;
 mod edges;
 mod english;
+mod error_texts;
 mod links;
 mod node_layers;
 mod sizes;
@@ -41,6 +42,7 @@ pub fn run() -> Outcome<()> {
     let mut findings = Vec::new();
     findings.extend(edges::check(&metadata));
     findings.extend(node_layers::check(&files));
+    findings.extend(error_texts::check(&files));
     findings.extend(sizes::check(&files));
     findings.extend(words::check(&files)?);
     findings.extend(links::check(&files));
