@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use shoal_manager::layout::{answered, listed};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::{Layout, Node, Place, Silence};
-use shoal_protocol::cluster_nodes::Node as Line;
+use shoal_protocol::cluster_nodes::Node as ListedNode;
 
 use crate::survey::{self, Answer, NodeReport, Role};
 
@@ -43,17 +43,18 @@ pub(crate) fn of(reports: &[NodeReport], source: Source<'_>) -> Layout {
 }
 
 /// The view of the best informed node.
-pub(crate) fn gossip(reports: &[NodeReport]) -> &[Line] {
+pub(crate) fn gossip(reports: &[NodeReport]) -> &[ListedNode] {
     let rank = |answer: &&Answer| (!answer.view.is_empty(), answer.facts.rank, answer.view.len());
     survey::answers(reports).max_by_key(rank).map_or(&[], |lead| &lead.view)
 }
 
 /// The reported nodes, and then the working nodes that only they know.
-fn lines_of_answers(reports: &[NodeReport]) -> Vec<(Line, Option<Reply>)> {
+fn lines_of_answers(reports: &[NodeReport]) -> Vec<(ListedNode, Option<Reply>)> {
     let first_view = survey::answers(reports).next().map_or(&[][..], |first| &first.view);
     let primary = survey::answers(reports).find(|answer| answer.role() == Role::Primary);
     let describe = |report: &NodeReport| {
-        let mut line = Line::at(report.added_host.as_deref().unwrap_or("127.0.0.1"), report.port.into());
+        let mut line =
+            ListedNode::at(report.added_host.as_deref().unwrap_or("127.0.0.1"), report.port.into());
         line.id = report.address();
         line.flags = vec![DISCONNECTED.to_owned()];
         if let Ok(answer) = &report.answer {
@@ -66,8 +67,10 @@ fn lines_of_answers(reports: &[NodeReport]) -> Vec<(Line, Option<Reply>)> {
             // A node without an answer has the role and the slots that another node knows.
             let is_linked = !WITHOUT_LINK.iter().any(|flag| known.has_flag(flag));
             let may_run = report.process.is_some() || report.added_host.is_some();
-            line =
-                Line { flags: if is_linked && may_run { Vec::new() } else { line.flags }, ..known.clone() };
+            line = ListedNode {
+                flags: if is_linked && may_run { Vec::new() } else { line.flags },
+                ..known.clone()
+            };
         }
         (line, Some(report.answer.clone().map(|answer| answer.facts)))
     };
@@ -82,7 +85,10 @@ fn lines_of_answers(reports: &[NodeReport]) -> Vec<(Line, Option<Reply>)> {
 }
 
 /// The members of the cluster, and then the reported nodes outside it.
-fn lines_of_gossip(reports: &[NodeReport], others: &BTreeMap<String, Reply>) -> Vec<(Line, Option<Reply>)> {
+fn lines_of_gossip(
+    reports: &[NodeReport],
+    others: &BTreeMap<String, Reply>,
+) -> Vec<(ListedNode, Option<Reply>)> {
     let reply = |id: &str| match survey::answers(reports).find(|answer| answer.id == id) {
         Some(own) => Some(Ok(own.facts.clone())),
         None => others.get(id).cloned(),
@@ -92,14 +98,14 @@ fn lines_of_gossip(reports: &[NodeReport], others: &BTreeMap<String, Reply>) -> 
     // A node that has met no other does not know its address.
     let myself = view.iter().find(|line| line.has_flag("myself") && !line.host.is_empty());
     for answer in survey::answers(reports) {
-        let own = Line::at(myself.map_or("127.0.0.1", |myself| &myself.host), answer.port.into());
+        let own = ListedNode::at(myself.map_or("127.0.0.1", |myself| &myself.host), answer.port.into());
         let id = answer.facts.id.clone().unwrap_or_else(|| own.address());
         match lines.iter_mut().find(|(line, _)| line.id == id) {
             Some((line, _)) if line.host.is_empty() => {
-                *line = Line { host: own.host, port: own.port, ..line.clone() }
+                *line = ListedNode { host: own.host, port: own.port, ..line.clone() }
             }
             Some(_) => {}
-            None => lines.push((Line { id, ..own }, Some(Ok(answer.facts.clone())))),
+            None => lines.push((ListedNode { id, ..own }, Some(Ok(answer.facts.clone())))),
         }
     }
     lines

@@ -64,7 +64,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     context.operator.record("node", json!(id));
     require_own_id(&mut cluster, &mut member)?;
     let place = place_of(&cluster, &mut member, &known, primary, command)?;
-    if place == Place::Done {
+    if place == JoinProgress::Done {
         let index = cluster.members.iter().position(|known| known.node.id == id);
         if let Some(replica) = index.filter(|_| command.as_replica) {
             wait_for_replica(&mut cluster.members, replica, context)?;
@@ -72,7 +72,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
         log!(context.operator, Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
     }
-    if place == Place::Outside {
+    if place == JoinProgress::Outside {
         crate::secret::give(&mut cluster.members[0], &mut member)?;
         if primary.is_none() && cluster.operator.manner.style == ManagerStyle::Cli {
             copy_functions(&mut cluster.members[0], &mut member)?;
@@ -90,7 +90,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     if let Some(primary) = primary {
         let node = cluster.members[primary].node.clone();
         wait_until_known(&mut member, &node, context)?;
-        if place == Place::Outside {
+        if place == JoinProgress::Outside {
             cluster.members.push(member);
         }
         wait_for_join(&mut cluster.members, context)?;
@@ -132,7 +132,7 @@ fn require_own_id(cluster: &mut Cluster, new: &mut LinkedNode) -> Outcome {
 
 /// The progress of adding a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum JoinProgress {
     /// The node does not belong to the cluster yet.
     Outside,
     /// The node belongs to the cluster as an empty primary. It must still become a replica.
@@ -152,10 +152,10 @@ pub(crate) fn place_of(
     known: &[Node],
     primary: Option<usize>,
     command: &AddNode,
-) -> Outcome<Place> {
+) -> Outcome<JoinProgress> {
     if !command.if_needed {
         let remark = "With --cluster-if-needed, a node that already belongs to this cluster is not an error.";
-        return member.require_empty(remark).map(|()| Place::Outside);
+        return member.require_empty(remark).map(|()| JoinProgress::Outside);
     }
     let node = &member.node;
     let is_member = cluster.members.iter().any(|member| member.node.id == node.id);
@@ -166,7 +166,7 @@ pub(crate) fn place_of(
         Some(primary) => node.is_replica() && (!is_named || follows(primary)),
     };
     if is_member && is_done {
-        return Ok(Place::Done);
+        return Ok(JoinProgress::Done);
     }
     let is_of_cluster = |node: &Node| {
         let same = |other: &Node| other.id == node.id || (other.host == node.host && other.port == node.port);
@@ -175,10 +175,10 @@ pub(crate) fn place_of(
     let is_bare = node.slots.is_empty() && !node.is_replica();
     if !known.is_empty() && is_bare && known.iter().all(is_of_cluster) && !member.has_keys()? {
         // An earlier run introduced the node, but did not finish.
-        return Ok(if is_member { Place::Inside } else { Place::Outside });
+        return Ok(if is_member { JoinProgress::Inside } else { JoinProgress::Outside });
     }
     let remark = "It has not the place in this cluster that it is to get: CLUSTER REPLICATE, or reshard, changes that.";
-    member.require_empty(remark).map(|()| Place::Outside)
+    member.require_empty(remark).map(|()| JoinProgress::Outside)
 }
 
 /// The primary for a new replica. This is the one named by the command, or one with the fewest replicas.

@@ -9,7 +9,7 @@ use crate::drain::{self, Drain};
 use crate::error::{Outcome, fail};
 use crate::fix_ambiguous::look_at;
 use crate::import::{self, Import};
-use crate::membership::{self, AddNode, DelNode, Place, Replicate};
+use crate::membership::{self, AddNode, DelNode, JoinProgress, Replicate};
 use crate::names::ADVICE;
 use crate::node::{Node, parse_address, ranges};
 use crate::operator::{Operator, log, out};
@@ -252,13 +252,13 @@ fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Outc
     let primary = if command.as_replica { Some(membership::primary_for(cluster, command)?) } else { None };
     let place = membership::place_of(cluster, &mut member, &known, primary, command)?;
     let mut steps = Vec::new();
-    if matches!(place, Place::Outside) {
+    if matches!(place, JoinProgress::Outside) {
         let text = format!("introduce {new} to the cluster");
         steps.push(
             PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty and has no slots").to(&member.node),
         );
     }
-    if let Some(primary) = primary.filter(|_| !matches!(place, Place::Done)) {
+    if let Some(primary) = primary.filter(|_| !matches!(place, JoinProgress::Done)) {
         steps.push(following(cluster, &member.node, primary)?);
     }
     Ok(steps)

@@ -4,7 +4,7 @@
 use crate::facts::{Facts, Form};
 use crate::layout::{Layout, Node, Observation, Role};
 use crate::silence::Silence;
-use shoal_protocol::cluster_nodes::{Node as Line, parse_nodes};
+use shoal_protocol::cluster_nodes::{Node as ListedNode, parse_nodes};
 
 /// The replies of one node. Those of CLUSTER are empty outside a cluster.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, Silence>;
 
 impl Replies {
     /// The facts of the node, and the members that it knows.
-    pub fn read(&self) -> (Facts, Vec<Line>) {
+    pub fn read(&self) -> (Facts, Vec<ListedNode>) {
         let mut facts = Facts::read(&self.info, &self.cluster_info);
         let lines = parse_nodes(&self.cluster_nodes).unwrap_or_default();
         facts.add_view(&lines);
@@ -34,7 +34,7 @@ pub fn cluster(addresses: &[String], ask: Ask<'_>) -> Option<Layout> {
     let views = answers.iter().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)));
     let (lead, (_, lines)) =
         views.filter(|(_, (_, lines))| !lines.is_empty()).max_by_key(|(_, (facts, _))| facts.rank)?;
-    let member = |line: &Line| {
+    let member = |line: &ListedNode| {
         // A node that has met no other does not know its address.
         let address = if line.has_flag("myself") { (*lead).clone() } else { line.address() };
         let answer = match answers.iter().find(|(asked, _)| **asked == address) {

@@ -1,7 +1,7 @@
 //! The running pools, and their changes when the configuration is read again.
 
 use super::encryption;
-use super::worker::{Order, Orders, Worker};
+use super::worker::{Orders, Worker, WorkerRequest};
 use shoal_process::certificates::Certificates;
 use shoal_process::log_line;
 use shoal_proxy::config::{PoolConfig, ProxyConfig};
@@ -53,7 +53,7 @@ impl Pool {
         }
         log_line!(Notice, "Pool {} has a new configuration", new.name);
         for worker in &self.workers {
-            worker.orders().send(Order::Configure(Box::new(new.clone())));
+            worker.orders().send(WorkerRequest::Configure(Box::new(new.clone())));
         }
         self.config = new;
     }

@@ -2,7 +2,7 @@
 
 use super::options::VERSION;
 use super::pools::SharedOrders;
-use super::worker::{Order, Orders};
+use super::worker::{Orders, WorkerRequest};
 use serde_json::{Value, json};
 use shoal_event_loop::error_text;
 use shoal_metrics::port;
@@ -63,7 +63,7 @@ fn line(reports: &[PoolReport], uptime: Duration) -> String {
 fn report(pool: &[Orders]) -> Option<PoolReport> {
     let reports = pool.iter().filter_map(|thread| {
         let (answer, report) = sync_channel(1);
-        thread.send(Order::Report(answer));
+        thread.send(WorkerRequest::Report(answer));
         report.recv_timeout(LIMIT).ok()
     });
     reports.reduce(|mut sum, report| {

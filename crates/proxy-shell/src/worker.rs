@@ -20,7 +20,7 @@ use std::thread::JoinHandle;
 const STOP_LIMIT_MS: u64 = 5000;
 
 /// A request from another thread.
-pub enum Order {
+pub enum WorkerRequest {
     /// Use another configuration, with the same address.
     Configure(Box<PoolConfig>),
     /// Send the counters.
@@ -37,12 +37,12 @@ pub enum Order {
 /// Sends orders to a pool, and wakes it.
 #[derive(Clone)]
 pub struct Orders {
-    orders: Sender<Order>,
+    orders: Sender<WorkerRequest>,
     waker: Arc<mio::Waker>,
 }
 
 impl Orders {
-    pub fn send(&self, order: Order) {
+    pub fn send(&self, order: WorkerRequest) {
         // A pool that has ended needs no orders.
         let _ = self.orders.send(order);
         let _ = self.waker.wake();
@@ -124,7 +124,7 @@ impl Worker {
     /// Lets the clients of these threads get their replies, and waits for the end.
     pub fn stop_all(workers: Vec<Self>) {
         let stop = |worker: Self| {
-            worker.orders.send(Order::Stop);
+            worker.orders.send(WorkerRequest::Stop);
             worker.thread
         };
         // All get the order before the first wait.
@@ -142,7 +142,7 @@ fn build(
     identity: ServerIdentity,
     listeners: Listeners,
     seed: u64,
-    orders: Receiver<Order>,
+    orders: Receiver<WorkerRequest>,
 ) -> Result<(ProxyServer, PoolIo), String> {
     let clock = Clock::new();
     let unix_path = match &pool.listen {
@@ -227,7 +227,7 @@ impl CoreHost for PoolHost {
 struct PoolIo {
     sockets: Sockets<LinkId>,
     host: PoolHost,
-    orders: Receiver<Order>,
+    orders: Receiver<WorkerRequest>,
     /// All threads of the pool.
     threads: Vec<Orders>,
     /// The sum of the counters that have arrived, and the number of threads whose counters are missing.
@@ -242,19 +242,21 @@ impl PoolIo {
         self.stops_at.is_some_and(|end| !server.has_clients() || end <= self.host.clock.monotonic())
     }
 
-    fn obey(&mut self, server: &mut ProxyServer, order: Order) {
+    fn obey(&mut self, server: &mut ProxyServer, order: WorkerRequest) {
         match order {
-            Order::Stop => {
+            WorkerRequest::Stop => {
                 self.stops_at = Some(self.host.clock.monotonic().plus_ms(STOP_LIMIT_MS));
                 self.sockets.listeners().close();
                 server.end_clients();
             }
-            Order::Configure(config) => server.reconfigure(self.host.now(), *config),
+            WorkerRequest::Configure(config) => server.reconfigure(self.host.now(), *config),
             // The thread that has asked may have given up.
-            Order::Report(answer) => drop(answer.try_send(server.report())),
-            Order::ReportTo(thread) => thread.send(Order::Reported(Box::new(server.report()))),
-            Order::ResetCounters => server.reset_counters(),
-            Order::Reported(report) => {
+            WorkerRequest::Report(answer) => drop(answer.try_send(server.report())),
+            WorkerRequest::ReportTo(thread) => {
+                thread.send(WorkerRequest::Reported(Box::new(server.report())))
+            }
+            WorkerRequest::ResetCounters => server.reset_counters(),
+            WorkerRequest::Reported(report) => {
                 if let Some((sum, missing)) = &mut self.gathering {
                     sum.add(*report);
                     *missing -= 1;
@@ -273,7 +275,7 @@ impl PoolIo {
         if let Some(own) = self.threads.iter().find(|thread| Arc::ptr_eq(&thread.waker, self.sockets.waker()))
         {
             for thread in self.threads.iter().filter(|thread| !Arc::ptr_eq(&thread.waker, &own.waker)) {
-                thread.send(Order::ReportTo(own.clone()));
+                thread.send(WorkerRequest::ReportTo(own.clone()));
                 missing += 1;
             }
         }
@@ -287,7 +289,7 @@ impl PoolIo {
         }
     }
 
-    fn tell_all(&self, order: impl Fn() -> Order) {
+    fn tell_all(&self, order: impl Fn() -> WorkerRequest) {
         self.threads.iter().for_each(|thread| thread.send(order()));
     }
 }
@@ -340,8 +342,8 @@ impl Io<ProxyServer> for PoolIo {
             }
             Action::Disconnect(link) => self.sockets.drop_links(|other| other == link),
             Action::Gather => self.gather(server),
-            Action::ResetCounters => self.tell_all(|| Order::ResetCounters),
-            Action::Configure(config) => self.tell_all(|| Order::Configure(config.clone())),
+            Action::ResetCounters => self.tell_all(|| WorkerRequest::ResetCounters),
+            Action::Configure(config) => self.tell_all(|| WorkerRequest::Configure(config.clone())),
         }
     }
 
@@ -371,7 +373,7 @@ mod tests {
         let worker =
             Worker::start(config.pools.remove(0), ServerIdentity::default(), Listeners::default()).unwrap();
         let (answer, report) = sync_channel(1);
-        worker.orders.send(Order::Report(answer));
+        worker.orders.send(WorkerRequest::Report(answer));
         worker.begin(vec![worker.orders()]);
         assert_eq!(report.recv_timeout(Duration::from_secs(10)).unwrap().name, "alpha");
         Worker::stop_all(vec![worker]);

@@ -10,7 +10,7 @@ const LATENCY_US_MIN: u64 = 10;
 pub(super) struct Histogram(hdrhistogram::Histogram<u64>);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Line {
+pub(super) struct Percentile {
     pub percentile: f64,
     /// The largest latency that falls below it.
     pub value_us: u64,
@@ -78,15 +78,15 @@ impl Histogram {
     }
 
     /// The distribution at 0 %, 50 %, 75 %, 87.5 % and so on. Each step halves the rest.
-    pub(super) fn percentiles(&self) -> Vec<Line> {
-        let mut lines: Vec<Line> = Vec::new();
+    pub(super) fn percentiles(&self) -> Vec<Percentile> {
+        let mut lines: Vec<Percentile> = Vec::new();
         let (mut percentile, mut cumulative_count) = (0.0f64, 0);
         for step in self.0.iter_recorded() {
             cumulative_count += step.count_at_value();
             let reached = 100.0 * cumulative_count as f64 / self.total() as f64;
             let value_us = self.0.highest_equivalent(step.value_iterated_to());
             if percentile <= reached {
-                lines.push(Line { percentile, value_us, cumulative_count });
+                lines.push(Percentile { percentile, value_us, cumulative_count });
             }
             while percentile <= reached && cumulative_count != self.total() {
                 let halvings = (100.0 / (100.0 - percentile)).log2().floor() as i32 + 1;
@@ -94,17 +94,17 @@ impl Histogram {
             }
         }
         if let Some(last) = lines.last().copied() {
-            lines.push(Line { percentile: 100.0, ..last });
+            lines.push(Percentile { percentile: 100.0, ..last });
         }
         lines
     }
 
     /// The distribution in steps of 0.1 ms up to 2 ms, then in steps of 1 ms. Steps without new latencies are left out.
-    pub(super) fn cumulative(&self) -> Vec<Line> {
+    pub(super) fn cumulative(&self) -> Vec<Percentile> {
         const FINE_STEP_US: u64 = 100;
         const FINE_MAX_US: u64 = 2000;
         const COARSE_STEP_US: u64 = 1000;
-        let mut lines: Vec<Line> = Vec::new();
+        let mut lines: Vec<Percentile> = Vec::new();
         let (mut level, mut step, mut cumulative_count) = (FINE_STEP_US, FINE_STEP_US, 0);
         for bucket in self.0.iter_all() {
             cumulative_count += bucket.count_at_value();
@@ -114,7 +114,7 @@ impl Histogram {
                 let changed = lines.last().is_none_or(|line| line.cumulative_count != cumulative_count);
                 if changed {
                     let percentile = 100.0 * cumulative_count as f64 / self.total() as f64;
-                    lines.push(Line { percentile, value_us, cumulative_count });
+                    lines.push(Percentile { percentile, value_us, cumulative_count });
                 }
                 level += step;
                 if value_us > FINE_MAX_US {
@@ -157,12 +157,12 @@ mod tests {
             histogram.record(30 + value, 1);
         }
         let lines = histogram.percentiles();
-        assert_eq!(lines[0], Line { percentile: 0.0, value_us: 31, cumulative_count: 2 });
+        assert_eq!(lines[0], Percentile { percentile: 0.0, value_us: 31, cumulative_count: 2 });
         assert_eq!(lines[1].percentile, 50.0);
         assert_eq!(lines[2].percentile, 75.0);
         assert_eq!(lines.last().map(|line| (line.percentile, line.cumulative_count)), Some((100.0, 1000)));
         let lines = histogram.cumulative();
-        assert_eq!(lines[0], Line { percentile: 7.4, value_us: 103, cumulative_count: 74 });
+        assert_eq!(lines[0], Percentile { percentile: 7.4, value_us: 103, cumulative_count: 74 });
         assert_eq!(lines[1].value_us, 207);
         assert_eq!(lines.last().map(|line| line.cumulative_count), Some(1000));
     }

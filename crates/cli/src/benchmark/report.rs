@@ -120,7 +120,7 @@ impl Measured<'_> {
         if self.histogram.total() == 0 {
             return;
         }
-        let print = |line: &super::histogram::Line| {
+        let print = |line: &super::histogram::Percentile| {
             out!(
                 "{:.3}% <= {:.3} milliseconds (cumulative count {})\n",
                 line.percentile,

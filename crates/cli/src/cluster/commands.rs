@@ -1,6 +1,6 @@
 //! The commands of `shoal cli --cluster`, and their help.
 
-use super::flags::Line;
+use super::flags::CommandLine;
 use crate::text::{leading_integer, lossy};
 use shoal_backup::for_manager;
 use shoal_manager::{
@@ -29,7 +29,7 @@ struct Row {
 #[derive(Clone, Copy)]
 pub(super) enum Body {
     /// A function that returns the exit code.
-    Manager(fn(Line<'_>, &Context) -> shoal_manager::Outcome<i32>),
+    Manager(fn(CommandLine<'_>, &Context) -> shoal_manager::Outcome<i32>),
     Call,
     Help,
 }
@@ -272,8 +272,8 @@ pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
 }
 
 /// The first argument names the command.
-fn show_plan(line: Line<'_>, context: &Context) -> shoal_manager::Outcome<i32> {
-    let line = Line { name: &lossy(line.word(0)?), arguments: &line.arguments[1..], ..line };
+fn show_plan(line: CommandLine<'_>, context: &Context) -> shoal_manager::Outcome<i32> {
+    let line = CommandLine { name: &lossy(line.word(0)?), arguments: &line.arguments[1..], ..line };
     match line.name {
         "create" => plan::of_create(&line.create(), context),
         _ => plan::run(&line.subject()?, context),

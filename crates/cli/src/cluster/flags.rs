@@ -54,13 +54,13 @@ pub(crate) struct Flags {
 
 /// The options, and the words after the name of a command.
 #[derive(Clone, Copy)]
-pub(super) struct Line<'a> {
+pub(super) struct CommandLine<'a> {
     pub name: &'a str,
     pub arguments: &'a [Vec<u8>],
     pub flags: &'a Flags,
 }
 
-impl Line<'_> {
+impl CommandLine<'_> {
     /// The node in the first word, or in the first two.
     pub fn any_node(self) -> Outcome<Entry> {
         match self.arguments {

@@ -2,7 +2,7 @@
 //! describes the JSON objects.
 
 use super::commands::{self, Body};
-use super::flags::Line;
+use super::flags::CommandLine;
 use crate::format::{format_reply, raw};
 use crate::options::{Options, insert_standard_input};
 use crate::text::lossy;
@@ -22,7 +22,7 @@ pub(crate) fn run(options: &Options) -> Outcome<i32> {
     let body = commands::find(&name, &arguments)?;
     let mut own = Vec::new();
     let flags = &options.cluster;
-    let line = Line { name: &lossy(&name), arguments: &arguments, flags };
+    let line = CommandLine { name: &lossy(&name), arguments: &arguments, flags };
     let access = Access { limits: flags.limits, ..Access::new(options.server.login.clone()) };
     let manner = Manner {
         style: flags.style,
@@ -59,7 +59,7 @@ pub(crate) fn run(options: &Options) -> Outcome<i32> {
 /// Prints each reply at once, or collects all in one JSON `object`. With `-e`, the exit code is 1 unless all
 /// chosen nodes have run the command.
 fn call(
-    line: Line<'_>,
+    line: CommandLine<'_>,
     context: &Context,
     options: &Options,
     object: &mut Vec<u8>,

@@ -17,11 +17,11 @@ const CHANGED: &str = "The document is not the one that the page shows. Refresh 
 
 /// The way from the root to a value.
 #[derive(Clone, Default, Deserialize)]
-pub(super) struct Path(Vec<Step>);
+pub(super) struct Path(Vec<PathSegment>);
 
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(untagged)]
-pub(super) enum Step {
+pub(super) enum PathSegment {
     Index(u64),
     Name(String),
 }
@@ -46,7 +46,7 @@ pub(crate) struct Reply {
 
 #[derive(Serialize)]
 struct Child {
-    step: Step,
+    step: PathSegment,
     /// The step for people.
     label: String,
     node: Node,
@@ -84,22 +84,22 @@ pub(crate) fn branch(servers: Servers<'_>, request: &Request) -> Result<Reply, R
         link.kind(key)?;
         let node = describe(link, key, &[path.text()])?.pop().ok_or(CHANGED)?;
         let end = node.length.unwrap_or(0).min(request.from.saturating_add(PAGE_NODES as u64));
-        let steps: Vec<Step> = match node.kind.as_str() {
-            "array" => (request.from..end).map(Step::Index).collect(),
+        let steps: Vec<PathSegment> = match node.kind.as_str() {
+            "array" => (request.from..end).map(PathSegment::Index).collect(),
             "object" => names(link, key, path, request.from)?,
             _ => return Ok(Reply { node, children: Vec::new(), next: None }),
         };
         let paths: Vec<String> = steps.iter().map(|step| path.child(step.clone()).text()).collect();
-        let child = |(step, node): (Step, Node)| Child { label: step.label(), step, node };
+        let child = |(step, node): (PathSegment, Node)| Child { label: step.label(), step, node };
         let children = steps.into_iter().zip(describe(link, key, &paths)?).map(child).collect();
         Ok(Reply { children, next: (Some(end) < node.length).then_some(end), node })
     })
 }
 
-fn names(link: &mut Link<'_>, key: &[u8], path: &Path, from: u64) -> Result<Vec<Step>, Failure> {
+fn names(link: &mut Link<'_>, key: &[u8], path: &Path, from: u64) -> Result<Vec<PathSegment>, Failure> {
     let reply = link.run(&[b"JSON.OBJKEYS", key, path.text().as_bytes()])?;
     let page = elements(only_match(&reply)?).iter().skip(from as usize).take(PAGE_NODES);
-    Ok(page.map(|name| Step::Name(String::from_utf8_lossy(bytes_of(name)).into_owned())).collect())
+    Ok(page.map(|name| PathSegment::Name(String::from_utf8_lossy(bytes_of(name)).into_owned())).collect())
 }
 
 /// Reads the values at some paths, in three round trips.
@@ -156,7 +156,7 @@ fn visible(text: &str) -> String {
 }
 
 impl Path {
-    fn child(&self, step: Step) -> Self {
+    fn child(&self, step: PathSegment) -> Self {
         Self(self.0.iter().cloned().chain([step]).collect())
     }
 
@@ -174,7 +174,7 @@ impl Path {
     }
 }
 
-impl Step {
+impl PathSegment {
     fn label(&self) -> String {
         match self {
             Self::Index(index) => index.to_string(),
@@ -221,7 +221,7 @@ impl Change {
             Self::Remove => words("JSON.DEL", key, &[&place]),
             Self::Add { name: None, text } => words("JSON.ARRAPPEND", key, &[&place, text]),
             Self::Add { name: Some(name), text } => {
-                let member = path.child(Step::Name(name.clone())).text();
+                let member = path.child(PathSegment::Name(name.clone())).text();
                 checks.push(Check::null(words("JSON.TYPE", key, &[&member]), "This member exists."));
                 words("JSON.SET", key, &[&member, text])
             }

@@ -4,7 +4,7 @@ use shoal_planner::facts::Form;
 use shoal_planner::findings::{Level, Problem, Weakness, unfolded};
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Node, NodeFault, Verdict, Versions};
-use shoal_protocol::cluster_nodes::Node as Line;
+use shoal_protocol::cluster_nodes::Node as ListedNode;
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::group;
@@ -49,8 +49,9 @@ fn outdated_view(reports: &[NodeReport]) -> Option<String> {
     let lines = Vec::from_iter(survey::answers(reports).filter_map(Answer::myself));
     reports.iter().find_map(|report| {
         let answer = report.answer.as_ref().ok()?;
-        let differs =
-            |own: &&&Line| answer.known(&own.id).is_some_and(|known| known.primary_id != own.primary_id);
+        let differs = |own: &&&ListedNode| {
+            answer.known(&own.id).is_some_and(|known| known.primary_id != own.primary_id)
+        };
         let other = lines.iter().find(differs)?;
         Some(format!("{} does not know the role of {} yet", report.address(), other.address()))
     })

@@ -14,13 +14,13 @@ pub type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<String, String>;
 
 /// The place of a line, for errors.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct FilePosition {
     /// `None` means the main file.
     file: Option<Rc<str>>,
     line: usize,
 }
 
-impl Place {
+impl FilePosition {
     pub fn error(&self, reason: impl AsRef<str>) -> ConfigError {
         let reason = reason.as_ref();
         match &self.file {
@@ -32,7 +32,7 @@ impl Place {
 
 #[derive(Debug)]
 pub struct Entry {
-    pub place: Place,
+    pub place: FilePosition,
     pub key: String,
     /// Empty if the line has only a key.
     pub value: String,
@@ -43,7 +43,7 @@ pub struct Entry {
 impl Entry {
     /// A line that does not come from a file.
     pub fn new(key: &str, value: &str) -> Self {
-        let place = Place { file: Some(Rc::from("command line")), line: 1 };
+        let place = FilePosition { file: Some(Rc::from("command line")), line: 1 };
         Self { place, key: key.to_owned(), value: value.to_owned(), section: None }
     }
 
@@ -95,9 +95,9 @@ impl Reader<'_> {
         // The entries of the file, and of the sections that are open.
         let mut levels = vec![Vec::new()];
         // A line that seems to begin a section, but does not.
-        let mut suspect: Option<Place> = None;
+        let mut suspect: Option<FilePosition> = None;
         for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            let place = Place { file: name.clone(), line: index + 1 };
+            let place = FilePosition { file: name.clone(), line: index + 1 };
             let (key, value, begins_section) = match split(line).map_err(|reason| place.error(reason))? {
                 Parts::Nothing => continue,
                 Parts::End => {
@@ -140,7 +140,7 @@ impl Reader<'_> {
         Ok(levels.pop().unwrap_or_default())
     }
 
-    fn include(&mut self, from: &Path, value: &str, place: &Place) -> Result<Vec<Entry>, ConfigError> {
+    fn include(&mut self, from: &Path, value: &str, place: &FilePosition) -> Result<Vec<Entry>, ConfigError> {
         let path = from.parent().unwrap_or(Path::new("")).join(value);
         let name: Rc<str> = Rc::from(path.to_string_lossy().as_ref());
         self.count += 1;
