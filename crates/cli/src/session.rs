@@ -188,7 +188,8 @@ impl Session {
             err!("The Sentinels have not named a reachable primary in time.");
             return Err(Failed);
         };
-        (self.options.server.host, self.options.server.port) = (host, port);
+        self.options.server.host = host;
+        self.options.server.port = port;
         Ok(())
     }
 
@@ -335,8 +336,10 @@ impl Session {
 
     /// Reports that the nodes redirect the command in a circle.
     fn give_up_redirections(&mut self) {
-        (self.redirected, self.send_asking) = (false, false);
-        let (host, port) = (&self.options.server.host, self.options.server.port);
+        self.redirected = false;
+        self.send_asking = false;
+        let host = &self.options.server.host;
+        let port = self.options.server.port;
         err!(
             "Error: redirected {REDIRECTIONS_MAX} times, now to {host}:{port}. The nodes do not agree on who has the slot:"
         );
@@ -496,7 +499,8 @@ impl Session {
         self.options.server.host = redirection.host;
         self.options.server.port = redirection.port.into();
         if self.interactive {
-            let (host, port) = (&self.options.server.host, self.options.server.port);
+            let host = &self.options.server.host;
+            let port = self.options.server.port;
             self.remark(&format!("-> Redirected to slot [{}] located at {host}:{port}", redirection.slot));
         }
         self.redirected = true;

@@ -81,7 +81,8 @@ impl Actions {
         let mut shown = plan.to_json();
         let mut state = self.idle_state()?;
         state.number += 1;
-        (shown["number"], shown["title"]) = (json!(state.number), json!(title));
+        shown["number"] = json!(state.number);
+        shown["title"] = json!(title);
         state.planned = Some((plan, title));
         Ok(shown)
     }
@@ -97,7 +98,9 @@ impl Actions {
             ));
         };
         let job = Job { title, plan: Arc::new(plan), control: Control::default(), outcome: None };
-        let (actions, plan, control) = (Arc::clone(self), Arc::clone(&job.plan), job.control.clone());
+        let actions = Arc::clone(self);
+        let plan = Arc::clone(&job.plan);
+        let control = job.control.clone();
         let work = move || {
             actions.finish(actions.access.carry_out(&plan, &control).map_err(|error| error.to_string()));
         };

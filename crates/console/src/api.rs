@@ -52,7 +52,8 @@ impl Api {
     }
 
     fn dispatch(&self, name: &str, parameters: &Json) -> Result<Json, Refusal> {
-        let (access, peers) = (&*self.access, self.watch.survey().picture().peers());
+        let access = &*self.access;
+        let peers = self.watch.survey().picture().peers();
         let primaries: Vec<Peer> = peers.iter().filter(|peer| peer.is_primary).cloned().collect();
         let servers = Servers { access, peers: &peers };
         Ok(match name {

@@ -67,7 +67,8 @@ fn serve(options: ConsoleOptions) -> Result<i32, String> {
     })?;
     let start = || -> io::Result<()> {
         let guard = Guard::new(listener.local_addr()?.port())?;
-        let (url, mut signals) = (guard.url(), signals()?);
+        let url = guard.url();
+        let mut signals = signals()?;
         let access = Arc::new(target.access);
         let watch = Watch::start(Arc::clone(&access), target.address, INTERVAL)?;
         let actions = Arc::new(Actions::new(Arc::clone(&access), Arc::clone(&watch), allows_changes));

@@ -54,7 +54,8 @@ impl TryFrom<String> for Text {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+        let mut bytes = Vec::new();
+        let mut rest = text.as_bytes();
         loop {
             let (byte, length) = match rest {
                 [] => return Ok(Self(bytes)),
@@ -126,7 +127,8 @@ pub(crate) fn shown_start(bytes: &[u8], length: u64) -> String {
 
 /// Turns each `\xNN` of a pattern into its byte. Other backslashes stay, because they belong to the pattern.
 pub(crate) fn pattern_bytes(pattern: &str) -> Vec<u8> {
-    let (mut bytes, mut rest) = (Vec::new(), pattern.as_bytes());
+    let mut bytes = Vec::new();
+    let mut rest = pattern.as_bytes();
     while !rest.is_empty() {
         let escaped = rest.strip_prefix(b"\\x").and_then(|digits| from_hex(digits.get(..2)?));
         let length = if escaped.is_some() {

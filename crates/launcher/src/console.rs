@@ -84,7 +84,8 @@ fn launch(
         command.args(options.allows_changes.then_some("--allow-changes"));
         spawn(path, command)
     };
-    let (mut outcome, mut remark) = (attempt(options.port)?, None);
+    let mut outcome = attempt(options.port)?;
+    let mut remark = None;
     if outcome == Start::Ended(Some(PORT_IS_TAKEN)) {
         outcome = attempt(Some(0))?;
         remark = options.port.map(|port| format!("port {port} is taken, so the console has another one."));

@@ -184,7 +184,8 @@ fn can_move_at_once(cluster: &mut Cluster, index: usize) -> bool {
 }
 
 fn warn(cluster: &Cluster, batch: &Transfer, reason: &str) {
-    let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
+    let from = cluster.address(batch.source);
+    let to = cluster.address(batch.target);
     log!(
         cluster.operator,
         Warning,
@@ -193,7 +194,8 @@ fn warn(cluster: &Cluster, batch: &Transfer, reason: &str) {
 }
 
 fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Advance> {
-    let (ranges, target) = (sorted_ranges(&batch.slots), cluster.members[batch.target].node.id.clone());
+    let ranges = sorted_ranges(&batch.slots);
+    let target = cluster.members[batch.target].node.id.clone();
     let mut words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(str::to_owned).to_vec();
     words.extend(ranges.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
     words.extend(["NODE".to_owned(), target.clone()]);
@@ -288,7 +290,9 @@ fn one_by_one(
 
 /// Shows the total progress of all batches. Slots that move one by one are counted separately.
 fn show_reached(progress: &Progress, batches: &[Transfer], stages: &[Stage]) {
-    let (mut slots, mut keys, mut bytes) = (0, 0, 0);
+    let mut slots = 0;
+    let mut keys = 0;
+    let mut bytes = 0;
     for (batch, stage) in batches.iter().zip(stages) {
         let count = batch.slots.len() as u64;
         match stage {
@@ -361,7 +365,8 @@ pub(crate) fn move_all(
 ) -> Outcome {
     carry_out(cluster, batches, moving, context, &mut |cluster, batch, is_at_once| {
         if is_at_once && moving.verbose {
-            let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
+            let from = cluster.address(batch.source);
+            let to = cluster.address(batch.target);
             batch
                 .slots
                 .iter()

@@ -168,7 +168,8 @@ impl Plan {
 impl Access {
     /// Plans a change, and changes nothing. `entry` is `host:port` of a node, or of a Sentinel of the group.
     pub fn plan(&self, entry: &str, change: Change) -> Outcome<Plan> {
-        let (entry, context) = (Entry::parse(entry)?, &self.context());
+        let entry = Entry::parse(entry)?;
+        let context = &self.context();
         let command = Command::of(change, entry.clone());
         let of = |subject: &Subject| {
             plan::make(subject, context).map(|(cluster, steps)| (layout(&cluster), steps))

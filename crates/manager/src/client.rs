@@ -365,7 +365,8 @@ impl LinkedNode {
             self.known_nodes()?.into_iter().partition(|node| node.has_flag("myself"));
         if let Some(loaded) = myself.pop() {
             // Keep the address of the connection, because a node may not know its own address.
-            let (host, port) = (std::mem::take(&mut self.node.host), self.node.port);
+            let host = std::mem::take(&mut self.node.host);
+            let port = self.node.port;
             self.announced_host.clone_from(&loaded.host);
             self.node = Node { host, port, ..loaded };
         }

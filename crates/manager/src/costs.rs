@@ -101,7 +101,8 @@ pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcom
 
 /// The number of keys that a member holds of each slot, in all databases.
 pub(crate) fn count_keys(member: &mut LinkedNode, slots: &[u16]) -> Outcome<Vec<u64>> {
-    let (mut counts, used) = (vec![0; slots.len()], databases::used(member)?);
+    let mut counts = vec![0; slots.len()];
+    let used = databases::used(member)?;
     databases::in_each(member, &used, |member| {
         counts
             .iter_mut()

@@ -107,7 +107,8 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<Planne
     for primary in &plan.primaries {
         let node = &members[primary.node].node;
         let slots = missing_slots(node, primary);
-        let (first, last) = (primary.first_slot, primary.last_slot);
+        let first = primary.first_slot;
+        let last = primary.last_slot;
         let text = format!("give slots {first} to {last} to {}", node.address());
         let why = "they have no owner and no keys";
         let cost = Cost { slots: slots.len(), ..Cost::default() };
@@ -119,7 +120,8 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<Planne
         steps.push(PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty").to(&member.node));
     }
     for (replica, primary) in followers(&members, &plan) {
-        let (replica, primary) = (&members[replica].node, &members[primary].node);
+        let replica = &members[replica].node;
+        let primary = &members[primary].node;
         let text = format!("let {} follow {}", replica.address(), primary.address());
         let (risk, why) = if replica.host == primary.host {
             (Risk::Medium, "both are on one host, and are lost with it")
@@ -305,7 +307,8 @@ fn print_plan(members: &[LinkedNode], plan: &CreatePlan, operator: &Operator) {
         }
     }
     for (index, member) in members.iter().enumerate() {
-        let (id, address) = (&member.node.id, member.node.address());
+        let id = &member.node.id;
+        let address = member.node.address();
         if let Some(primary) = plan.primary_of[index] {
             out!(operator, "S: {id} {address}\n   replicates {}\n", members[primary].node.id);
         } else if let Some(primary) = plan.primaries.iter().find(|primary| primary.node == index) {

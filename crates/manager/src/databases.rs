@@ -69,7 +69,8 @@ pub(crate) fn find_missing(
             })?;
         }
         if count > 0 {
-            let (from, to) = (cluster.address(source), cluster.address(target));
+            let from = cluster.address(source);
+            let to = cluster.address(target);
             return Ok(Some(format!(
                 "Node {from} has {count} keys to move in database {database}, which {to} lacks. Raise its cluster-databases. Redis has no such directive."
             )));

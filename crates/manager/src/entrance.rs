@@ -64,7 +64,8 @@ pub fn pool_of(info: &str) -> Option<Vec<PoolServer>> {
     }
     for (_, list) in numbered_fields(info, "proxy_server") {
         let value = |name| property(list, ',', name).unwrap_or_default();
-        let (is_replica, is_away) = (value("role") == "replica", value("away") == "1");
+        let is_replica = value("role") == "replica";
+        let is_away = value("away") == "1";
         pool.push(PoolServer { is_replica, is_away, ..PoolServer::at(value("address")) });
     }
     let has = |name| info_field(info, name).is_some();

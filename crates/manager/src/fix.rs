@@ -147,7 +147,8 @@ fn fix_open_slot(cluster: &mut Cluster, slot: u16, repair: &Repair<'_>) -> Outco
     }
     match (&parties.migrating[..], &parties.importing[..]) {
         (&[source], &[target]) => {
-            let (from, to) = (cluster.address(source), cluster.address(target));
+            let from = cluster.address(source);
+            let to = cluster.address(target);
             log!(cluster.operator, Information, ">>> Case 1: Moving slot {slot} from {from} to {to}\n");
             repair.move_slot(cluster, slot, source, target, WARM)?;
         }
@@ -346,8 +347,9 @@ fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Outco
     let with = |wanted: fn(usize) -> bool| -> Vec<u16> {
         holders.iter().filter(|(_, nodes)| wanted(nodes.len())).map(|(slot, _)| *slot).collect()
     };
-    let (none, single, several) =
-        (with(|count| count == 0), with(|count| count == 1), with(|count| count > 1));
+    let none = with(|count| count == 0);
+    let single = with(|count| count == 1);
+    let several = with(|count| count > 1);
     let mut fixed = 0;
     let no_keys = (
         "The following uncovered slots have no keys across the cluster:",

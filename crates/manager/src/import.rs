@@ -45,7 +45,8 @@ pub fn run(command: &Import, context: &Context) -> Outcome<i32> {
     for (database, keys) in &imported {
         log!(context.operator, Warning, "*** Importing {keys} keys from DB {database}\n");
     }
-    let (size, used): (i64, Vec<u64>) = (imported.values().sum(), imported.into_keys().collect());
+    let size: i64 = imported.values().sum();
+    let used: Vec<u64> = imported.into_keys().collect();
     if !left_out.is_empty() {
         let list = left_out.join(" and database ");
         log!(context.operator, Warning, "*** The keys in database {list} of the source are left out\n");
@@ -217,7 +218,8 @@ fn migrate(
     context: &Context,
 ) -> Outcome {
     let database = source.database().to_string();
-    let (port, timeout) = (owner.port.to_string(), context.access.limits.migrate_ms.to_string());
+    let port = owner.port.to_string();
+    let timeout = context.access.limits.migrate_ms.to_string();
     let mut words: Vec<&[u8]> = vec![
         b"MIGRATE",
         owner.host.as_bytes(),

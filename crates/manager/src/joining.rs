@@ -58,7 +58,8 @@ fn wait(members: &mut [LinkedNode], context: &Context, deadline: &Deadline) -> O
     out!(context.operator, "Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
     let limit_s = JOIN_COMPLAINT_S + (members.len() as f64 * JOIN_COMPLAINT_PER_NODE_S) as u64;
     let limit = Duration::from_secs(limit_s);
-    let (mut last_dot, mut last_complaint) = (Instant::now(), Instant::now());
+    let mut last_dot = Instant::now();
+    let mut last_complaint = Instant::now();
     loop {
         let views = check::views(members);
         if have_joined(&views) {

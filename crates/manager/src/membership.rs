@@ -124,7 +124,8 @@ fn require_own_id(cluster: &mut Cluster, new: &mut LinkedNode) -> Outcome {
     if run_ids[0] == run_ids[1] {
         return Ok(());
     }
-    let (address, twin) = (new.node.address(), twin.node.address());
+    let address = new.node.address();
+    let twin = twin.node.address();
     fail!(
         "[ERR] Node {address} has the same id as {twin}. CLUSTER RESET HARD at {address} gives it an id of its own."
     )
@@ -239,7 +240,8 @@ fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) 
     let subject =
         format!("{} to learn about its primary {}. {SLOW_GOSSIP}", member.node.address(), primary.address());
     if !deadline.wait(&subject, || Ok(member.known_nodes()?.iter().any(is_known)))? {
-        let (address, primary) = (member.node.address(), primary.address());
+        let address = member.node.address();
+        let primary = primary.address();
         let missing = format!("node {address} does not know its master {primary}.");
         let advice =
             "Let it reach the bus ports of all nodes, and give the command again with --cluster-if-needed.";
@@ -277,7 +279,8 @@ fn wait_for_replica(members: &mut [LinkedNode], replica: usize, context: &Contex
 pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let (replica, primary) = pair(&cluster, &command.replica, &command.primary)?;
-    let (id, node) = (cluster.members[replica].node.id.clone(), cluster.members[primary].node.clone());
+    let id = cluster.members[replica].node.id.clone();
+    let node = cluster.members[primary].node.clone();
     context.operator.record("node", json!(id));
     context.operator.record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
@@ -309,8 +312,10 @@ pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Outcome<(
         Some(index) => Ok(index),
         None => fail!("[ERR] No such node ID {name}. {ADVICE}"),
     };
-    let (at, to) = (find(replica)?, find(primary)?);
-    let (node, wanted) = (&cluster.members[at].node, &cluster.members[to].node);
+    let at = find(replica)?;
+    let to = find(primary)?;
+    let node = &cluster.members[at].node;
+    let wanted = &cluster.members[to].node;
     if at == to || wanted.is_replica() {
         fail!("[ERR] Node {} is not a master that {} could follow.", wanted.address(), node.address());
     }
@@ -426,7 +431,8 @@ fn find_other_primary(
         fail!("[ERR] Node {} has no other master to follow.", cluster.address(replica));
     };
     let node = cluster.members[primary].node.clone();
-    let (address, new) = (cluster.address(replica), node.address());
+    let address = cluster.address(replica);
+    let new = node.address();
     log!(listener, Information, ">>> {address} as replica of {new}\n");
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
     cluster.members[primary].node.replica_count += 1;
@@ -440,7 +446,8 @@ pub fn set_timeout(entry: &Entry, timeout_ms: i64, context: &Context) -> Outcome
     }
     let mut cluster = Cluster::load(entry, context)?;
     log!(context.operator, Information, ">>> Reconfiguring node timeout in every cluster node...\n");
-    let (mut done, mut failed) = (0, cluster.unreachable.len());
+    let mut done = 0;
+    let mut failed = cluster.unreachable.len();
     for node in &cluster.unreachable {
         log!(
             context.operator,

@@ -68,7 +68,8 @@ impl Cluster {
 
     /// The number of keys that a node holds of a slot.
     pub(crate) fn count_keys(&mut self, at: usize, slot: u16) -> Outcome<i64> {
-        let (mut count, used) = (0, databases::used(&mut self.members[at])?);
+        let mut count = 0;
+        let used = databases::used(&mut self.members[at])?;
         databases::in_each(&mut self.members[at], &used, |member| {
             let reply = member.call_or_complain(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
             count += reply.as_integer().unwrap_or(0);
@@ -140,7 +141,8 @@ impl Cluster {
             self.copy_libraries(source, target);
         }
         if moving.verbose {
-            let (from, to) = (self.address(source), self.address(target));
+            let from = self.address(source);
+            let to = self.address(target);
             out!(context.operator, "Moving slot {slot} from {from} to {to}: ");
         }
         if !moving.cold {
@@ -210,7 +212,8 @@ impl Cluster {
         moving: MoveOptions<'_>,
         context: &Context,
     ) -> Outcome {
-        let (number, count) = (slot.to_string(), moving.keys.batch_keys.to_string());
+        let number = slot.to_string();
+        let count = moving.keys.batch_keys.to_string();
         loop {
             let reply =
                 self.members[source].call_or_complain(&["CLUSTER", "GETKEYSINSLOT", &number, &count])?;
@@ -284,7 +287,8 @@ impl Cluster {
         if different.is_empty() {
             return Ok(());
         }
-        let (from, to) = (self.address(source), self.address(target));
+        let from = self.address(source);
+        let to = self.address(target);
         let mut text = format!(
             "*** Found {} key(s) in both source node and target node having different values.\n    Source node: {from}\n    \
              Target node: {to}\n    Keys(s):\n",
@@ -324,8 +328,10 @@ impl LinkedNode {
 
 /// The request that moves keys into the selected database of the target.
 fn migrate_request(target: &LinkedNode, keys: &[Vec<u8>], replace: bool, context: &Context) -> Vec<Vec<u8>> {
-    let (node, database) = (&target.node, target.database().to_string());
-    let (port, timeout) = (node.port.to_string(), context.access.limits.migrate_ms.to_string());
+    let node = &target.node;
+    let database = target.database().to_string();
+    let port = node.port.to_string();
+    let timeout = context.access.limits.migrate_ms.to_string();
     let mut words: Vec<&[u8]> =
         vec![b"MIGRATE", node.host.as_bytes(), port.as_bytes(), b"", database.as_bytes(), timeout.as_bytes()];
     if replace {

@@ -51,7 +51,8 @@ pub(crate) fn give_libraries(wanted: &[Library], target: &mut LinkedNode) {
     if wanted.is_empty() {
         return;
     }
-    let (present, address) = (libraries(target).unwrap_or_default(), target.node.address());
+    let present = libraries(target).unwrap_or_default();
+    let address = target.node.address();
     for (name, code) in wanted.iter().filter(|library| !present.contains(library)) {
         if present.iter().any(|(other, _)| other == name) {
             target

@@ -203,7 +203,8 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Outcome<Vec<PlannedSt
         let mut slots = transfer.slots.clone();
         slots.sort_unstable();
         let cost = Cost { slots: slots.len(), ..data_of(cluster, transfer.source, &slots)? };
-        let (from, to) = (&cluster.members[transfer.source].node, &cluster.members[transfer.target].node);
+        let from = &cluster.members[transfer.source].node;
+        let to = &cluster.members[transfer.target].node;
         let (risk, why) = if cost.bytes > LARGE_BYTES {
             (Risk::Medium, "much data moves: it takes long, and the target needs the memory")
         } else {

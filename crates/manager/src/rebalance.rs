@@ -111,7 +111,8 @@ fn move_slots(
         }
     }
     let show = |cluster: &Cluster, transfer: &Transfer| {
-        let (from, to) = (cluster.address(transfer.source), cluster.address(transfer.target));
+        let from = cluster.address(transfer.source);
+        let to = cluster.address(transfer.target);
         let count = transfer.slots.len();
         out!(context.operator, "Moving {count} slots from {from} to {to}\n{}\n", "#".repeat(count));
     };

@@ -27,7 +27,9 @@ pub(crate) fn save(
         let dump = member.read_held(b"DUMP", key)?;
         let Some(payload) = dump.as_bytes() else { continue };
         let ttl_ms = member.read_held(b"PTTL", key)?.as_integer().unwrap_or(-1);
-        let (node, key, payload) = (&member.node.id, hexadecimal(key), hexadecimal(payload));
+        let node = &member.node.id;
+        let key = hexadecimal(key);
+        let payload = hexadecimal(payload);
         let line = json!({"node": node, "slot": slot, "database": member.database(), "key": key, "ttl_ms": ttl_ms, "dump": payload});
         text += &format!("{line}\n");
         count += 1;

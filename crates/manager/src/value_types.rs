@@ -48,7 +48,8 @@ pub(crate) fn find_unheld_in(
     if slots.is_empty() || !may_have || source.call(&["SCAN", "0"]).is_err() {
         return Ok(None);
     }
-    let (mut count, mut named) = (0, String::new());
+    let mut count = 0;
+    let mut named = String::new();
     databases::scan(source, used, |source, keys| {
         let keys: Vec<&[u8]> = keys.iter().copied().filter(|key| slots.contains(&key_slot(key))).collect();
         for (key, kind) in unheld_among(source, &keys)? {

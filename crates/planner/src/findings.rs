@@ -372,11 +372,13 @@ fn usual_digests(layout: &Layout) -> Vec<(&str, &str)> {
 
 fn bus_links(layout: &Layout) -> Vec<Finding<'_>> {
     let works = |node: &&Node| node.facts().is_some() && !node.is_lost();
-    let (mut found, mut named) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut named = BTreeSet::new();
     for node in layout.nodes.iter().filter(works) {
         let suspects = node.facts().into_iter().flat_map(|facts| &facts.suspects);
         for other in suspects.filter_map(|id| layout.node(id)).filter(works) {
-            let (own, its) = (&node.place.machine, &other.place.machine);
+            let own = &node.place.machine;
+            let its = &other.place.machine;
             if named.insert((own.min(its), own.max(its))) {
                 found.push(Problem::NoBusLink(node, other).at(Level::Warning));
             }

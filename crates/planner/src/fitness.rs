@@ -257,7 +257,8 @@ pub(crate) mod tests {
 
     #[test]
     fn the_primary_or_most_members_set_the_level() {
-        let (weak, fault) = (Condition { level: Level::Replicated, ..FIT }, Some(Unfitness::NotDurable));
+        let weak = Condition { level: Level::Replicated, ..FIT };
+        let fault = Some(Unfitness::NotDurable);
         assert_eq!(judge([FIT, weak, weak]), [None, fault, fault]);
         assert_eq!(judge([weak, FIT, FIT]), [fault, None, None]);
         assert_eq!(judge([weak, FIT]), [None, None]);
@@ -290,7 +291,8 @@ pub(crate) mod tests {
 
     #[test]
     fn most_members_or_else_the_primary_have_the_right_logins() {
-        let (with, other) = (|logins| Condition { logins, ..FIT }, Some(Unfitness::OtherLogins));
+        let with = |logins| Condition { logins, ..FIT };
+        let other = Some(Unfitness::OtherLogins);
         assert_eq!(judge([1, 2].map(with)), [None, other]);
         assert_eq!(judge([2, 1, 1].map(with)), [other, None, None]);
         assert_eq!(judge([0, 1].map(with)), [None, None]);

@@ -121,7 +121,8 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     let log_file = options.log_file.clone().or_else(|| log.file.as_ref().map(PathBuf::from));
     // The process may change its directory.
     let absolute = |file: &Path| std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    let (file, log_file) = (absolute(file), log_file.as_deref().map(absolute));
+    let file = absolute(file);
+    let log_file = log_file.as_deref().map(absolute);
     let mut rotation = LogRotation::new(log_file.as_deref(), log.rotation);
     let mut rotate = move || rotation.as_mut().map_or(Ok(()), LogRotation::check);
     let no_log = |error: io::Error| format!("Can't open the log file: {}", error_text(&error));

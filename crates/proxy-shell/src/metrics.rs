@@ -103,10 +103,12 @@ impl<'a> Family<'a> {
     fn histogram(&mut self, labels: &str, latencies: &Histogram, sum_us: u64) {
         let name = self.name;
         for step_us in STEPS_US {
-            let (step, count) = (step_us as f64 / 1e6, latencies.count_up_to_us(step_us));
+            let step = step_us as f64 / 1e6;
+            let count = latencies.count_up_to_us(step_us);
             let _ = writeln!(self.text, "shoal_proxy_{name}_bucket{{{labels},le=\"{step}\"}} {count}");
         }
-        let (sum, count) = (sum_us as f64 / 1e6, latencies.total());
+        let sum = sum_us as f64 / 1e6;
+        let count = latencies.total();
         let _ = write!(
             self.text,
             "shoal_proxy_{name}_bucket{{{labels},le=\"+Inf\"}} {count}\nshoal_proxy_{name}_sum{{{labels}}} {sum}\n\

@@ -26,7 +26,8 @@ pub(crate) fn encoded_words(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
 
 /// The keys of an encoded request or transaction.
 pub(crate) fn keys_of(core: &ClientCore, request: &[u8]) -> BTreeSet<Vec<u8>> {
-    let (mut reader, mut found) = (RequestReader::new(), BTreeSet::new());
+    let mut reader = RequestReader::new();
+    let mut found = BTreeSet::new();
     reader.feed(request);
     while let Ok(Some(request)) = reader.next(&ACCEPTED) {
         if let Ok(command) = core.names.find(&request) {

@@ -26,7 +26,8 @@ impl Fixture {
     }
 
     pub fn with_dialect(dialect: LinkDialect) -> Self {
-        let (now, layout) = (Now::default(), Layout::Cluster { nodes: Vec::new() });
+        let now = Now::default();
+        let layout = Layout::Cluster { nodes: Vec::new() };
         let reading = ReadPolicy { primary: 1, ..ReadPolicy::default() };
         let settings = Settings {
             dialect,
@@ -45,7 +46,8 @@ impl Fixture {
             ClientCore::new(shoal_config::Config::default(), ServerIdentity::default(), |_| true, now)
                 .unwrap();
         let session = core.new_session(now, Identity::default());
-        let (mut upstream, client) = (Upstream::new(now, settings, 1), core.clients.insert(session));
+        let mut upstream = Upstream::new(now, settings, 1);
+        let client = core.clients.insert(session);
         upstream.state_mut().clients_mut().admit(client);
         let mut fixture = Self { upstream, core, now, client, links: BTreeMap::new(), events: Vec::new() };
         fixture.view(2);

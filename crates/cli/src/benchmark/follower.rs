@@ -44,7 +44,8 @@ impl<'a> Follower<'a> {
             return found.target.clone();
         }
         if finished > found.finished {
-            (found.finished, found.finished_at) = (finished, Instant::now());
+            found.finished = finished;
+            found.finished_at = Instant::now();
         } else if found.finished_at.elapsed() > PATIENCE {
             return None;
         }

@@ -80,7 +80,8 @@ impl Histogram {
     /// The distribution at 0 %, 50 %, 75 %, 87.5 % and so on. Each step halves the rest.
     pub(super) fn percentiles(&self) -> Vec<Percentile> {
         let mut lines: Vec<Percentile> = Vec::new();
-        let (mut percentile, mut cumulative_count) = (0.0f64, 0);
+        let mut percentile = 0.0f64;
+        let mut cumulative_count = 0;
         for step in self.0.iter_recorded() {
             cumulative_count += step.count_at_value();
             let reached = 100.0 * cumulative_count as f64 / self.total() as f64;
@@ -105,7 +106,9 @@ impl Histogram {
         const FINE_MAX_US: u64 = 2000;
         const COARSE_STEP_US: u64 = 1000;
         let mut lines: Vec<Percentile> = Vec::new();
-        let (mut level, mut step, mut cumulative_count) = (FINE_STEP_US, FINE_STEP_US, 0);
+        let mut level = FINE_STEP_US;
+        let mut step = FINE_STEP_US;
+        let mut cumulative_count = 0;
         for bucket in self.0.iter_all() {
             cumulative_count += bucket.count_at_value();
             let lowest = self.0.lowest_equivalent(bucket.value_iterated_to());
@@ -169,7 +172,8 @@ mod tests {
 
     #[test]
     fn threads_are_merged() {
-        let (mut left, mut right) = (Histogram::new(3), Histogram::new(3));
+        let mut left = Histogram::new(3);
+        let mut right = Histogram::new(3);
         left.record(100, 2);
         right.record(500, 3);
         left.merge(&right);

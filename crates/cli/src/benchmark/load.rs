@@ -299,7 +299,8 @@ impl<'a> Worker<'a> {
             // Take the time first. Reading and counting replies is not part of the server's latency.
             let latency_us =
                 *client.latency_us.get_or_insert_with(|| client.sent_at.elapsed().as_micros() as u64);
-            let (mut replies, mut error) = (0u32, None);
+            let mut replies = 0u32;
+            let mut error = None;
             let result = client.scanner.feed(&self.chunk[..count], |reply| {
                 replies += 1;
                 error = error.take().or_else(|| reply.map(|text| lossy(text).into_owned()));

@@ -46,7 +46,8 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome {
         let found = options.server.group.primary(&options.server.login);
         (options.server.host, options.server.port) = found.or_else(|reason| fail!("{reason}"))?;
     }
-    let (mut members, mut configuration) = (Vec::new(), None);
+    let mut members = Vec::new();
+    let mut configuration = None;
     if options.cluster {
         members = cluster::discover(&options)?;
         if options.threads == 0 {
@@ -95,7 +96,8 @@ impl Benchmark {
     }
 
     fn run_suite(&self) -> Outcome {
-        let (options, data) = (&self.options, self.data());
+        let options = &self.options;
+        let data = self.data();
         loop {
             for test in SUITE.iter().filter(|test| test.is_selected(options.tests.as_deref())) {
                 let request = test.request(&data, options.cluster, options.key_count.is_some());
@@ -164,7 +166,8 @@ impl Benchmark {
     /// Measures a request, which consists of `count` commands.
     fn run_test(&self, title: &str, (request, count): (&[u8], u32), data_length: usize) -> Outcome {
         let options = &self.options;
-        let (template, targets) = (self.template(request), self.targets()?);
+        let template = self.template(request);
+        let targets = self.targets()?;
         // Only one thread at a time loads the slots again. The other threads wait and use its result.
         let refreshing = Mutex::new(Instant::now());
         let refresh = || {
@@ -219,7 +222,8 @@ fn drive(
     std::thread::scope(|scope| {
         let (sender, results) = mpsc::channel();
         for thread in 0..threads {
-            let (sender, ready) = (sender.clone(), &ready);
+            let sender = sender.clone();
+            let ready = &ready;
             scope.spawn(move || {
                 let clients = (thread..options.clients as usize).step_by(threads);
                 let worker = Worker::new(shared, clients);

@@ -61,7 +61,8 @@ mod tests {
         let options = Options { rate: 100, threads: 2, ..Options::default() };
         let pause = Pause::new(&options);
         assert_eq!(pause, Pause(Duration::from_millis(20)));
-        let (mut pace, now) = (Pace::default(), Instant::now());
+        let mut pace = Pace::default();
+        let now = Instant::now();
         assert_eq!([0, 1, 2].map(|client| pace.allows(pause, now, client)), [true, false, false]);
         assert_eq!(pace.due(now), None);
         let later = now + Duration::from_millis(40);

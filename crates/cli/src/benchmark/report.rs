@@ -35,7 +35,8 @@ impl Measured<'_> {
         configuration: Option<&ServerConfiguration>,
         last_progress: usize,
     ) {
-        let (rate, summary) = (self.requests_per_second(), self.histogram.summary());
+        let rate = self.requests_per_second();
+        let summary = self.histogram.summary();
         let title = self.title;
         let figures =
             [summary.average, summary.minimum, summary.p50, summary.p95, summary.p99, summary.maximum];

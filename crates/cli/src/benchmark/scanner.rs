@@ -37,7 +37,8 @@ impl Scanner {
                 b'-' => on_reply(Some(&rest[1..length - 2])),
                 _ => on_reply(None),
             }
-            (self.kind, rest) = (None, &rest[length..]);
+            self.kind = None;
+            rest = &rest[length..];
         }
         Ok(())
     }

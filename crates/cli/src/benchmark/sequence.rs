@@ -14,7 +14,8 @@ const COMMANDS_MAX: u32 = 100_000;
 /// # Errors
 /// The words have no command, or too many. The error has been printed.
 pub(super) fn encode(words: &[Vec<u8>], data: &[u8], mut last: Option<Vec<u8>>) -> Outcome<(Vec<u8>, u32)> {
-    let (mut requests, mut count) = (Vec::new(), 0_u32);
+    let mut requests = Vec::new();
+    let mut count = 0_u32;
     let mut commands = words.split(|word| word == b";").filter(|words| !words.is_empty()).peekable();
     while let Some(words) = commands.next() {
         let (repeat, words) =

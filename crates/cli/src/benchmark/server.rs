@@ -30,7 +30,8 @@ impl ServerConfiguration {
             }
             Ok(reply.field(name).and_then(Value::as_text).map(|text| text.into_owned()))
         };
-        let (save, appendonly) = (setting("save")?, setting("appendonly")?);
+        let save = setting("save")?;
+        let appendonly = setting("appendonly")?;
         Ok(save.zip(appendonly).map(|(save, appendonly)| Self { save, appendonly }))
     }
 }

@@ -97,7 +97,8 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome<i32> {
 
 /// Translates the arguments to the options of `redis-cli --cluster`.
 fn parse(command: &Command, rest: &[Vec<u8>]) -> Outcome<Options> {
-    let (mut login, mut chosen) = (vec![b"--no-auth-warning".to_vec()], Vec::new());
+    let mut login = vec![b"--no-auth-warning".to_vec()];
+    let mut chosen = Vec::new();
     let mut index = 0;
     while let Some(word) = rest.get(index).filter(|word| word.starts_with(b"-")) {
         index += 1;

@@ -17,7 +17,8 @@ pub(super) fn run(options: &Options) -> Outcome {
     let duration = Duration::from_secs(options.intrinsic_latency_s.max(0).unsigned_abs());
     let interrupted = interrupt_flag();
     let start = Instant::now();
-    let (mut longest_us, mut runs) = (0, 0u64);
+    let mut longest_us = 0;
+    let mut runs = 0u64;
     loop {
         let before = Instant::now();
         black_box(compute(black_box(RUN_STEPS)));

@@ -29,9 +29,13 @@ struct Statistics {
 }
 
 pub(super) fn run(session: &mut Session) -> Outcome {
-    let (interrupted, total) = (interrupt_flag(), total_size(session)?.max(0).unsigned_abs());
+    let interrupted = interrupt_flag();
+    let total = total_size(session)?.max(0).unsigned_abs();
     let Ok(sizes) = Histogram::new(SIZE_DIGITS) else { fail!("Unable to create a histogram") };
-    let (memory, lengths, top, names) = (usual_types(), usual_types(), BTreeSet::new(), Default::default());
+    let memory = usual_types();
+    let lengths = usual_types();
+    let top = BTreeSet::new();
+    let names = Default::default();
     let mut statistics = Statistics { memory, lengths, top, sizes, names, name_bytes: 0, longest_name: 0 };
     out!(
         "\n# Scanning the entire keyspace to find the biggest keys and distribution information.\n\
@@ -84,7 +88,8 @@ impl Statistics {
             self.sizes.record(size).unwrap_or_else(|_| self.sizes.saturating_record(size));
             let name = key.len() as u64;
             self.names[NAME_LIMITS.partition_point(|limit| *limit < name)] += 1;
-            (self.name_bytes, self.longest_name) = (self.name_bytes + name, self.longest_name.max(name));
+            self.name_bytes += name;
+            self.longest_name = self.longest_name.max(name);
         }
         Ok(())
     }
@@ -113,13 +118,15 @@ impl Statistics {
     }
 
     fn print_distributions(&self) {
-        let (count, mut keys) = (self.sizes.len(), 0);
+        let count = self.sizes.len();
+        let mut keys = 0;
         out!("\nKey size Percentile Total keys\n-------- ---------- -----------\n");
         for step in self.sizes.iter_quantiles(1).filter(|step| step.count_since_last_iteration() > 0) {
             keys += step.count_since_last_iteration();
             out!("{:>8} {:9.4}% {keys:11}\n", human(step.value_iterated_to()), 100.0 * ratio(keys, count));
         }
-        let (mean, deviation) = (human(self.sizes.mean() as u64), human(self.sizes.stdev() as u64));
+        let mean = human(self.sizes.mean() as u64);
+        let deviation = human(self.sizes.stdev() as u64);
         out!("Note: 0.01% size precision, Mean: {mean}, StdDeviation: {deviation}\n");
         out!("\nKey name length Percentile Total keys\n--------------- ---------- -----------\n");
         keys = 0;
@@ -145,8 +152,9 @@ impl Statistics {
                 "bytes" => (human(lengths.total), human(lengths.total / count)),
                 _ => (length_text(lengths, lengths.total), format!("{:.2}", ratio(lengths.total, *count))),
             };
-            let (share, size, mean) =
-                (100.0 * ratio(*count, self.sizes.len()), human(*total), human(total / count));
+            let share = 100.0 * ratio(*count, self.sizes.len());
+            let size = human(*total);
+            let mean = human(total / count);
             out!("{name:<10} {count:11} {share:6.2}% {size:>8} {mean:>8} {all:>18} {average:>11}\n");
         }
     }

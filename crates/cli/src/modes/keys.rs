@@ -44,7 +44,8 @@ impl Found {
 
     /// Counts a key. Returns its quoted name if it is the biggest so far.
     pub(super) fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
-        (self.count, self.total) = (self.count + 1, self.total + size);
+        self.count += 1;
+        self.total += size;
         (self.biggest < size).then(|| {
             self.biggest = size;
             self.biggest_key.insert(quote(key)).clone()
@@ -69,7 +70,9 @@ pub(super) fn run(session: &mut Session, measure: Measure) -> Outcome {
             let entry = &mut found[index];
             name_bytes += key.len() as u64;
             if let Some(key) = entry.add(key, size) {
-                let (percent, name, unit) = (progress.percent, &entry.name, unit(entry));
+                let percent = progress.percent;
+                let name = &entry.name;
+                let unit = unit(entry);
                 out!("[{percent:05.2}%] Biggest {name:<6} found so far '{key}' with {size} {unit}\n");
             }
             progress.count();
@@ -85,7 +88,8 @@ pub(super) fn run(session: &mut Session, measure: Measure) -> Outcome {
     out!("\n");
     for entry in &found {
         let Found { name, count, total, .. } = entry;
-        let (share, average) = (100.0 * ratio(*count, sampled), ratio(*total, *count));
+        let share = 100.0 * ratio(*count, sampled);
+        let average = ratio(*total, *count);
         out!("{count} {name}s with {total} {} ({share:05.2}% of keys, avg size {average:.2})\n", unit(entry));
     }
     Ok(())

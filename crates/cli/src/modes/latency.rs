@@ -25,7 +25,8 @@ struct Samples {
 
 /// Measures until interrupted if the output goes to a terminal or `--latency-history` is given. Otherwise prints one result and ends.
 pub(super) fn run(session: &mut Session) -> Outcome {
-    let (history, format) = (session.options.latency_history, session.options.format);
+    let history = session.options.latency_history;
+    let format = session.options.format;
     let is_live = format == OutputFormat::Tty && output::is_output_terminal();
     let mut samples = Samples::default();
     let mut start = Instant::now();

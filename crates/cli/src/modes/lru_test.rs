@@ -21,7 +21,8 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     let keys = session.options.lru_keys.max(1);
     loop {
         let start = Instant::now();
-        let (mut hits, mut misses) = (0u64, 0u64);
+        let mut hits = 0u64;
+        let mut misses = 0u64;
         while start.elapsed() < CYCLE {
             let connection = connection(session)?;
             for _ in 0..PIPELINE_LENGTH {

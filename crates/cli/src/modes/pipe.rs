@@ -38,10 +38,12 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     let writer = connection.clone_stream().or_fail("Error")?;
     connection.set_reply_timeout(Some(CHECK_INTERVAL)).or_fail("Error")?;
     let copier = {
-        let (magic, finished) = (magic.clone(), finished.clone());
+        let magic = magic.clone();
+        let finished = finished.clone();
         std::thread::spawn(move || copy_input(writer, &magic, &finished))
     };
-    let (mut errors, mut replies) = (0u64, 0u64);
+    let mut errors = 0u64;
+    let mut replies = 0u64;
     let mut last_reply = Instant::now();
     let mut broken_since = None;
     loop {

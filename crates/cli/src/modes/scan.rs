@@ -69,7 +69,8 @@ impl Scan {
             self.cursor = std::mem::take(&mut session.options.scan_cursor);
         }
         let cursor = if self.cursor.is_empty() { b"0".to_vec() } else { std::mem::take(&mut self.cursor) };
-        let (pattern, count) = (session.options.pattern.clone(), session.options.scan_count);
+        let pattern = session.options.pattern.clone();
+        let count = session.options.scan_count;
         let count = count.map(|count| count.to_string());
         let mut words: Vec<&[u8]> = vec![b"SCAN", &cursor];
         words.extend(pattern.iter().flat_map(|pattern| [b"MATCH".as_slice(), pattern]));

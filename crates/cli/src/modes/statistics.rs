@@ -15,7 +15,8 @@ const HEADING_EVERY: u64 = 20;
 /// Prints until interrupted.
 pub(super) fn run(session: &mut Session) -> Outcome {
     let interval = session.options.interval_or(INTERVAL_DEFAULT);
-    let (mut lines, mut requests_before) = (0, 0);
+    let mut lines = 0;
+    let mut requests_before = 0;
     loop {
         let reply = call_reconnecting(session, &["INFO"])?;
         if let Some(error) = reply.as_error() {

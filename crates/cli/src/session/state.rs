@@ -86,7 +86,8 @@ impl Session {
     }
 
     pub(super) fn end_transaction(&mut self) {
-        (self.transaction, self.is_watching) = (None, false);
+        self.transaction = None;
+        self.is_watching = false;
     }
 
     /// Records a command that has succeeded.
@@ -117,14 +118,17 @@ impl Session {
                 self.record_database(0);
                 self.reads_from_replicas = false;
                 self.options.protocol = ProtocolChoice::Default;
-                (self.options.server.login.user, self.options.server.login.password) = (None, None);
+                self.options.server.login.user = None;
+                self.options.server.login.password = None;
             }
             _ => {}
         }
     }
 
     fn record_database(&mut self, database: i64) {
-        (self.options.server.database, self.database, self.is_database_refused) = (database, database, false);
+        self.options.server.database = database;
+        self.database = database;
+        self.is_database_refused = false;
     }
 
     fn record_login(&mut self, user: Option<&Vec<u8>>, password: &[u8]) {

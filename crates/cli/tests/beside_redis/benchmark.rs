@@ -149,7 +149,8 @@ fn replicas_are_read_and_functions_called() {
     // One thread begins with a request on each connection, so a slow replica gets its part too.
     let read = run(&["--rfr", "yes", "-t", "get", "--threads", "1", "-c", "90"]);
     assert_eq!(read.code, Some(0), "{}", read.error);
-    let (primaries, replicas) = (counts()[..3].to_vec(), counts()[3..].to_vec());
+    let primaries = counts()[..3].to_vec();
+    let replicas = counts()[3..].to_vec();
     assert_eq!(primaries, [0; 3]);
     assert_eq!(replicas.iter().sum::<u64>(), 600, "{replicas:?}");
     assert!(replicas.iter().all(|count| *count > 20), "{replicas:?}");

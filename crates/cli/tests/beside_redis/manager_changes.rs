@@ -155,8 +155,8 @@ fn reshard_asks_the_same_questions() {
             let (out, code) = converse(client(), &["--cluster", "reshard", &nodes.address(0)], answers);
             (sorted(&nodes.normalize(&out)), code)
         };
-        let (count, receiver) =
-            ("How many slots do you want to move (from 1 to 16384)? ", "What is the receiving node ID? ");
+        let count = "How many slots do you want to move (from 1 to 16384)? ";
+        let receiver = "What is the receiving node ID? ";
         let proceed = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
         let ids: Vec<String> = (0..3).map(|index| nodes.id(index)).collect();
         let refused = converse(&[(count, "0"), (count, "20"), (receiver, "nonsense")]);
@@ -169,7 +169,8 @@ fn reshard_asks_the_same_questions() {
             (proceed, "yes"),
         ]);
         nodes.wait(3);
-        let (from, to) = (nodes.id(2), nodes.id(0));
+        let from = nodes.id(2);
+        let to = nodes.id(0);
         let line = [
             "reshard",
             &nodes.address(1),
@@ -200,7 +201,8 @@ fn nodes_are_added_and_removed_like_redis_cli() {
     let mut outcomes = Vec::new();
     for client in [real_client as fn() -> Command, our_client] {
         let nodes = Nodes::new(2);
-        let (new, old) = (nodes.address(3), nodes.address(0));
+        let new = nodes.address(3);
+        let old = nodes.address(0);
         let added = nodes.manage(client, &["add-node", &new, &old], b"");
         nodes.wait(4);
         let again = nodes.manage(client, &["add-node", &new, &old], b"");
@@ -245,7 +247,8 @@ fn nodes_are_added_and_removed_like_redis_cli() {
         let timeout = (sorted(&timeout.0), timeout.1);
         outcomes.push((texts.map(|(out, err, code)| (sorted(&out), err, code)), timeout, counts));
     }
-    let (real, ours) = (&outcomes[0], &outcomes[1]);
+    let real = &outcomes[0];
+    let ours = &outcomes[1];
     for (index, (real, ours)) in real.0.iter().zip(&ours.0).enumerate() {
         assert_eq!(real, ours, "step {index}");
     }

@@ -25,7 +25,8 @@ impl Circle {
             listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
         let asked = Arc::new(AtomicUsize::new(0));
         for (index, listener) in listeners.into_iter().enumerate() {
-            let (next, asked) = (ports[(index + 1) % count], Arc::clone(&asked));
+            let next = ports[(index + 1) % count];
+            let asked = Arc::clone(&asked);
             std::thread::spawn(move || {
                 for stream in listener.incoming() {
                     answer(

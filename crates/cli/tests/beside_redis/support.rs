@@ -103,7 +103,8 @@ pub fn converse(mut command: Command, arguments: &[&str], answers: &[(&str, &str
         .stderr(Stdio::null())
         .spawn()
         .expect("client starts");
-    let (mut stdin, mut stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let mut stdin = child.stdin.take().unwrap();
+    let mut stdout = child.stdout.take().unwrap();
     let (send, pieces) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut buffer = [0; 4096];

@@ -120,7 +120,8 @@ fn route(
         return Ok(vec![peer.ok_or("The console does not know this node.")?.clone()]);
     }
     let primaries: Vec<Peer> = servers.peers.iter().filter(|peer| peer.is_primary).cloned().collect();
-    let (request, mut first_key) = (OwnedRequest::new(words), None);
+    let request = OwnedRequest::new(words);
+    let mut first_key = None;
     if let Some(command) = command.filter(|command| command.arity_fits(words.len())) {
         keys::for_each(command, &request.as_request(), |key| first_key = first_key.or(Some(key)));
     }

@@ -40,7 +40,9 @@ pub(crate) fn hot_keys(access: &Access, servers: &[Peer]) -> Json {
 /// Returns the number of commands in the sample, and its hottest keys.
 fn take_sample(mut client: Client, peer: &Peer) -> Result<(u64, Vec<Json>), ClientError> {
     client.run(&["MONITOR"])?;
-    let (mut sample, mut bytes, end) = (Sample::default(), 0, Instant::now() + SAMPLE_TIME);
+    let mut sample = Sample::default();
+    let mut bytes = 0;
+    let end = Instant::now() + SAMPLE_TIME;
     while let Some(left) = end.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) {
         client.set_reply_timeout(Some(left))?;
         let line = match client.receive() {
@@ -64,8 +66,10 @@ fn take_sample(mut client: Client, peer: &Peer) -> Result<(u64, Vec<Json>), Clie
     let row = |((database, name), [reads, writes]): (&(u64, Vec<u8>), &[u64; 2])| {
         let rate = |count: u64| json!((count as f64 / seconds).ceil() as u64);
         let mut row = json!(text::Name::new(name));
-        (row["node"], row["database"]) = (json!(peer.address), json!(database));
-        (row["requests_per_s"], row["writes_per_s"]) = (rate(reads + writes), rate(*writes));
+        row["node"] = json!(peer.address);
+        row["database"] = json!(database);
+        row["requests_per_s"] = rate(reads + writes);
+        row["writes_per_s"] = rate(*writes);
         row
     };
     Ok((sample.commands, hottest.into_iter().take(ROWS_MAX).map(row).collect()))
@@ -76,7 +80,8 @@ impl Sample {
     fn count(&mut self, line: &[u8], is_replica: bool) -> Option<()> {
         let (time, rest) = str::from_utf8(line).ok()?.split_once(" [")?;
         let (origin, words) = rest.split_once("] ")?;
-        let (time_s, database) = (time.parse().ok()?, origin.split(' ').next()?.parse().ok()?);
+        let time_s = time.parse().ok()?;
+        let database = origin.split(' ').next()?.parse().ok()?;
         self.span_s = Some((self.span_s.map_or(time_s, |(first, _)| first), time_s));
         let words = split_arguments(words.as_bytes()).ok()?;
         let command = Command::of_words(&words).filter(|command| command.arity_fits(words.len()))?;

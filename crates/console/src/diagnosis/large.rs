@@ -33,7 +33,9 @@ pub(crate) fn large_keys(access: &Access, primaries: &[Peer], parameters: &Json)
 
 fn measure(client: &mut Client, peer: &Peer, cursor: String) -> Result<(Option<String>, Part), ClientError> {
     let mut next = Some(cursor);
-    let (mut largest, mut scanned, end) = (Vec::new(), 0, Instant::now() + STEP_TIME);
+    let mut largest = Vec::new();
+    let mut scanned = 0;
+    let end = Instant::now() + STEP_TIME;
     while let Some(cursor) = next.take_if(|_| Instant::now() < end) {
         let names;
         (next, names) = Scan { pattern: b"*", kind: None }.step(client, &cursor, BATCH_KEYS)?;

@@ -79,7 +79,8 @@ pub(super) enum Change {
 }
 
 pub(crate) fn branch(servers: Servers<'_>, request: &Request) -> Result<Reply, Refusal> {
-    let (key, path) = (request.target.id.0.as_slice(), &request.path);
+    let key = request.target.id.0.as_slice();
+    let path = &request.path;
     servers.at_key(&request.target, |link| {
         link.kind(key)?;
         let node = describe(link, key, &[path.text()])?.pop().ok_or(CHANGED)?;

@@ -107,7 +107,8 @@ fn details(link: &mut Link<'_>, key: &[u8], group: &[u8], from: &str) -> Result<
     let reply = link.run(&[b"XPENDING", key, group, from.as_bytes(), b"+", limit.as_bytes()])?;
     let mut entries = elements(&reply).iter().filter_map(|entry| {
         let [id, consumer, idle, deliveries, ..] = elements(entry) else { return None };
-        let (id, consumer) = (shown(bytes_of(id)), shown(bytes_of(consumer)));
+        let id = shown(bytes_of(id));
+        let consumer = shown(bytes_of(consumer));
         Some(Pending { id, consumer, idle_ms: count(Some(idle)), deliveries: count(Some(deliveries)) })
     });
     Ok(Details {

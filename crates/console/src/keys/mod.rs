@@ -46,8 +46,10 @@ pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Js
         pattern_bytes(parameters["pattern"].as_str().filter(|text| !text.is_empty()).unwrap_or("*"));
     let scan = Scan { pattern: &pattern, kind: parameters["type"].as_str().filter(|text| !text.is_empty()) };
     let is_name = !pattern.iter().any(|byte| b"*?[\\".contains(byte));
-    let (mut cursors, end) = (Cursors::read(parameters, primaries), Instant::now() + PAGE_TIME);
-    let (mut keys, mut failures) = (Vec::new(), cursors.lost(primaries));
+    let mut cursors = Cursors::read(parameters, primaries);
+    let end = Instant::now() + PAGE_TIME;
+    let mut keys = Vec::new();
+    let mut failures = cursors.lost(primaries);
     for peer in primaries {
         let Some(mut cursor) = cursors.of(peer) else { continue };
         let has_room = |keys: &[Key]| keys.len() < PAGE_KEYS && Instant::now() < end;

@@ -124,7 +124,9 @@ impl Request {
         cursor: String,
         keys_max: usize,
     ) -> Result<(Option<String>, Level), ClientError> {
-        let (mut level, mut next, end) = (Level::default(), Some(cursor), Instant::now() + STEP_TIME);
+        let mut level = Level::default();
+        let mut next = Some(cursor);
+        let end = Instant::now() + STEP_TIME;
         let pattern = pattern_bytes(&self.pattern);
         let is_wanted = |name: &Vec<u8>| {
             name.starts_with(&self.prefix.0)
@@ -164,7 +166,8 @@ impl Request {
 
     /// Returns a name up to its first delimiter after the prefix, if a request can name that.
     fn folder_of<'a>(&self, name: &'a [u8]) -> Option<&'a [u8]> {
-        let (start, delimiter) = (self.prefix.0.len(), &self.delimiter.0);
+        let start = self.prefix.0.len();
+        let delimiter = &self.delimiter.0;
         let rest = name.get(start..name.len().min(KEY_BYTES_MAX))?;
         let position = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
         name.get(..start + position + delimiter.len())

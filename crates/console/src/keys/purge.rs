@@ -59,7 +59,10 @@ fn step(
     scan: &Scan<'_>,
     cursor: String,
 ) -> Result<(Option<String>, (u64, u64)), ClientError> {
-    let (mut next, mut deleted, mut refused, end) = (Some(cursor), 0, 0, Instant::now() + STEP_TIME);
+    let mut next = Some(cursor);
+    let mut deleted = 0;
+    let mut refused = 0;
+    let end = Instant::now() + STEP_TIME;
     while let Some(cursor) = next.take_if(|_| Instant::now() < end) {
         let names;
         (next, names) = scan.step(client, &cursor, BATCH_KEYS)?;

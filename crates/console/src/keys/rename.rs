@@ -40,7 +40,8 @@ pub(super) fn rename(servers: Servers<'_>, target: &Target, new: &[u8]) -> Resul
         return servers.at_key(target, |link| write.carry_out(link, old).map(|()| link.peer.address.clone()));
     }
     let info = |peer| servers.at_node(peer, 0, |link| Ok(link.client.text(&["INFO"])?));
-    let (destination, source_info) = (servers.holder(new, None)?, info(source)?);
+    let destination = servers.holder(new, None)?;
+    let source_info = info(source)?;
     if info_field(&source_info, "forwarded_requests").is_none() {
         return Err(NO_FORWARDING.to_owned().into());
     }

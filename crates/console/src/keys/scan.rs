@@ -156,7 +156,9 @@ pub(crate) fn describe(
             client.queue(&[b"MEMORY", b"USAGE".as_slice(), name]);
         }
         for name in batch {
-            let (kind, ttl, memory) = (client.receive()?, client.receive()?, client.receive()?);
+            let kind = client.receive()?;
+            let ttl = client.receive()?;
+            let memory = client.receive()?;
             // The user may have no right to a key, or its slot may have moved.
             let kind = if kind.is_error() { "unknown".to_owned() } else { text::shown(bytes_of(&kind)) };
             if kind != "none" {

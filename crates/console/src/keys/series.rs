@@ -77,7 +77,8 @@ struct Range<'a, 'b> {
 
 impl Range<'_, '_> {
     fn read(&mut self, options: &[&str]) -> Result<Vec<(u64, f64)>, Failure> {
-        let (first, last) = (self.first_ms.to_string(), self.last_ms.to_string());
+        let first = self.first_ms.to_string();
+        let last = self.last_ms.to_string();
         let mut request = vec![b"TS.RANGE", self.key, first.as_bytes(), last.as_bytes()];
         request.extend(options.iter().map(|word| word.as_bytes()));
         let sample = |sample: &Value| match elements(sample) {
@@ -91,7 +92,9 @@ impl Range<'_, '_> {
     fn buckets(&mut self, bucket_ms: u64) -> Result<Vec<Point>, Failure> {
         let bucket = bucket_ms.to_string();
         let mut read = |aggregator| self.read(&["ALIGN", "start", "AGGREGATION", aggregator, &bucket]);
-        let (lows, means, highs) = (read("min")?, read("avg")?, read("max")?);
+        let lows = read("min")?;
+        let means = read("avg")?;
+        let highs = read("max")?;
         let point = |((at_ms, low), ((_, mean), (_, high)))| Point { at_ms, low, mean, high };
         Ok(lows.into_iter().zip(means.into_iter().zip(highs)).map(point).collect())
     }

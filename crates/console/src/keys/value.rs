@@ -71,7 +71,8 @@ pub(crate) struct Reply {
 
 pub(crate) fn value(servers: Servers<'_>, request: &Request) -> Result<Reply, Refusal> {
     servers.at_key(&request.target, |link| {
-        let (key, from) = (&request.target.id.0, request.from.as_deref());
+        let key = &request.target.id.0;
+        let from = request.from.as_deref();
         if request.whole {
             // The limit of a reply also counts its head.
             link.client.set_reply_bytes_max((WHOLE_BYTES_MAX + PAGE_BYTES) as usize);
@@ -197,14 +198,16 @@ impl Reader<'_, '_> {
     }
 
     fn string(&mut self) -> Result<Page, Failure> {
-        let ((first, bytes_max), total_bytes) = (self.text_range(), self.check_length(self.length)?);
+        let (first, bytes_max) = self.text_range();
+        let total_bytes = self.check_length(self.length)?;
         if self.request.whole {
             // One command reads the bytes and their number, so a write cannot come between them.
             let reply = self.link.run(&[b"GET", self.key])?;
             let bytes = reply.as_bytes().ok_or("The key does not exist.")?;
             return Ok(Page::text(bytes, 0, bytes.len() as u64));
         }
-        let (start, last) = (first.to_string(), (first + bytes_max - 1).to_string());
+        let start = first.to_string();
+        let last = (first + bytes_max - 1).to_string();
         let reply = self.link.run(&[b"GETRANGE", self.key, start.as_bytes(), last.as_bytes()])?;
         Ok(Page::text(bytes_of(&reply), first, total_bytes))
     }
@@ -231,9 +234,11 @@ impl Reader<'_, '_> {
         read: fn(&mut Self, u64, u64) -> Result<Part, Failure>,
         columns: &'static [&'static str],
     ) -> Result<Page, Failure> {
-        let (filter, page_rows) = (self.request.filter.as_ref(), self.page_elements as usize);
+        let filter = self.request.filter.as_ref();
+        let page_rows = self.page_elements as usize;
         let step = if filter.is_some() { self.sparse_elements } else { self.page_elements };
-        let (mut rows, mut progress) = (Vec::new(), Progress::new(self.offset(), true));
+        let mut rows = Vec::new();
+        let mut progress = Progress::new(self.offset(), true);
         let mut has_more = self.offset() < self.length;
         while has_more && rows.len() < page_rows {
             let first = progress.searched.elements;
@@ -259,7 +264,8 @@ impl Reader<'_, '_> {
 
     /// An index counts from the head in both orders, because edits need it.
     fn list_part(&mut self, first: u64, last: u64) -> Result<Part, Failure> {
-        let (descends, tail) = (self.request.descending, self.length - 1);
+        let descends = self.request.descending;
+        let tail = self.length - 1;
         let (low, high) = if descends { (tail - last, tail - first) } else { (first, last) };
         let reply = self.run_cut(&["LRANGE", &low.to_string(), &high.to_string()])?;
         let mut part = numbered(&reply, low, 1);
@@ -277,10 +283,13 @@ impl Reader<'_, '_> {
 
     /// With a filter, `from` and `next` have the form `CURSOR/SEARCHED`.
     fn scan(&mut self, command: &str, columns: &'static [&'static str]) -> Result<Page, Failure> {
-        let (from, filter) = (self.from.unwrap_or("0"), self.request.filter.as_ref());
+        let from = self.from.unwrap_or("0");
+        let filter = self.request.filter.as_ref();
         let (cursor, searched) = from.split_once('/').unwrap_or((from, "0"));
         let mut progress = Progress::new(searched.parse::<u32>().map_or(0, u64::from), false);
-        let (mut rows, mut next, mut step) = (Vec::new(), Some(cursor.to_owned()), self.page_elements);
+        let mut rows = Vec::new();
+        let mut next = Some(cursor.to_owned());
+        let mut step = self.page_elements;
         while let Some(cursor) = &next {
             let count = step.to_string();
             let mut words = vec![command.as_bytes(), cursor.as_bytes(), b"COUNT", count.as_bytes()];
@@ -305,7 +314,8 @@ impl Reader<'_, '_> {
 
     /// Reads the indexes that have elements.
     fn array(&mut self) -> Result<Page, Failure> {
-        let (last, limit) = ((u64::MAX - 1).to_string(), (self.page_elements + 1).to_string());
+        let last = (u64::MAX - 1).to_string();
+        let limit = (self.page_elements + 1).to_string();
         let reply = self.run_cut(&["ARSCAN", self.from.unwrap_or("0"), &last, "LIMIT", &limit])?;
         Ok(self.pairs(&["Index", "Element"], &reply, Cell::new))
     }
@@ -320,7 +330,8 @@ impl Reader<'_, '_> {
 
     /// Reads the samples of a series, from the newest one.
     fn samples(&mut self) -> Result<Page, Failure> {
-        let (end, limit) = (self.from.unwrap_or("+"), (PAGE_ELEMENTS + 1).to_string());
+        let end = self.from.unwrap_or("+");
+        let limit = (PAGE_ELEMENTS + 1).to_string();
         let request = [b"TS.REVRANGE", self.key, b"-", end.as_bytes(), b"COUNT", limit.as_bytes()];
         let reply = self.link.run(&request)?;
         self.page_elements = PAGE_ELEMENTS;

@@ -47,7 +47,8 @@ pub(crate) struct Events(VecDeque<Event>);
 impl Logged {
     pub fn read(entry: &Value) -> Self {
         let text = |name| field_text(entry, name);
-        let (number, at_ms) = (count(entry.field("id")), count(entry.field("time")));
+        let number = count(entry.field("id"));
+        let at_ms = count(entry.field("time"));
         Self { number, at_ms, kind: text("event"), node: text("node"), what: text("what"), why: text("why") }
     }
 

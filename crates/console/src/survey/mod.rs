@@ -177,7 +177,8 @@ impl Survey {
             // A dying process resets connections before its port refuses them, and the refusal says more.
             self.events.revise(since_ms, &text, &cause.text);
         }
-        (node.problem, node.rates) = (Some((cause, since_ms)), None);
+        node.problem = Some((cause, since_ms));
+        node.rates = None;
     }
 
     /// Returns the new events of the node, with their times on the console's clock.

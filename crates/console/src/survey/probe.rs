@@ -118,7 +118,8 @@ impl Probe {
                 parse_nodes(&self.client.text(&["CLUSTER", "NODES"])?).ok_or(ClientError::UnexpectedReply)?;
             reading.facts.add_view(&nodes);
             reading.facts.id.as_ref().ok_or(ClientError::UnexpectedReply)?;
-            (self.summary, self.view_age) = (summary, 0);
+            self.summary = summary;
+            self.view_age = 0;
             let has_zone = !reading.facts.zone.is_empty();
             let shards = has_zone.then(|| self.client.call(&["CLUSTER", "SHARDS"])).transpose()?;
             let zones = shards.as_ref().map(zones_in).unwrap_or_default();

@@ -42,7 +42,8 @@ impl Watch {
 
     fn start_threads(self: &Arc<Self>, survey: &mut Survey) {
         for address in survey.claim_addresses() {
-            let (watch, own) = (Arc::clone(self), address.clone());
+            let watch = Arc::clone(self);
+            let own = address.clone();
             if let Err(error) = Builder::new().name("probe".to_owned()).spawn(move || watch.follow(&own)) {
                 let cause = format!("The console cannot start a thread for it: {}", io_error_text(&error));
                 survey.record_failure(&address, Silence::new(SilenceKind::NotAsked, cause), now_ms());

@@ -55,7 +55,8 @@ mod tests {
     #[test]
     fn files_beside_the_file_are_included() {
         let scratch = tempfile::tempdir().unwrap();
-        let (file, root) = (scratch.path().join("all.conf"), scratch.path().display());
+        let file = scratch.path().join("all.conf");
+        let root = scratch.path().display();
         std::fs::create_dir(scratch.path().join("parts")).unwrap();
         std::fs::write(&file, "include parts/*.conf\ninclude all.conf\r\ninclude of-the-node.conf").unwrap();
         let expected =

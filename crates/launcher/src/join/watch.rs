@@ -64,7 +64,8 @@ pub(super) fn run(
         summary: String::new(),
     };
     ports.iter().for_each(|port| machine::record_trust(directory, *port, true));
-    let (mut console, mut reported_at) = (Console::start(directory, options), Instant::now());
+    let mut console = Console::start(directory, options);
+    let mut reported_at = Instant::now();
     watch.restart_ended()?;
     while !interrupt.wait(WATCH_INTERVAL) {
         watch.restart_ended()?;

@@ -209,7 +209,8 @@ mod tests {
     #[test]
     fn a_moved_directory_is_found() {
         let scratch = tempfile::tempdir().unwrap();
-        let (old, new) = (scratch.path().join("old \"data\""), scratch.path().join("new"));
+        let old = scratch.path().join("old \"data\"");
+        let new = scratch.path().join("new");
         let directory = DataDirectory::new(&old).unwrap();
         files::lock(&directory).unwrap();
         prepare(&directory, &PLAN).unwrap();

@@ -65,7 +65,8 @@ impl Launch<'_> {
                 ));
             }
             if reason != last_reason {
-                (last_reason, changed_at) = (reason, Instant::now());
+                last_reason = reason;
+                changed_at = Instant::now();
             }
             let is_copying = |answer: &Answer| answer.facts.link.as_ref().is_some_and(|link| link.is_copying);
             let is_stuck = changed_at.elapsed() > stuck_limit && !answers().any(is_copying);

@@ -282,7 +282,8 @@ mod tests {
 
     #[test]
     fn only_a_node_with_a_process_id_can_have_ended() {
-        let (scratch, port) = (tempfile::tempdir().unwrap(), 1);
+        let scratch = tempfile::tempdir().unwrap();
+        let port = 1;
         let directory = DataDirectory::new(scratch.path()).unwrap();
         fs::create_dir_all(directory.node_path(port)).unwrap();
         assert!(!has_ended(&directory, port), "the node has not created its file");

@@ -111,7 +111,9 @@ impl Plan {
     /// # Errors
     /// There are too few ports from this one on.
     pub(super) fn with_sentinels(port: u16) -> Outcome<Self> {
-        let (nodes, replicas, sentinels) = (GROUP_REPLICAS + 1, GROUP_REPLICAS, GROUP_SENTINELS);
+        let nodes = GROUP_REPLICAS + 1;
+        let replicas = GROUP_REPLICAS;
+        let sentinels = GROUP_SENTINELS;
         let highest = u16::MAX - (nodes + sentinels - 1);
         if port == 0 || port > highest {
             fail!("--port {port} leaves no room. Choose one from 1 to {highest}.");
@@ -149,7 +151,8 @@ impl Plan {
         if services.is_forwarding && !plan.is_cluster() {
             fail!("--forwarding needs a cluster, but this is {plan}.");
         }
-        let (first, count) = (services.metrics_port, plan.nodes + plan.sentinels);
+        let first = services.metrics_port;
+        let count = plan.nodes + plan.sentinels;
         let offsets = [
             (0, true),
             (BUS_PORT_OFFSET, plan.is_cluster()),

@@ -217,7 +217,8 @@ mod tests {
 
     /// Returns all steps, and asserts that they reach the goal.
     fn walk(mut members: Vec<LocalNode>, nodes: u16, replicas: u16) -> Vec<Resizing> {
-        let (goal, first) = (Plan::new(1, nodes, replicas).unwrap(), members.clone());
+        let goal = Plan::new(1, nodes, replicas).unwrap();
+        let first = members.clone();
         let mut steps = Vec::new();
         while let Some(step) =
             next(&goal, &answers(&members), steps.iter().any(|step| matches!(step, Resizing::Balance { .. })))

@@ -137,7 +137,8 @@ impl<'a> Delivery<'a> {
 
     /// Connects again, to see the present roles of the nodes. No request may wait.
     pub fn look_again(&mut self) -> Outcome {
-        (self.trouble, self.is_stale) = ("No node can be reached.".to_owned(), true);
+        self.trouble = "No node can be reached.".to_owned();
+        self.is_stale = true;
         self.reload_while_stale()
     }
 
@@ -238,7 +239,8 @@ impl<'a> Delivery<'a> {
     fn queue(&mut self, request: Request) -> Outcome {
         let slot = key_slot(request.key());
         let Some(at) = request.asked.or(self.map.owner(slot)) else {
-            (self.trouble, self.is_stale) = (format!("The slot {slot} has no working primary."), true);
+            self.trouble = format!("The slot {slot} has no working primary.");
+            self.is_stale = true;
             self.again.push(request);
             return Ok(());
         };
@@ -251,7 +253,8 @@ impl<'a> Delivery<'a> {
                 _ => {}
             }
         }
-        let (link, connection) = (&mut self.links[at], &mut self.cluster.members[at].connection);
+        let link = &mut self.links[at];
+        let connection = &mut self.cluster.members[at].connection;
         if link.is_broken {
             self.again.push(request);
             return Ok(());
@@ -270,7 +273,8 @@ impl<'a> Delivery<'a> {
     fn settle(&mut self, at: usize) {
         self.links[at].in_flight_bytes = 0;
         for mut request in std::mem::take(&mut self.links[at].in_flight) {
-            let (member, was_asked) = (&mut self.cluster.members[at], request.asked.take().is_some());
+            let member = &mut self.cluster.members[at];
+            let was_asked = request.asked.take().is_some();
             let mut receive =
                 || if was_asked { member.receive().and_then(|_| member.receive()) } else { member.receive() };
             match (!self.links[at].is_broken).then(&mut receive) {
@@ -314,7 +318,8 @@ impl<'a> Delivery<'a> {
 
     fn see_break(&mut self, at: usize, error: &CallError) {
         self.trouble = format!("Node {}: {error}", self.links[at].address);
-        (self.links[at].is_broken, self.is_stale) = (true, true);
+        self.links[at].is_broken = true;
+        self.is_stale = true;
     }
 
     /// Connects to all nodes again, through the first one that answers.
@@ -341,7 +346,8 @@ impl<'a> Delivery<'a> {
     /// Asks all members for their facts.
     fn learn(&mut self) {
         self.map = self.cluster.slot_map();
-        (self.links, self.is_stale) = (Vec::new(), false);
+        self.links = Vec::new();
+        self.is_stale = false;
         for at in 0..self.cluster.members.len() {
             let member = &mut self.cluster.members[at];
             if !self.greeting.is_empty() {

@@ -71,7 +71,9 @@ impl<'a> Division<'a> {
             return self.next_array();
         }
         let adder = commands_of(self.layout).ok_or(Indivisible)?.0;
-        let (mut items, mut expiries, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut expiries = Vec::new();
+        let mut bytes = 0;
         while bytes < PART_BYTES && !self.has_ended {
             let element = match self.reader.next() {
                 Ok(Some(ValueEvent::Element(Element::StreamMeta(_)) | ValueEvent::Close)) => {

@@ -75,7 +75,8 @@ pub(super) fn refuse_other_libraries(
 ) -> Outcome {
     let is_needed = existing != Existing::Keep && !libraries.is_empty();
     for member in cluster.members.iter_mut().filter(|member| is_needed && !member.node.is_replica()) {
-        let (present, address) = (libraries_of(member)?.unwrap_or_default(), member.node.address());
+        let present = libraries_of(member)?.unwrap_or_default();
+        let address = member.node.address();
         if let Some(conflict) = libraries.iter().find_map(|code| conflict(code, &present, libraries)) {
             fail!(
                 "{address}: {conflict} FUNCTION DELETE removes the present one, and --keep-existing leaves it."

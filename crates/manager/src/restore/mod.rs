@@ -189,7 +189,8 @@ impl Destination {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival, self.may_evict)?;
         }
-        (self.has_looked, self.definitions) = (true, definitions);
+        self.has_looked = true;
+        self.definitions = definitions;
         Ok(Look { arrivals, expired, unserved })
     }
 
@@ -234,7 +235,8 @@ impl Destination {
     /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Outcome<Restored> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
-        let (mut existing, mut first) = (self.existing.0, None);
+        let mut existing = self.existing.0;
+        let mut first = None;
         let mut evictions = Evictions::new(delivery, self.may_evict);
         // The indexes then grow with the keys, while their memory is watched.
         if evictions.are_possible() {
@@ -339,7 +341,8 @@ pub(crate) fn planned(
     context: &Context,
 ) -> Outcome<Vec<PlannedStep>> {
     let snapshots = snapshots_in(&command.directory)?;
-    let (delivery, mut libraries) = (&mut Delivery::new(cluster, context, None)?, BTreeSet::new());
+    let delivery = &mut Delivery::new(cluster, context, None)?;
+    let mut libraries = BTreeSet::new();
     let mut steps = Vec::new();
     for path in &snapshots {
         let mut look = Restoration::new(delivery, Pass::Count, true);
@@ -366,7 +369,8 @@ pub(crate) fn planned(
 
 /// The databases and search definitions of the snapshots. It refuses a snapshot that cannot be restored whole, before the first key is sent.
 fn contents_of(snapshots: &[PathBuf], context: &Context) -> Outcome<(BTreeSet<u64>, Definitions)> {
-    let (mut databases, mut definitions) = (BTreeSet::new(), Definitions::default());
+    let mut databases = BTreeSet::new();
+    let mut definitions = Definitions::default();
     for path in snapshots {
         files::read_all(path, "Checking", &context.operator, |event| {
             match event {
@@ -391,7 +395,8 @@ fn require_database(delivery: &mut Delivery<'_>, index: u64) -> Outcome {
 fn refuse_pause(member: &mut LinkedNode, context: &Context) -> Outcome {
     let left_ms = info_count(&member.text(&["INFO"]).unwrap_or_default(), "paused_timeout_milliseconds");
     if (1..left_ms).contains(&u64::try_from(context.access.limits.reply.as_millis()).unwrap_or(u64::MAX)) {
-        let (address, seconds) = (member.node.address(), left_ms / 1000);
+        let address = member.node.address();
+        let seconds = left_ms / 1000;
         fail!(
             "CLIENT PAUSE stops the writes at {address} for {seconds} more seconds, also those of a restore. Send CLIENT UNPAUSE."
         );

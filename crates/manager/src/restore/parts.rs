@@ -43,10 +43,12 @@ impl LargeKey<'_> {
     }
 
     pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Outcome<Sent> {
-        let (name, mut processes) = (name_beside(self.key), delivery.processes());
+        let name = name_beside(self.key);
+        let mut processes = delivery.processes();
         let call = |commands: Pipeline| {
             let requests = commands.into_iter().map(|words| Request::new(self.database, &words));
-            let (mut last, mut is_doubtful) = (Value::Integer(0), false);
+            let mut last = Value::Integer(0);
+            let mut is_doubtful = false;
             for Answer { request, address, reply } in delivery.call_all(requests)? {
                 let error = reply.as_error();
                 if let Some(text) =
@@ -125,7 +127,8 @@ impl LargeKey<'_> {
 
 /// Another name in the slot of a key. It begins with the key, so the usual patterns of users include it.
 pub(super) fn name_beside(key: &[u8]) -> Vec<u8> {
-    let (slot, mut name) = (key_slot(key), [key, b":shoal-restore-"].concat());
+    let slot = key_slot(key);
+    let mut name = [key, b":shoal-restore-"].concat();
     let length = name.len();
     for number in 0..NAMES_MAX {
         name.truncate(length);
@@ -162,7 +165,9 @@ mod tests {
         let key = LargeKey { database: 0, key: b"key", expiry_ms: Some(1), payload, bytes_max: 100 };
         for (replaces, failing) in [(false, "PEXPIREAT"), (false, "RENAMENX"), (true, "RENAME")] {
             // The numbers of members under the two names.
-            let (mut built, mut stored, mut failing) = (0, 0, Some(failing));
+            let mut built = 0;
+            let mut stored = 0;
+            let mut failing = Some(failing);
             let call = |commands: Pipeline| {
                 let words = &commands[0];
                 let fails = failing.take_if(|command| command.as_bytes() == words[0]).is_some();

@@ -50,7 +50,8 @@ pub(super) fn options(layout: &Layout) -> Vec<Finding<'_>> {
         answers.filter(|(_, facts)| !facts.memory_policy.is_empty())
     };
     let limits = || known().map(|(_, facts)| facts.memory_max_bytes);
-    let (smallest, largest) = (limits().min().unwrap_or(0), limits().max().unwrap_or(0));
+    let smallest = limits().min().unwrap_or(0);
+    let largest = limits().max().unwrap_or(0);
     let are_limits_close = largest - smallest <= largest / 100 * MEMORY_GAP_MAX_PERCENT;
     let finding = |(name, read): (&'static str, Reader)| {
         let mut values: BTreeMap<String, Vec<&Node>> = BTreeMap::new();

@@ -256,7 +256,8 @@ fn harm<'a>(shards: &[Shard<'a>], leaves: Leaves<'_>, hands_over: bool) -> Optio
     shards.iter().find_map(|shard| shard.harm(leaves)).or_else(|| {
         let representatives: Vec<&Node> =
             shards.iter().filter_map(|shard| shard.representative(leaves, hands_over)).collect();
-        let (left, all) = (most_in_contact(&representatives), shards.len());
+        let left = most_in_contact(&representatives);
+        let all = shards.len();
         (2 * left <= all && !shards.iter().all(Shard::is_independent))
             .then_some(Harm::Primaries { left, all })
     })

@@ -124,7 +124,8 @@ mod tests {
             let costs: Vec<(&[u64], f64)> = lists.iter().map(|list| (list.as_slice(), 1.0)).collect();
             let shares = shares(&costs);
             let transfers = balance_costs(&shares, 0.0);
-            let (before, after) = (after(&shares, &[]), after(&shares, &transfers));
+            let before = after(&shares, &[]);
+            let after = after(&shares, &transfers);
             let spread = |held: &[u64]| held.iter().max().unwrap() - held.iter().min().unwrap();
             assert!(spread(&after) <= spread(&before), "{before:?} {after:?}");
             assert_eq!(before.iter().sum::<u64>(), after.iter().sum::<u64>());

@@ -147,7 +147,8 @@ fn alternate<'a>(nodes: impl IntoIterator<Item = usize>, group_of: impl Fn(usize
 fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
     let slots_per_node = f32::from(SLOT_COUNT) / nodes.len() as f32;
     let mut primaries = Vec::with_capacity(nodes.len());
-    let (mut first_slot, mut cursor) = (0, 0f32);
+    let mut first_slot = 0;
+    let mut cursor = 0f32;
     for (index, &node) in nodes.iter().enumerate() {
         let later_nodes = u16::try_from(nodes.len() - 1 - index).unwrap_or(u16::MAX);
         let rounded =

@@ -109,9 +109,11 @@ pub fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
 /// their shares.
 fn transfers(shares: &mut [Share], mut balances: Vec<(usize, i32)>) -> Vec<Transfer> {
     let mut transfers = Vec::new();
-    let (mut poor, mut rich) = (0, balances.len().saturating_sub(1));
+    let mut poor = 0;
+    let mut rich = balances.len().saturating_sub(1);
     while poor < rich {
-        let ((target, wanted), (source, given)) = (balances[poor], balances[rich]);
+        let (target, wanted) = balances[poor];
+        let (source, given) = balances[rich];
         let count = wanted.unsigned_abs().min(given.unsigned_abs());
         if count > 0
             && let Some(share) = shares.iter_mut().find(|share| share.node == source)
@@ -205,7 +207,9 @@ mod tests {
     #[test]
     fn slots_are_taken_in_proportion() {
         let slots: Vec<u16> = (0..SLOT_COUNT).collect();
-        let (a, b, c) = (&slots[..5461], &slots[5461..10923], &slots[10923..]);
+        let a = &slots[..5461];
+        let b = &slots[5461..10923];
+        let c = &slots[10923..];
         let moves = share_out(&[(0, a), (1, b), (2, c)], 4096);
         // The largest source gives one slot more, because its share is rounded up.
         assert_eq!(counts(&moves, 3), [1365, 1366, 1365]);

@@ -329,7 +329,8 @@ fn returned(change: impl Fn(&mut Progress)) -> Layout {
     let mut layout = founded("aaabbbccc", &goal(3, 2));
     lose(&mut layout, "c", 0);
     for node in &mut layout.nodes {
-        (node.lost_for_ms, node.progress.condition) = (None, Some(FIT));
+        node.lost_for_ms = None;
+        node.progress.condition = Some(FIT);
         if node.place.machine == "c" {
             change(&mut node.progress);
         }
@@ -368,8 +369,8 @@ fn spares_replace_faulty_members_when_the_fault_has_lasted() {
         start(&mut layout, "ddd");
         assert_eq!(walk(&goal(3, 2), &mut layout), [""; 0]);
         for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
-            (node.progress.condition, node.progress.busy_for_ms) =
-                (Some(fault), Some(0).filter(|_| !fault.has_disk));
+            node.progress.condition = Some(fault);
+            node.progress.busy_for_ms = Some(0).filter(|_| !fault.has_disk);
         }
         assert_eq!(walk(&goal(3, 2), &mut layout).len(), steps);
         assert_eq!(next(&goal(3, 2), &layout), Next::Reached);

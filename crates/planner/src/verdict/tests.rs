@@ -38,7 +38,8 @@ fn a_goal_that_is_not_reached_is_a_fault() {
 fn a_replica_without_the_address_of_its_primary_says_so() {
     let mut layout = layout("aa", "");
     let link = facts_of(&mut layout.nodes[1]).link.as_mut().unwrap();
-    (link.is_up, link.primary) = (false, ":7000".to_owned());
+    link.is_up = false;
+    link.primary = ":7000".to_owned();
     let expected = "The replica a:01 does not know the address of its primary.";
     assert_eq!(Verdict::of(&layout).fault().unwrap().text, expected);
 }
@@ -58,7 +59,8 @@ fn the_sentences_of_a_node_about_itself_are_shown() {
 #[test]
 fn a_node_that_is_kept_out_is_named_before_the_effects() {
     let layout = with_change("", |facts| {
-        (facts.is_cluster_down, facts.identity_fault) = (true, Some("It is a copy.".to_owned()));
+        facts.is_cluster_down = true;
+        facts.identity_fault = Some("It is a copy.".to_owned());
     });
     assert_eq!(texts(&layout)[0], "critical: c:02 reports: It is a copy.");
 }
@@ -78,7 +80,8 @@ fn no_takeover_is_advised_beside_calls_from_another_cluster() {
         |layout: &Layout| Verdict::of(layout).remarks.iter().any(|remark| remark.advice.contains("TAKEOVER"));
     assert!(advises_takeover(&layout));
     let facts = facts_of(&mut layout.nodes[1]);
-    (facts.foreign_caller, facts.suspects) = (Some("a:00".to_owned()), vec!["n00".to_owned()]);
+    facts.foreign_caller = Some("a:00".to_owned());
+    facts.suspects = vec!["n00".to_owned()];
     assert!(!advises_takeover(&layout));
 }
 
@@ -107,7 +110,8 @@ fn other_options_are_notes() {
     let usual = "maxmemory:104857600\nmaxmemory_policy:allkeys-lru\n";
     assert!(texts(&with_change(usual, |facts| facts.memory_max_bytes -= 1 << 20)).is_empty());
     let layout = with_change(usual, |facts| {
-        (facts.memory_max_bytes, facts.memory_policy) = (0, "noeviction".to_owned());
+        facts.memory_max_bytes = 0;
+        facts.memory_policy = "noeviction".to_owned();
     });
     let expected = [
         "note: The nodes differ in maxmemory: 100.0 MiB at a:00 and 5 other nodes; no limit at c:02 and 2 other nodes.",

@@ -83,7 +83,9 @@ impl Discovery {
         if !upstream.has_source() {
             self.choose_source(upstream);
         }
-        (self.asked_at, self.is_asking, self.answers) = (now.monotonic, true, Vec::new());
+        self.asked_at = now.monotonic;
+        self.is_asking = true;
+        self.answers = Vec::new();
         self.questions.iter().for_each(|request| upstream.ask_source(core, now, request, ANSWER_MS));
     }
 
@@ -122,12 +124,15 @@ impl Discovery {
 
     /// The source has failed, or has no view.
     pub fn try_next_source(&mut self, now: Monotonic) {
-        (self.attempts, self.is_asking, self.next_at) = (self.attempts + 1, false, now.plus_ms(HURRY_MS));
+        self.attempts += 1;
+        self.is_asking = false;
+        self.next_at = now.plus_ms(HURRY_MS);
     }
 
     /// Reads the answers of a Sentinel. Returns `None` if it knows none of the groups.
     fn read_groups(&self, answers: &[Value]) -> Option<View> {
-        let (mut groups, mut sentinels) = (Vec::new(), Vec::new());
+        let mut groups = Vec::new();
+        let mut sentinels = Vec::new();
         for (place, answers) in answers.chunks_exact(3).enumerate() {
             let [primary, replicas, others] = answers else { continue };
             let Some(primary) = primary.as_elements().and_then(address_of) else { continue };

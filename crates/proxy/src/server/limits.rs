@@ -25,7 +25,8 @@ pub(super) struct Load {
 impl Load {
     #[inline]
     pub fn has_read(&mut self) {
-        (self.looks, self.was_active) = (0, true);
+        self.looks = 0;
+        self.was_active = true;
     }
 
     fn is_reading(&self) -> bool {
@@ -52,7 +53,8 @@ impl Memory {
     pub fn set_used(&mut self, bytes: u64) {
         self.used_bytes = bytes;
         if !self.is_over() {
-            (self.has_fitted, self.over_since) = (true, None);
+            self.has_fitted = true;
+            self.over_since = None;
         }
     }
 

@@ -176,7 +176,8 @@ impl ProxyServer {
 
     /// The counters since the start, and the present numbers.
     pub fn report(&self) -> PoolReport {
-        let (stats, counters) = (&self.core.stats, self.upstream.counters());
+        let stats = &self.core.stats;
+        let counters = self.upstream.counters();
         let commands = COMMANDS.iter().zip(&stats.commands.0).filter(|(_, stats)| stats.calls > 0);
         PoolReport {
             name: self.config.name.clone(),

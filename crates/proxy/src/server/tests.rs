@@ -180,7 +180,8 @@ impl Fixture {
 #[test]
 fn requests_share_connections_and_keep_their_order() {
     let mut fixture = Fixture::new("backlog: 1");
-    let (first, second) = (fixture.connect(), fixture.connect());
+    let first = fixture.connect();
+    let second = fixture.connect();
     fixture.ask(first, "GET k1");
     fixture.ask(first, "GET hello");
     fixture.ask(second, "GET k1");
@@ -316,7 +317,8 @@ fn failed_servers_leave_the_ring_for_a_time() {
 #[test]
 fn a_client_with_too_many_requests_waits() {
     let mut fixture = Fixture::new("backlog: 1");
-    let (greedy, other) = (fixture.connect(), fixture.connect());
+    let greedy = fixture.connect();
+    let other = fixture.connect();
     // The limit is lower until the proxy knows that the replies are small.
     for _ in 0..100 {
         fixture.ask(greedy, "GET k1");
@@ -405,7 +407,8 @@ fn commands_for_all_servers() {
 #[test]
 fn a_transaction_has_its_own_connection() {
     let mut fixture = Fixture::full();
-    let (client, other) = (fixture.connect(), fixture.connect());
+    let client = fixture.connect();
+    let other = fixture.connect();
     fixture.ask(client, "SET k1 a");
     let shared = fixture.links[&7001];
     assert_eq!(
@@ -458,7 +461,8 @@ fn a_lost_connection_ends_its_transaction() {
 #[test]
 fn waiting_commands_delay_only_their_client() {
     let mut fixture = Fixture::full();
-    let (client, other) = (fixture.connect(), fixture.connect());
+    let client = fixture.connect();
+    let other = fixture.connect();
     fixture.ask(other, "GET k1");
     let shared = fixture.links[&7001];
     fixture.ask(client, "BLPOP k1 0");
@@ -489,7 +493,8 @@ fn a_refused_database_is_an_error() {
 #[test]
 fn databases_and_protocols_have_their_own_connections() {
     let mut fixture = Fixture::full();
-    let (client, other) = (fixture.connect(), fixture.connect());
+    let client = fixture.connect();
+    let other = fixture.connect();
     fixture.ask(other, "GET k1");
     for (request, setup) in
         [("SELECT 3", &["SELECT 3", "INFO"][..]), ("HELLO 3", &["HELLO 3", "SELECT 3", "INFO"])]
@@ -657,7 +662,9 @@ fn the_error_for_broken_input_follows_the_earlier_replies() {
 #[test]
 fn clients_end_after_their_replies() {
     let mut fixture = Fixture::full();
-    let (busy, idle, waiting) = (fixture.connect(), fixture.connect(), fixture.connect());
+    let busy = fixture.connect();
+    let idle = fixture.connect();
+    let waiting = fixture.connect();
     fixture.ask(waiting, "BLPOP k1 0");
     fixture.ask(busy, "GET k1");
     fixture.server.end_clients();

@@ -65,7 +65,8 @@ impl StreamEnds {
             Some(entry) => bulk(elements(entry)?.first()?),
         });
         if let Some(id) = id {
-            (end.id, end.state) = (id.to_vec(), State::Known);
+            end.id = id.to_vec();
+            end.state = State::Known;
         } else if Redirection::read(reply).is_some() {
             end.state = State::Open;
         }

@@ -117,7 +117,8 @@ fn timeout_of(now: Monotonic, command: Option<CommandId>, request: &Request<'_>)
 
 /// The index of the value of BLOCK. A group or a key can have the name of an option.
 fn block_place(request: &Request<'_>) -> Option<usize> {
-    let (mut at, mut place) = (1, None);
+    let mut at = 1;
+    let mut place = None;
     while at < request.len() {
         match request.argument(at).to_ascii_lowercase().as_slice() {
             b"streams" => break,

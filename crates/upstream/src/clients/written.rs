@@ -27,7 +27,8 @@ impl Written {
     #[inline]
     pub fn record(&mut self, now: Monotonic, server: usize) {
         if self.new == 0 {
-            (self.since, self.is_in_doubt) = (now, false);
+            self.since = now;
+            self.is_in_doubt = false;
         }
         self.new |= server_bit(server);
     }

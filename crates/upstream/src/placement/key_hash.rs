@@ -196,7 +196,9 @@ fn jenkins(key: &[u8]) -> u32 {
         let (block, after) = rest.split_at(12);
         add(&mut state, block);
         for (step, distance) in MIXED.into_iter().enumerate() {
-            let (first, second, third) = (step % 3, (step + 1) % 3, (step + 2) % 3);
+            let first = step % 3;
+            let second = (step + 1) % 3;
+            let third = (step + 2) % 3;
             state[first] = state[first].wrapping_sub(state[third]) ^ state[third].rotate_left(distance);
             state[third] = state[third].wrapping_add(state[second]);
         }
@@ -204,7 +206,8 @@ fn jenkins(key: &[u8]) -> u32 {
     }
     add(&mut state, rest);
     for (step, distance) in FINAL.into_iter().enumerate() {
-        let (changed, other) = ((step + 2) % 3, (step + 1) % 3);
+        let changed = (step + 2) % 3;
+        let other = (step + 1) % 3;
         state[changed] = (state[changed] ^ state[other]).wrapping_sub(state[other].rotate_left(distance));
     }
     state[2]

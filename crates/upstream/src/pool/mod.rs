@@ -36,7 +36,8 @@ pub struct Pool {
 impl Pool {
     /// With `has_views`, the servers of groups are not known yet.
     pub(crate) fn new(now: Monotonic, config: &ServersConfig, has_views: bool, rng: Rng) -> Self {
-        let (mut servers, mut listed) = (Servers::default(), Vec::new());
+        let mut servers = Servers::default();
+        let mut listed = Vec::new();
         let kind = match config {
             ServersConfig::Ring(ring) => {
                 for server in &ring.servers {
@@ -317,7 +318,8 @@ impl Pool {
             View::Slots(mut rows) => {
                 // So a shard keeps its place when another server becomes its primary.
                 rows.sort_by_key(|&(first, ..)| first);
-                let (mut found, mut ranges) = (Vec::<Shard>::new(), Vec::new());
+                let mut found = Vec::<Shard>::new();
+                let mut ranges = Vec::new();
                 for (first, last, named) in rows {
                     let known = found.iter().position(|shard| shard.name == named.name);
                     let shard = known.unwrap_or_else(|| {

@@ -72,7 +72,8 @@ impl ShardPool {
     pub fn set_shard(&mut self, shard: usize, primary: Option<usize>, replicas: Vec<usize>) {
         let Some(shard) = self.shards.get_mut(shard) else { return };
         self.version += u64::from(shard.primary != primary);
-        (shard.primary, shard.replicas) = (primary, replicas);
+        shard.primary = primary;
+        shard.replicas = replicas;
     }
 
     /// Replaces the shards of a cluster. Each range of slots has the index of its shard.
@@ -84,7 +85,8 @@ impl ShardPool {
             }
         }
         self.version += u64::from(shards != self.shards || slots != self.slots);
-        (self.shards, self.slots) = (shards, slots);
+        self.shards = shards;
+        self.slots = slots;
     }
 
     /// A server of the cluster has named the new primary of a slot.

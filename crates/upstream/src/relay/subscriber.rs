@@ -259,8 +259,8 @@ impl Subscriber {
         if let Some(kind) =
             [&b"message"[..], b"pmessage", b"smessage"].iter().position(|name| *name == word(0))
         {
-            let (topic, channel) =
-                (Topic { kind, name: word(1).to_vec() }, word(if kind == PATTERN { 2 } else { 1 }));
+            let topic = Topic { kind, name: word(1).to_vec() };
+            let channel = word(if kind == PATTERN { 2 } else { 1 });
             // All nodes of a cluster have the other messages.
             let is_unique = is_main || kind == SHARD || is_key_event(channel);
             let is_ending = self.change.as_ref().is_some_and(|change| change.added.is_empty());

@@ -162,7 +162,8 @@ impl Subscriptions {
         };
         let main = subscriber.main(|| sender.state.pool_mut().channel_address());
         let main = main.and_then(|main| sender.state.pool().find(main));
-        let (mut is_served, mut is_complete) = (true, true);
+        let mut is_served = true;
+        let mut is_complete = true;
         for topic in topics {
             let is_wanted = subscriber.topics().contains(topic);
             // The owner needs this for lists of clients, limits and changes of rights.

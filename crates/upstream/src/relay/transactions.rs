@@ -259,7 +259,8 @@ impl Transactions {
 
     /// Takes a command between MULTI and EXEC.
     fn queue(&mut self, sender: &mut Sender<'_>, call: Call<'_>) -> Result<(), ErrorReply> {
-        let (is_one, is_cluster) = (sender.state.pool().has_one_home(), sender.state.pool().is_cluster());
+        let is_one = sender.state.pool().has_one_home();
+        let is_cluster = sender.state.pool().is_cluster();
         let is_message = matches!(call.id(), Some(CommandId::Publish | CommandId::Spublish));
         let takes_handovers = sender.dialect.takes_handovers;
         let home = match call.route {
@@ -352,8 +353,8 @@ impl Transactions {
             return hand_over(sender.state, Handover::of_transaction(client, expected, requests));
         }
         let mut transaction = self.0[client.0 as usize].take().unwrap_or_default();
-        let ((mut requests, count), home) =
-            (transaction.take_queued(call.restriction), transaction.home.or(channels));
+        let (mut requests, count) = transaction.take_queued(call.restriction);
+        let home = transaction.home.or(channels);
         requests.extend(encoded(&request));
         let own_links = sender.state.client_mut(client).own_links_mut();
         own_links.end_transaction();

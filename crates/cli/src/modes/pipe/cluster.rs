@@ -61,7 +61,9 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     let mut nodes = Nodes::find(session)?;
     let mut totals = Totals::default();
     let mut reader = RequestReader::new();
-    let (mut batch, mut open, mut bytes) = (Vec::new(), None, 0);
+    let mut batch = Vec::new();
+    let mut open = None;
+    let mut bytes = 0;
     let mut input = piped_commands(std::io::stdin().lock())?;
     loop {
         let count = input.read(reader.space()).or_fail("Error reading from stdin")?;
@@ -264,7 +266,9 @@ impl Totals {
 
 fn connect(session: &Session, host: &str, port: i64) -> Outcome<Client> {
     let mut options = session.options.clone();
-    (options.server.socket, options.server.host, options.server.port) = (None, host.to_owned(), port);
+    options.server.socket = None;
+    options.server.host = host.to_owned();
+    options.server.port = port;
     let mut own = Session::new(options);
     own.connect(Complaints::Print).or(Err(Exit(1)))?;
     own.connection.take().ok_or(Exit(1))
@@ -282,7 +286,8 @@ mod tests {
     use super::*;
 
     fn units(input: &str) -> Vec<Unit> {
-        let (mut open, mut batch) = (None, Vec::new());
+        let mut open = None;
+        let mut batch = Vec::new();
         let mut reader = RequestReader::new();
         reader.feed(input.replace('\n', "\r\n").as_bytes());
         while let Some(request) = reader.next(&Limits::default()).unwrap() {

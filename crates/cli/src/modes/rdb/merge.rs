@@ -15,7 +15,8 @@ use std::path::PathBuf;
 /// A part is damaged, or the system reports an error.
 pub(super) fn merge(parts: &[PathBuf], mut output: impl Write) -> Result<(), String> {
     let mut common = 0;
-    let (mut libraries, mut definitions) = (Vec::new(), Definitions::default());
+    let mut libraries = Vec::new();
+    let mut definitions = Definitions::default();
     for (index, part) in parts.iter().enumerate() {
         read_events::<String>(part, None, |event| {
             match event {

@@ -44,7 +44,8 @@ pub fn parse(text: &str) -> Result<ProxyConfig, ConfigError> {
             return Err(ConfigError::at(line, format!("two pools have the name '{}'", pool.name)));
         }
         if let Some(other) = pools.iter().find(|other| other.listen == pool.listen) {
-            let (a, b) = (&other.name, &pool.name);
+            let a = &other.name;
+            let b = &pool.name;
             let reason = format!("pools '{a}' and '{b}' have the same listen address '{}'", pool.listen);
             return Err(ConfigError::at(line, reason));
         }
@@ -121,7 +122,8 @@ fn read_entry(
         // Several threads always share the address.
         "reuseport" => drop(boolean(key, value)?),
         "redis_auth" => {
-            (config.password, config.server_password) = (Some(text.to_owned()), Some(text.to_owned()));
+            config.password = Some(text.to_owned());
+            config.server_password = Some(text.to_owned());
         }
         "redis_db" => config.database = number(key, value)?,
         "preconnect" => config.preconnect = boolean(key, value)?,

@@ -21,7 +21,9 @@ pub fn read(section: &Entry) -> Result<Authority, ConfigError> {
 
 fn read_entry(line: &Entry) -> Result<authority::Entry, ConfigError> {
     let mut entry = authority::Entry { password: line.value.clone(), ..authority::Entry::default() };
-    let (mut common, mut read, mut write) = (Vec::new(), None, None);
+    let mut common = Vec::new();
+    let mut read = None;
+    let mut write = None;
     for right in line.lines()? {
         let words = || right.text().map(|text| text.split_whitespace().map(str::to_owned).collect());
         match right.key.to_ascii_lowercase().as_str() {

@@ -93,7 +93,8 @@ fn custom_command(line: &Entry) -> Result<CustomCommand, ConfigError> {
         match setting.key.to_ascii_lowercase().as_str() {
             "minargs" => command.words_min = values::number(setting, 2..=WORDS_MAX)? as usize,
             "maxargs" => {
-                (command.words_max, has_max) = (values::number(setting, 2..=WORDS_MAX)? as usize, true);
+                command.words_max = values::number(setting, 2..=WORDS_MAX)? as usize;
+                has_max = true;
             }
             "mode" => {
                 for word in setting.text()?.split('|').map(str::trim) {

@@ -102,8 +102,11 @@ pub fn parse(
     entries.extend(overrides.iter().map(|line| Entry::new(&line.key, &line.value)));
     let mut own = PredixyConfig { buffer_bytes: BUFFER_BYTES, ..PredixyConfig::default() };
     let mut bind = BIND.to_owned();
-    let (mut threads, mut memory_max_bytes, mut client_timeout_seconds) = (1, None, 0);
-    let (mut centres, mut pools) = (None, Vec::new());
+    let mut threads = 1;
+    let mut memory_max_bytes = None;
+    let mut client_timeout_seconds = 0;
+    let mut centres = None;
+    let mut pools = Vec::new();
     for entry in &entries {
         match entry.key.to_ascii_lowercase().as_str() {
             "name" => own.name = entry.value.clone(),

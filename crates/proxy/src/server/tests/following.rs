@@ -196,7 +196,8 @@ fn a_refused_subscription_ends() {
 fn replicas_get_only_the_reads_that_they_can_answer() {
     let pool = "[pools.a]\nlisten = 'a:1'\nread_from = 'replicas_first'\nfailure_limit = 1\n\
                 groups = [{ name = 'a', servers = ['a:7001', 'a:7002'] }]";
-    let (up, old) = ("master_link_status:up", "master_link_status:down\r\ndb0:keys=1");
+    let up = "master_link_status:up";
+    let old = "master_link_status:down\r\ndb0:keys=1";
     for (info, has_primary, request, expected) in [
         (up, true, "GET k", "|GET k"),
         (up, true, "ZSCAN k 7", "ZSCAN k 7|"),

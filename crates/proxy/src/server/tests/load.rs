@@ -39,7 +39,8 @@ fn large_replies_and_requests_delay_only_their_client() {
 #[test]
 fn the_memory_limit_hits_the_largest_client() {
     let mut fixture = Fixture::full_with("max_memory = '4M'");
-    let (greedy, other) = (fixture.connect(), fixture.connect());
+    let greedy = fixture.connect();
+    let other = fixture.connect();
     fixture.server.set_memory(0);
     fixture.ask(greedy, "GET k1");
     fixture.answer(7001, &value(4 * MIB));

@@ -67,7 +67,8 @@ fn a_refused_command_ends_its_transaction() {
 fn channels_and_tunnels_are_checked() {
     let mut fixture =
         Fixture::with(&format!("{ONE_SERVER}users = [\"default on nopass &news* ~k* +@all -flushall\"]\n"));
-    let (client, monitor) = (fixture.connect(), fixture.connect());
+    let client = fixture.connect();
+    let monitor = fixture.connect();
     check(
         &mut fixture,
         client,
@@ -98,7 +99,8 @@ fn channels_and_tunnels_are_checked() {
 fn a_new_configuration_changes_users() {
     let text = |users: &str| format!("{ONE_SERVER}users = [{users}]\n");
     let mut fixture = Fixture::with(&text("\"anna on nopass ~* +get\", \"ben on nopass ~* +get\""));
-    let (anna, ben) = (fixture.connect(), fixture.connect());
+    let anna = fixture.connect();
+    let ben = fixture.connect();
     check(&mut fixture, anna, &[("AUTH anna x", "+OK\r\n"), ("SET k a", "-NOPERM User anna")]);
     check(&mut fixture, ben, &[("AUTH ben x", "+OK\r\n")]);
     let config = own::parse(&text("\"anna on nopass ~* +set\"")).unwrap().pools.remove(0);
