@@ -38,7 +38,8 @@ pub(crate) fn is_parsed_text(words: &[Vec<u8>], index: usize) -> bool {
 /// The commands for `--pipe`, without a byte order mark.
 ///
 /// # Errors
-/// The input cannot be read, or is UTF-16. A conversion would falsify the lengths in the protocol. The error has been printed.
+/// The input cannot be read, or is UTF-16. A conversion would falsify the lengths in the protocol.
+/// The error has been printed.
 pub(crate) fn piped_commands(mut input: impl Read) -> Outcome<impl Read> {
     let mut start = Vec::new();
     input

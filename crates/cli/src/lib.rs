@@ -35,16 +35,16 @@ use std::ffi::OsString;
 /// The version of `redis-cli` whose options and output this client follows.
 const REDIS_CLI_VERSION: &str = "7.2.4";
 
-/// Runs the client, as `redis-cli` and `shoal cli`. `args` are the arguments after the program's name. Returns the exit
-/// code. The first interrupt signal may end the process directly, as in `redis-cli`.
+/// Runs the client, as `redis-cli` and `shoal cli`. `args` are the arguments after the program's name.
+/// Returns the exit code. The first interrupt signal may end the process directly, as in `redis-cli`.
 pub fn cli_main(args: Vec<OsString>) -> i32 {
     match run(&text::argument_bytes(args)) {
         Ok(code) | Err(Exit(code)) => code,
     }
 }
 
-/// Runs the cluster manager of Redis 3 and 4, as `redis-trib.rb` and `shoal trib`. `args` are the arguments after the
-/// program's name. Returns the exit code.
+/// Runs the cluster manager of Redis 3 and 4, as `redis-trib.rb` and `shoal trib`.
+/// `args` are the arguments after the program's name. Returns the exit code.
 pub fn trib_main(args: Vec<OsString>) -> i32 {
     match cluster::trib::run(&text::argument_bytes(args)) {
         Ok(code) | Err(Exit(code)) => {
@@ -54,8 +54,8 @@ pub fn trib_main(args: Vec<OsString>) -> i32 {
     }
 }
 
-/// Runs the load generator, as `redis-benchmark` and `shoal benchmark`. `args` are the arguments after the program's name.
-/// Returns the exit code.
+/// Runs the load generator, as `redis-benchmark` and `shoal benchmark`.
+/// `args` are the arguments after the program's name. Returns the exit code.
 pub fn benchmark_main(args: Vec<OsString>) -> i32 {
     match benchmark::run(&text::argument_bytes(args)) {
         Ok(()) => 0,
@@ -99,7 +99,8 @@ fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Outcome<i32> {
     options::insert_standard_input(&options.standard_input, &mut words)?;
     let repeat = options.repeat;
     let mut session = Session::new(options);
-    // Ignore a failure here. It is printed when the command is sent, and commands such as `help` need no server.
+    // Ignore a failure here. It is printed when the command is sent, and commands such as `help` need no
+    // server.
     let _ = session.connect(Complaints::Keep);
     Ok(i32::from(session.issue(&words, repeat)?.is_err()))
 }

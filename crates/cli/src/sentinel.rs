@@ -42,7 +42,8 @@ impl Group {
         !self.sentinels.is_empty()
     }
 
-    /// The address of the primary, from the first Sentinel that knows it. Sentinels with a password have that of the servers.
+    /// The address of the primary, from the first Sentinel that knows it.
+    /// Sentinels with a password have that of the servers.
     ///
     /// # Errors
     /// The answer of each Sentinel.

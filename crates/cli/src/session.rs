@@ -31,10 +31,11 @@ use std::time::Duration;
 /// The interval at which a wait for messages checks for Ctrl-C.
 const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The maximum number of redirections for a command. More of them mean that the nodes redirect it in a circle.
+/// The maximum number of redirections for a command.
+/// More of them mean that the nodes redirect it in a circle.
 const REDIRECTIONS_MAX: u32 = 16;
-/// The number of redirections that are followed without a delay. After these the client waits, because the nodes may still
-/// reach agreement after a failover.
+/// The number of redirections that are followed without a delay.
+/// After these the client waits, because the nodes may still reach agreement after a failover.
 const REDIRECTIONS_AT_ONCE: u32 = 5;
 const REDIRECTION_DELAY: Duration = Duration::from_millis(100);
 
@@ -103,7 +104,8 @@ impl Session {
         self.transaction.is_some()
     }
 
-    /// Prints a line that is not a reply. Output in JSON has only replies, so the line goes to standard error then.
+    /// Prints a line that is not a reply. Output in JSON has only replies, so the line goes to standard error
+    /// then.
     pub(crate) fn remark(&self, text: &str) {
         if self.options.format.is_json() { err!("{text}") } else { out!("{text}\n") }
     }
@@ -129,8 +131,8 @@ impl Session {
         prompt
     }
 
-    /// Opens a new connection, authenticates, and selects the database and the protocol. If the server refuses one of these
-    /// steps, the connection stays open, because it may still be useful.
+    /// Opens a new connection, authenticates, and selects the database and the protocol.
+    /// If the server refuses one of these steps, the connection stays open, because it may still be useful.
     pub(crate) fn connect(&mut self, complaints: Complaints) -> Result<(), Failed> {
         self.connection = None;
         self.database = 0;
@@ -302,7 +304,8 @@ impl Session {
         }
     }
 
-    /// Sends the commands that must come before a redirected one. ASKING before MULTI counts for the whole transaction.
+    /// Sends the commands that must come before a redirected one.
+    /// ASKING before MULTI counts for the whole transaction.
     fn prepare_redirected(&mut self, moves_transaction: bool) -> Result<(), Failed> {
         let commands = [("ASKING", std::mem::take(&mut self.send_asking)), ("MULTI", moves_transaction)];
         for (name, _) in commands.into_iter().filter(|(_, is_needed)| *is_needed) {
@@ -481,7 +484,8 @@ impl Session {
         result
     }
 
-    /// Handles a broken connection. After SHUTDOWN this is expected. At the prompt, the next command connects again.
+    /// Handles a broken connection. After SHUTDOWN this is expected.
+    /// At the prompt, the next command connects again.
     fn lost(&mut self, error: &ClientError) -> Outcome<Result<Read, Failed>> {
         if self.shutting_down {
             self.connection = None;
@@ -539,8 +543,8 @@ impl Session {
     }
 }
 
-/// Commands whose replies are texts for people. They are printed without quotes in every format but JSON. A row has the
-/// command, the subcommand, and the minimum and maximum number of words.
+/// Commands whose replies are texts for people. They are printed without quotes in every format but JSON.
+/// A row has the command, the subcommand, and the minimum and maximum number of words.
 const SHOWN_RAW: &[(&str, Option<&str>, usize, usize)] = &[
     ("info", None, 1, usize::MAX),
     ("lolwut", None, 1, usize::MAX),

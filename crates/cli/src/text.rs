@@ -8,7 +8,8 @@ use std::os::unix::ffi::OsStringExt;
 
 pub(crate) use shoal_protocol::number::leading_integer;
 
-/// The decimal number at the beginning of `text`, as C's `atof` reads it (without exponents and hexadecimals).
+/// The decimal number at the beginning of `text`, as C's `atof` reads it (without exponents and
+/// hexadecimals).
 pub(crate) fn leading_number(text: &[u8]) -> f64 {
     let text = text.trim_ascii_start();
     let end = text
@@ -26,7 +27,8 @@ pub(crate) fn option_integer(name: &str, value: &[u8]) -> Outcome<i64> {
     checked(name, value, leading_integer(value))
 }
 
-/// Reads the number of an option. An empty value and text after the number work as in `redis-cli`, with a warning.
+/// Reads the number of an option. An empty value and text after the number work as in `redis-cli`, with a
+/// warning.
 ///
 /// # Errors
 /// The value does not begin with a number. The error has been printed.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// A host name or IP address, and a port. The port comes from the user and can be out of range. Then connecting fails.
+    /// A host name or IP address, and a port. The port comes from the user and can be out of range.
+    /// Then connecting fails.
     Tcp { host: String, port: i64 },
     /// A socket in the file system.
     Unix(PathBuf),

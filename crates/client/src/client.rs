@@ -29,7 +29,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to a server. Tries all addresses of a host name, IPv4 first unless [`crate::prefer`] says otherwise.
+    /// Connects to a server. Tries all addresses of a host name, IPv4 first unless [`crate::prefer`] says
+    /// otherwise.
     ///
     /// # Errors
     /// No address accepts the connection within its time limit.
@@ -37,7 +38,8 @@ impl Client {
         Self::connect_with(address, timeouts, None)
     }
 
-    /// Like [`Client::connect`]. `encryption` replaces the TLS of the program, for one that uses several sets of servers.
+    /// Like [`Client::connect`]. `encryption` replaces the TLS of the program, for one that uses several sets
+    /// of servers.
     ///
     /// # Errors
     /// No address accepts the connection within its time limit.
@@ -161,7 +163,8 @@ impl Client {
         if !self.pending.is_empty()
             && let Err(error) = self.flush()
         {
-            // A server can say why it refuses a large request, and close the connection before the request has ended.
+            // A server can say why it refuses a large request, and close the connection before the request
+            // has ended.
             let last_reply = if error.is_disconnect() { self.receive_any().ok() } else { None };
             return last_reply.filter(Value::is_error).ok_or(error);
         }
@@ -201,7 +204,8 @@ impl Client {
         Ok(count)
     }
 
-    /// Shows the next bytes to `take`, which returns how many of them it uses. The others stay for the next read.
+    /// Shows the next bytes to `take`, which returns how many of them it uses.
+    /// The others stay for the next read.
     ///
     /// # Errors
     /// The connection ended or no byte arrived in time.
@@ -247,7 +251,8 @@ impl Client {
     }
 }
 
-/// Ends the connection at once, also if a process that another thread is starting still has a copy of the socket.
+/// Ends the connection at once, also if a process that another thread is starting still has a copy of the
+/// socket.
 impl Drop for Client {
     fn drop(&mut self) {
         // An error means that the server has closed the connection.

@@ -1,5 +1,5 @@
-//! One blocking client for the command line, the launcher, the tests and the tools. Also has the map of slots for a client of a
-//! cluster, and one function that waits for a condition.
+//! One blocking client for the command line, the launcher, the tests and the tools.
+//! Also has the map of slots for a client of a cluster, and one function that waits for a condition.
 
 mod address;
 mod client;

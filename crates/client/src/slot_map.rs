@@ -1,4 +1,5 @@
-//! Finds the node for a key, and for a redirection. The caller owns the connections, and decides when to repeat a request.
+//! Finds the node for a key, and for a redirection.
+//! The caller owns the connections, and decides when to repeat a request.
 
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::redirection::Redirection;
@@ -51,7 +52,8 @@ impl SlotMap {
 
     /// Returns the node that a redirection names. MOVED also makes it the owner of the slot.
     ///
-    /// `None` means that the map is out of date. It lacks the node, or MOVED names one that was not a primary with slots.
+    /// `None` means that the map is out of date. It lacks the node, or MOVED names one that was not a primary
+    /// with slots.
     pub fn follow(&mut self, Redirection { is_ask, slot, host, port }: &Redirection) -> Option<usize> {
         let is_named = |(index, node): &(usize, &Node)| {
             node.port == i64::from(*port)
@@ -66,7 +68,8 @@ impl SlotMap {
     }
 }
 
-/// Reads the error MOVED or ASK of the node at `sender_host`. An error without a host means the host of its sender.
+/// Reads the error MOVED or ASK of the node at `sender_host`.
+/// An error without a host means the host of its sender.
 pub fn redirection_in(error: &[u8], sender_host: &str) -> Option<Redirection> {
     let mut redirection = Redirection::parse(error)?;
     if redirection.host.is_empty() {

@@ -47,7 +47,8 @@ pub fn sort_addresses(addresses: &mut [SocketAddr]) {
     addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
 }
 
-/// Connects. Tries all addresses of a host name, IPv4 first. With TLS, the socket leads to the thread that encrypts.
+/// Connects. Tries all addresses of a host name, IPv4 first.
+/// With TLS, the socket leads to the thread that encrypts.
 pub fn connect(
     address: &Address,
     timeouts: Timeouts,
@@ -69,7 +70,8 @@ pub fn connect(
     Ok(socket)
 }
 
-/// Sets the time limit for each read. `None` means no limit. The system would take less than a microsecond for no limit.
+/// Sets the time limit for each read. `None` means no limit.
+/// The system would take less than a microsecond for no limit.
 pub fn set_read_timeout(socket: &Socket, limit: Option<Duration>) -> io::Result<()> {
     if limit == Some(Duration::ZERO) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "cannot set a 0 duration timeout"));

@@ -1,7 +1,7 @@
 //! TLS for all connections of a program.
 //!
-//! A thread passes the bytes between the encrypted connection and a local pair of sockets. So the rest of the program uses a plain
-//! socket, also from two threads at once.
+//! A thread passes the bytes between the encrypted connection and a local pair of sockets.
+//! So the rest of the program uses a plain socket, also from two threads at once.
 
 use rustix::event::{PollFd, PollFlags, poll};
 use shoal_tls::{Tls, TlsStream};
@@ -27,8 +27,8 @@ pub struct Encryption {
     pub name: Option<String>,
 }
 
-/// Encrypts all TCP connections that this program opens from now on. `name` replaces the host name in the check of the server's
-/// certificate. Only the first call counts.
+/// Encrypts all TCP connections that this program opens from now on.
+/// `name` replaces the host name in the check of the server's certificate. Only the first call counts.
 pub fn use_tls(tls: Arc<Tls>, name: Option<String>) {
     let _ = TLS.set(Encryption { tls, name });
 }
@@ -71,7 +71,8 @@ pub(crate) fn relay(mut stream: TlsStream<TcpStream>, failure: Failure) -> io::R
     // The thread ends with the connection.
     std::thread::Builder::new().name("tls".to_owned()).spawn(move || {
         relay.run();
-        // With TLS 1.3, a server refuses a certificate after the client's handshake. Each read repeats that error.
+        // With TLS 1.3, a server refuses a certificate after the client's handshake.
+        // Each read repeats that error.
         if let Err(error) = relay.stream.read(&mut [0])
             && error.kind() == io::ErrorKind::InvalidData
         {

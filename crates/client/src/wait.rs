@@ -29,8 +29,8 @@ impl Waiting {
         self.began.elapsed()
     }
 
-    /// Returns a line for the user, if one is due. `subject` continues "waiting for". It ends with a full stop, and a
-    /// sentence about the likely cause follows.
+    /// Returns a line for the user, if one is due. `subject` continues "waiting for".
+    /// It ends with a full stop, and a sentence about the likely cause follows.
     pub fn notice(&self, subject: impl FnOnce() -> String) -> Option<String> {
         self.notice_at(self.elapsed(), subject)
     }

@@ -1,6 +1,7 @@
 //! Decides which HTTP requests the console answers.
 //!
-//! - The token keeps out other users of the machine. The page gets it in the fragment of its address, which browsers do not send.
+//! - The token keeps out other users of the machine.
+//!   The page gets it in the fragment of its address, which browsers do not send.
 //! - The check of `Host` defeats DNS rebinding, where a foreign name leads to 127.0.0.1.
 //! - The check of `Origin` refuses requests that other pages make.
 

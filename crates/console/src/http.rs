@@ -31,7 +31,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failure to accept, which usually means that the process has too many files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The headers of all responses. The policy allows only the console's own files, and forbids turning text into markup.
+/// The headers of all responses. The policy allows only the console's own files, and forbids turning text
+/// into markup.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",

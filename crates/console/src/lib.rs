@@ -1,4 +1,5 @@
-//! The programs `shoal console` and `shoal status ADDRESS`. Both show a cluster, a Sentinel group or one server.
+//! The programs `shoal console` and `shoal status ADDRESS`.
+//! Both show a cluster, a Sentinel group or one server.
 //!
 //! ```text
 //!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        one thread asks each node every second
@@ -6,7 +7,8 @@
 //!                    ▼                      └──▶ actions ──▶ `shoal-manager`
 //!                  files
 //! ```
-//! The console is an ordinary client of the servers. It keeps its charts and events in memory, and writes no file.
+//! The console is an ordinary client of the servers.
+//! It keeps its charts and events in memory, and writes no file.
 
 mod actions;
 mod api;
@@ -40,7 +42,8 @@ use std::time::Duration;
 /// The interval at which the console asks each node.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs `shoal console` until SIGINT or SIGTERM. `arguments` follow the name of the program. Returns the exit code.
+/// Runs `shoal console` until SIGINT or SIGTERM. `arguments` follow the name of the program.
+/// Returns the exit code.
 pub fn console_main(arguments: Vec<OsString>) -> i32 {
     options::console(arguments).map_or_else(|code| code, |options| exit_code("console", serve(options)))
 }

@@ -39,7 +39,8 @@ pub(crate) fn console(arguments: Vec<OsString>) -> Result<ConsoleOptions, i32> {
     Ok(ConsoleOptions { target, port, allows_changes: matches.get_flag("allow-changes") })
 }
 
-/// Parses the options of `shoal status ADDRESS`. An error is the exit code, and its message is already printed.
+/// Parses the options of `shoal status ADDRESS`. An error is the exit code, and its message is already
+/// printed.
 pub(crate) fn status(arguments: Vec<OsString>) -> Result<StatusOptions, i32> {
     let command = Command::new("shoal status")
         .about("Shows a cluster, a Sentinel group or one server; exits with 1 unless everything is well")

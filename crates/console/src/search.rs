@@ -132,7 +132,8 @@ pub(crate) fn query(servers: Servers<'_>, request: &Request) -> Result<Matches, 
     Ok(Matches { total, rows, next: request.from.checked_add(PAGE_DOCUMENTS).filter(|next| *next < total) })
 }
 
-/// Returns one primary of a cluster, if possible one that answers. Otherwise returns the primary of each group.
+/// Returns one primary of a cluster, if possible one that answers.
+/// Otherwise returns the primary of each group.
 fn entrances(servers: Servers<'_>) -> Vec<&Peer> {
     let primaries = servers.peers.iter().filter(|peer| peer.is_primary);
     match primaries.clone().filter(|peer| !peer.slots.is_empty()).min_by_key(|peer| peer.problem.is_some()) {

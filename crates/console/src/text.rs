@@ -70,8 +70,9 @@ impl TryFrom<String> for Text {
     }
 }
 
-/// Writes bytes as text. Invalid UTF-8, invisible characters and those that reorder text become `\xNN`. A backslash is doubled,
-/// so different bytes give different texts. Line ends and tabs stay if `keeps_lines` is set.
+/// Writes bytes as text. Invalid UTF-8, invisible characters and those that reorder text become `\xNN`. A
+/// backslash is doubled, so different bytes give different texts. Line ends and tabs stay if `keeps_lines` is
+/// set.
 pub(crate) fn escape(bytes: &[u8], keeps_lines: bool) -> String {
     let mut text = String::new();
     let add_bytes = |text: &mut String, bytes: &[u8]| {

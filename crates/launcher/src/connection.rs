@@ -82,7 +82,8 @@ pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client
     Ok(client)
 }
 
-/// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.
+/// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started.
+/// A refusal shows in later replies.
 pub(crate) fn log_in(client: &mut Client, common: &Directives) -> Result<(), ClientError> {
     let user = std::env::var_os(USER_VARIABLE).map(OsString::into_encoded_bytes);
     let logins = [(user, password()), (None, common.value("requirepass"))];

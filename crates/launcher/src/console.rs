@@ -1,7 +1,8 @@
 //! The process of the web console: start, search and stop.
 //!
-//! The console works in a directory of its own, which identifies its process. Its output goes to files there, because it can
-//! outlive the launcher. The output contains the token, so only the owner can read these files.
+//! The console works in a directory of its own, which identifies its process. Its output goes to files there,
+//! because it can outlive the launcher. The output contains the token, so only the owner can read these
+//! files.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -31,8 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that the console gets for each of the signals that end it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the console, unless it runs with the right options. `aim` adds the address of a server, and the login.
-/// Returns a warning, because the cluster works without the console.
+/// Starts the console, unless it runs with the right options. `aim` adds the address of a server, and the
+/// login. Returns a warning, because the cluster works without the console.
 pub(crate) fn start(
     directory: &DataDirectory,
     options: &ConsoleOptions,
@@ -71,7 +72,8 @@ pub(crate) fn stop(directory: &DataDirectory) {
     let _ = fs::remove_dir_all(path);
 }
 
-/// Starts the console on the chosen port, or else on a free one. Returns a remark if the user's port was taken.
+/// Starts the console on the chosen port, or else on a free one.
+/// Returns a remark if the user's port was taken.
 fn launch(
     path: &Path,
     command: &dyn Fn() -> io::Result<Command>,

@@ -1,9 +1,10 @@
-//! `create-cluster`, a replacement for the script in the source tree of Redis, with the same settings, commands and file
-//! names.
+//! `create-cluster`, a replacement for the script in the source tree of Redis, with the same settings,
+//! commands and file names.
 //!
-//! `shoal install-links` writes a short script with this name. The script contains the settings that users edit. It reads
-//! `config.sh` from the working directory and passes the settings to this program in environment variables. Unlike the
-//! original, this program waits until the nodes answer or have ended. Its exit code is 0 only on success.
+//! `shoal install-links` writes a short script with this name. The script contains the settings that users
+//! edit. It reads `config.sh` from the working directory and passes the settings to this program in
+//! environment variables. Unlike the original, this program waits until the nodes answer or have ended. Its
+//! exit code is 0 only on success.
 //!
 //! As with the original, the nodes share the working directory and are known only by their ports. So they
 //! have no supervisor.

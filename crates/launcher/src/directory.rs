@@ -29,7 +29,8 @@ pub(crate) struct DataDirectory {
     root: PathBuf,
 }
 
-/// A locked file. A child process has the file too until it starts its program, so closing it would not end the lock.
+/// A locked file. A child process has the file too until it starts its program, so closing it would not end
+/// the lock.
 #[derive(Debug)]
 pub(crate) struct Lock(pub File);
 
@@ -45,7 +46,8 @@ impl DataDirectory {
     pub(crate) fn new(path: &Path) -> Outcome<Self> {
         let absolute =
             std::path::absolute(path).or_fail(format!("cannot use {} as --dir", path.display()))?;
-        // The launcher identifies processes by their working directory, so symbolic links in the path must be resolved.
+        // The launcher identifies processes by their working directory, so symbolic links in the path must be
+        // resolved.
         let root = absolute.canonicalize().unwrap_or(absolute);
         Ok(Self { mode: Mode::Local, shown: path.into(), root })
     }

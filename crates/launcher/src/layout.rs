@@ -1,7 +1,7 @@
 //! Describes the nodes for the planner.
 //!
-//! The collector of the manager converts each node. This file only chooses the nodes, because the launcher must
-//! also describe those that are stopped or apart, and Sentinels.
+//! The collector of the manager converts each node. This file only chooses the nodes, because the launcher
+//! must also describe those that are stopped or apart, and Sentinels.
 
 use std::collections::BTreeMap;
 

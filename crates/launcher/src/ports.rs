@@ -1,5 +1,5 @@
-//! The ports of the nodes. The kernel lends high ports to outgoing connections, and keeps them for a minute after their end.
-//! A node whose bus port is lent gets another one until its next start.
+//! The ports of the nodes. The kernel lends high ports to outgoing connections, and keeps them for a minute
+//! after their end. A node whose bus port is lent gets another one until its next start.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -44,7 +44,8 @@ impl Program {
 
     /// The command that starts a node, without its options.
     pub(crate) fn server(&self) -> Command {
-        // An upgrade may have removed the directory of this release. Linux can still start the running program.
+        // An upgrade may have removed the directory of this release.
+        // Linux can still start the running program.
         let is_removed = self.is_own && !self.path.exists();
         let mut command = Command::new(if is_removed { Path::new("/proc/self/exe") } else { &self.path });
         command.arg0(&self.path).args(self.is_own.then_some("server")).stdin(Stdio::null());

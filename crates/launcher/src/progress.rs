@@ -14,7 +14,8 @@ const STANDARD_OUTPUT: i32 = 1;
 /// The interval between two questions to nodes during a wait.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The progress display on the standard error. On a terminal, one line changes. Elsewhere, each phase prints one line.
+/// The progress display on the standard error. On a terminal, one line changes.
+/// Elsewhere, each phase prints one line.
 #[derive(Debug)]
 pub(crate) struct Progress {
     is_terminal: bool,

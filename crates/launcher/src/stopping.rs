@@ -12,7 +12,8 @@ use shoal_protocol::info::{info_field, info_number};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const NEWS_INTERVAL: Duration = Duration::from_secs(5);
-/// A node that answers for this time without a shutdown has cancelled it. It begins one within a second, even with `hz 1`.
+/// A node that answers for this time without a shutdown has cancelled it.
+/// It begins one within a second, even with `hz 1`.
 const REFUSAL_TIME: Duration = Duration::from_secs(2);
 /// A script gets this time to end. The signal itself ends one that has not written.
 const SCRIPT_TIME: Duration = Duration::from_secs(10);

@@ -100,7 +100,8 @@ impl<'a> Supervisor<'a> {
                 return left.into_iter().map(describe).collect();
             }
             for (port, process) in left {
-                // Each process gets one signal. After a second one, Redis would end without its last snapshot.
+                // Each process gets one signal. After a second one, Redis would end without its last
+                // snapshot.
                 let stopping = signalled.entry(process).or_insert_with(|| {
                     self.request_stop(process);
                     Stopping::default()

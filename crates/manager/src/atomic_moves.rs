@@ -1,12 +1,13 @@
-//! Moves many slots. If both nodes know CLUSTER MIGRATESLOTS, their slots move at once, and several pairs of nodes work in
-//! parallel. Otherwise the slots move one by one with MIGRATE.
+//! Moves many slots. If both nodes know CLUSTER MIGRATESLOTS, their slots move at once, and several pairs of
+//! nodes work in parallel. Otherwise the slots move one by one with MIGRATE.
 //!
 //! ```text
 //!  waiting ── both can, and there is room ──▶ running ── success ──▶ done
 //!     └────── one cannot, or refuses ───────▶ slot by slot ────────▶ done
 //! ```
 //!
-//! Just after a join or a restart, a node can refuse because it has not heard from another one yet. The batch then waits.
+//! Just after a join or a restart, a node can refuse because it has not heard from another one yet.
+//! The batch then waits.
 
 use crate::client::{CallError, Cluster};
 use crate::context::Context;
@@ -41,8 +42,8 @@ fn shown(ranges: &[(u16, u16)]) -> String {
     ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Called for each finished transfer. The flag is true if the slots moved at once. Slots that moved one by one have already
-/// been printed.
+/// Called for each finished transfer. The flag is true if the slots moved at once.
+/// Slots that moved one by one have already been printed.
 pub(crate) type Done<'a> = &'a mut dyn FnMut(&Cluster, &Transfer, bool);
 
 /// The state of a batch.
@@ -142,7 +143,8 @@ pub(crate) fn carry_out(
     wait_for_agreement(cluster, batches, context)
 }
 
-/// The time for which no move has ended. A bar shows the progress only on a terminal, and never names a cause.
+/// The time for which no move has ended. A bar shows the progress only on a terminal, and never names a
+/// cause.
 struct Standstill {
     done: usize,
     waiting: Waiting,

@@ -1,4 +1,5 @@
-//! The command `--cluster backup`. It saves a snapshot of every primary and a file that describes the cluster.
+//! The command `--cluster backup`. It saves a snapshot of every primary and a file that describes the
+//! cluster.
 
 use crate::check::{self, Findings};
 use crate::client::Cluster;
@@ -33,7 +34,8 @@ pub struct Moment {
 }
 
 /// Writes the backup of a cluster into a directory. `save_moment` gets the address of a
-/// node and that directory. It serves clusters whose primaries can mark their streams. Others save each shard at its own moment.
+/// node and that directory. It serves clusters whose primaries can mark their streams.
+/// Others save each shard at its own moment.
 pub fn run(
     command: &Backup,
     context: &Context,

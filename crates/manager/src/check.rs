@@ -1,4 +1,5 @@
-//! Checks whether a cluster is complete and consistent. The findings are values, and text and JSON are made from them.
+//! Checks whether a cluster is complete and consistent.
+//! The findings are values, and text and JSON are made from them.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::costs::count_keys;
@@ -89,7 +90,8 @@ pub(crate) fn node_json(node: &Node) -> Json {
     })
 }
 
-/// Finds the problems of a cluster. `views` has the nodes that each member knows, or `None` if the member did not answer.
+/// Finds the problems of a cluster. `views` has the nodes that each member knows, or `None` if the member did
+/// not answer.
 pub(crate) fn diagnose(nodes: &[Node], views: &[Option<Vec<Node>>]) -> Findings {
     let open = |slots_of: fn(&Node) -> &OpenSlots| {
         nodes
@@ -144,7 +146,8 @@ pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Outc
     check_configuration(cluster, search_multiple_owners)
 }
 
-/// Checks a cluster, without output for JSON. Ends the command if there is a problem. `doing` names the command.
+/// Checks a cluster, without output for JSON. Ends the command if there is a problem.
+/// `doing` names the command.
 pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str) -> Outcome {
     let check = if cluster.operator.manner.is_json { check_quietly } else { check };
     if !check(cluster, false)?.is_clean() {

@@ -29,10 +29,11 @@ pub(crate) struct LinkedNode {
     pub operator: Operator,
     /// The host by which the other nodes know this one. Empty until it has met one.
     pub announced_host: String,
-    /// The time limits for replies. The first one is for all commands except MIGRATE, and the second one is for MIGRATE.
+    /// The time limits for replies. The first one is for all commands except MIGRATE, and the second one is
+    /// for MIGRATE.
     limits: (Duration, Duration),
-    /// A reply did not arrive in time. The connection is not used again, because the late reply would be taken for the reply to
-    /// another command.
+    /// A reply did not arrive in time. The connection is not used again, because the late reply would be
+    /// taken for the reply to another command.
     is_late: bool,
     /// Whether a reply has arrived on this connection.
     has_replied: bool,
@@ -49,7 +50,8 @@ pub(crate) struct Cluster {
     pub operator: Operator,
     /// The number of primaries with slots that could not be reached.
     pub unreachable_primaries: usize,
-    /// The other nodes that the first member knows. They refuse connections, hang, have failed or have no address.
+    /// The other nodes that the first member knows.
+    /// They refuse connections, hang, have failed or have no address.
     pub unreachable: Vec<Node>,
     /// The connections to those of these nodes that answer, although the cluster says that they have failed.
     pub failed_members: Vec<LinkedNode>,
@@ -393,7 +395,8 @@ impl LinkedNode {
         Ok(member)
     }
 
-    /// Whether a node accepts a connection, but gives no reply. The wait ends early when this node suspects it of a failure.
+    /// Whether a node accepts a connection, but gives no reply.
+    /// The wait ends early when this node suspects it of a failure.
     fn sees_hang_of(&mut self, node: &Node, context: &Context) -> bool {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
         let limit = context.access.limits.reply;
@@ -474,7 +477,8 @@ impl Cluster {
             .filter_map(move |(index, member)| is_chosen(index).then_some(member))
     }
 
-    /// Loads the cluster of the node at this address. Leaves out nodes that cannot be reached, and prints a message about each.
+    /// Loads the cluster of the node at this address.
+    /// Leaves out nodes that cannot be reached, and prints a message about each.
     pub(crate) fn load(entry: &Entry, context: &Context) -> Outcome<Self> {
         let mut first = LinkedNode::connect(Node::at(&entry.host, entry.port), context).map_err(|error| {
             error.with_hint(

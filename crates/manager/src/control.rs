@@ -20,7 +20,8 @@ impl Control {
         self.is_cancelled.load(Ordering::Relaxed)
     }
 
-    /// The position of the progress bar. A command that moves slots counts slots, also those that are partly copied.
+    /// The position of the progress bar. A command that moves slots counts slots, also those that are partly
+    /// copied.
     pub fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }

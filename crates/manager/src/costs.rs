@@ -1,7 +1,7 @@
 //! The cost of slots, measured as keys, bytes or load.
 //!
-//! Keys are counted with CLUSTER COUNTKEYSINSLOT. Bytes and load come from CLUSTER SLOT-STATS. For a node without these
-//! statistics, the bytes are estimated from the size of its dataset.
+//! Keys are counted with CLUSTER COUNTKEYSINSLOT. Bytes and load come from CLUSTER SLOT-STATS.
+//! For a node without these statistics, the bytes are estimated from the size of its dataset.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::error::{Outcome, fail};

@@ -1,5 +1,5 @@
-//! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes the plan and
-//! checks the cluster.
+//! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes
+//! the plan and checks the cluster.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
@@ -55,7 +55,8 @@ pub fn run(command: &Create, context: &Context) -> Outcome<i32> {
     }
     print_plan(&members, &plan, &context.operator);
     if !context.operator.confirm("Can I set the above configuration?") {
-        // If a person answers no, the exit code is 0. With JSON output, a missing `--cluster-yes` is an error.
+        // If a person answers no, the exit code is 0.
+        // With JSON output, a missing `--cluster-yes` is an error.
         return Ok(i32::from(context.operator.manner.is_json));
     }
     let followers = form(&mut members, &plan, context)?;
@@ -82,7 +83,8 @@ fn form(members: &mut [LinkedNode], plan: &CreatePlan, context: &Context) -> Out
     log!(context.operator, Information, ">>> Nodes configuration updated\n");
     log!(context.operator, Information, ">>> Assign a different config epoch to each node\n");
     for (index, member) in members.iter_mut().enumerate() {
-        // A node that already has an epoch refuses the command. The nodes then resolve equal epochs among themselves.
+        // A node that already has an epoch refuses the command.
+        // The nodes then resolve equal epochs among themselves.
         let _ = member.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
     }
     log!(context.operator, Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
@@ -158,7 +160,8 @@ fn plan(members: &mut [LinkedNode], standing: Standing, replicas: usize) -> Outc
     Ok(plan)
 }
 
-/// Adapts a plan to the results of an earlier run. That run had the same plan, except for the placement of replicas.
+/// Adapts a plan to the results of an earlier run.
+/// That run had the same plan, except for the placement of replicas.
 fn keep_what_is_done(plan: &mut CreatePlan, nodes: &[&Node]) -> Outcome {
     let refused = |node: &Node, what: &str| {
         abort!(
@@ -208,8 +211,8 @@ fn too_few_nodes(nodes: usize, replicas: usize, needed: usize) -> String {
     )
 }
 
-/// Connects to all nodes and checks that they can form a new cluster. `--cluster-if-needed` also allows nodes from an
-/// earlier run.
+/// Connects to all nodes and checks that they can form a new cluster.
+/// `--cluster-if-needed` also allows nodes from an earlier run.
 fn gather(addresses: &[String], if_needed: bool, context: &Context) -> Outcome<(Vec<LinkedNode>, Standing)> {
     let mut members: Vec<LinkedNode> = Vec::with_capacity(addresses.len());
     let mut known = Vec::new();

@@ -1,6 +1,8 @@
-//! The search definitions that backups and copies carry. Only the destination parses them, so no index is built here.
+//! The search definitions that backups and copies carry.
+//! Only the destination parses them, so no index is built here.
 //!
-//! A destination gets ordinary commands. So it gives them its own versions, and its earlier deletions do not count.
+//! A destination gets ordinary commands. So it gives them its own versions, and its earlier deletions do not
+//! count.
 
 use shoal_formats::catalogue::{Kind, Name, RECORD_AUX, Record, Stored};
 use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter, aux_fields};
@@ -13,7 +15,8 @@ pub const RECORDS: [&str; 2] = ["FT._SHARD", "RECORDS"];
 /// The maximum number of terms in one command.
 const TERMS_MAX: usize = 1000;
 const SKIP: &str = "SKIPINITIALSCAN";
-/// The destination indexes the skipped keys too. With this option of Shoal, `FT.DROPINDEX … DD` cannot delete them.
+/// The destination indexes the skipped keys too. With this option of Shoal, `FT.DROPINDEX … DD` cannot delete
+/// them.
 pub(crate) const KEEP: &str = "_KEEPDOCS";
 /// The second word of a field in a schema.
 const FIELD_WORDS: [&str; 7] = ["AS", "TEXT", "TAG", "NUMERIC", "GEO", "GEOSHAPE", "VECTOR"];
@@ -39,7 +42,8 @@ pub type Title = (Kind, Vec<u8>);
 #[derive(Clone, Debug, Default)]
 pub struct Definitions(pub BTreeMap<u64, Catalogue>);
 
-/// The records of one database. An index with an empty list of words is one of Redis whose definition is unknown.
+/// The records of one database. An index with an empty list of words is one of Redis whose definition is
+/// unknown.
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue(pub BTreeMap<Name, Record>);
 
@@ -158,7 +162,8 @@ impl Catalogue {
         texts
     }
 
-    /// Follows a command that has succeeded at Shoal or Redis. The order of the stream counts, and not the versions.
+    /// Follows a command that has succeeded at Shoal or Redis.
+    /// The order of the stream counts, and not the versions.
     pub fn apply(&mut self, words: &[&[u8]]) {
         let [command, owner, ref rest @ ..] = *words else { return };
         let alias = Name::new(Kind::Alias, owner, b"");
@@ -215,7 +220,8 @@ impl Catalogue {
             .collect()
     }
 
-    /// The commands that turn this catalogue into the wanted one. They delete no key, and each new index scans all keys.
+    /// The commands that turn this catalogue into the wanted one.
+    /// They delete no key, and each new index scans all keys.
     pub fn commands_for(mut self, wanted: &Self) -> Vec<(Title, Words)> {
         let mut commands = Vec::new();
         let mut add = |name: &Name, verb: &str, rest: Words| {

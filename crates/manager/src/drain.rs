@@ -1,5 +1,5 @@
-//! The command `--cluster drain`. It moves all slots of a primary to the other primaries. With `--cluster-delete`, the node
-//! then leaves the cluster.
+//! The command `--cluster drain`. It moves all slots of a primary to the other primaries.
+//! With `--cluster-delete`, the node then leaves the cluster.
 
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
@@ -66,7 +66,8 @@ pub(crate) fn delete(
     transfers: &[Transfer],
     context: &Context,
 ) -> Outcome<i32> {
-    // After the loss of its last slot, the node and its replicas may follow another primary. So the cluster is loaded again.
+    // After the loss of its last slot, the node and its replicas may follow another primary.
+    // So the cluster is loaded again.
     let id = &cluster.node(source).id;
     let asked = cluster.entry(transfers.first().map_or(other_than(source), |transfer| transfer.target));
     let mut cluster = Cluster::load(&asked, context)?;

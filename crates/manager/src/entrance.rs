@@ -1,4 +1,5 @@
-//! Finds the servers behind a forwarding port or a proxy. Both look like one server, and hide the faults of the others.
+//! Finds the servers behind a forwarding port or a proxy.
+//! Both look like one server, and hide the faults of the others.
 
 use crate::access::Access;
 use shoal_client::{Address, Client, ClientError, Timeouts};
@@ -30,8 +31,8 @@ pub fn ask_for_info(client: &mut Client) -> Result<String, ClientError> {
     }
 }
 
-/// Whether the nodes can be reached only by their host names, as behind NAT. `myself` is the line of the node that has answered
-/// at `asked`.
+/// Whether the nodes can be reached only by their host names, as behind NAT.
+/// `myself` is the line of the node that has answered at `asked`.
 pub fn needs_host_names(myself: &Node, asked: &Address, timeouts: Timeouts) -> bool {
     let announced = Address::Tcp { host: myself.host.clone(), port: myself.port };
     !myself.hostname.is_empty()
@@ -47,7 +48,8 @@ pub fn use_host_names(nodes: &mut [Node]) {
     }
 }
 
-/// Reads the servers from the INFO of a proxy. `None` for other programs. Earlier releases of the proxy list none.
+/// Reads the servers from the INFO of a proxy. `None` for other programs.
+/// Earlier releases of the proxy list none.
 pub fn pool_of(info: &str) -> Option<Vec<PoolServer>> {
     let mut pool = Vec::new();
     if info_field(info, "RedisMode") == Some("proxy") {
@@ -89,7 +91,8 @@ impl PoolServer {
 }
 
 impl Access {
-    /// Finds the ordinary port of a node whose forwarding port at `address` has sent this INFO. `None` for other ports.
+    /// Finds the ordinary port of a node whose forwarding port at `address` has sent this INFO.
+    /// `None` for other ports.
     ///
     /// # Errors
     /// The ordinary port of that same process cannot be reached.

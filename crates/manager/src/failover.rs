@@ -54,7 +54,8 @@ pub(crate) fn plan_group(access: &Access, sentinel: &Entry, name: &str) -> Outco
     Ok(PlannedStep { from: Some(primary), ..PlannedStep::new(Action::Failover, text, Risk::Medium, why) })
 }
 
-/// Starts the planned failover of a group, and waits until the Sentinel names another primary. Returns the exit code.
+/// Starts the planned failover of a group, and waits until the Sentinel names another primary.
+/// Returns the exit code.
 pub(crate) fn run_group(
     sentinel: &Entry,
     name: &str,

@@ -5,7 +5,8 @@ use shoal_formats::rdb::{Element, ValueEvent, ValueLayout, ValueReader};
 /// The version and the checksum at the end of each payload. They depend on the server.
 const FOOTER_BYTES: usize = 10;
 
-/// Returns bytes that are equal only for equal values. Equal values in different encodings can have different bytes.
+/// Returns bytes that are equal only for equal values.
+/// Equal values in different encodings can have different bytes.
 pub(crate) fn of_payload(payload: &[u8]) -> Vec<u8> {
     let Some((value, [low, high, ..])) = payload.split_last_chunk::<FOOTER_BYTES>() else {
         return payload.to_vec();

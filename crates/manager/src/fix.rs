@@ -1,4 +1,5 @@
-//! The command `--cluster fix`. It closes open slots, covers uncovered slots and leaves one owner for every slot.
+//! The command `--cluster fix`. It closes open slots, covers uncovered slots and leaves one owner for every
+//! slot.
 //!
 //! If a repair needs a guess, the command asks the user or refuses.
 
@@ -37,7 +38,8 @@ struct Repair<'a> {
 }
 
 impl Repair<'_> {
-    /// Moves a slot, with a line for it. A cold move only carries keys, and neither opens nor closes the slot.
+    /// Moves a slot, with a line for it. A cold move only carries keys, and neither opens nor closes the
+    /// slot.
     fn move_slot(
         &self,
         cluster: &mut Cluster,
@@ -99,7 +101,8 @@ pub fn run(command: &Fix, context: &Context) -> Outcome<i32> {
     Ok(i32::from(!is_sound))
 }
 
-/// Refuses a repair while primaries are unreachable, unless the options allow it. Their slots and keys would look lost.
+/// Refuses a repair while primaries are unreachable, unless the options allow it.
+/// Their slots and keys would look lost.
 fn require_reachable(cluster: &Cluster, what: &str, repair: &Repair<'_>) -> Outcome {
     let count = cluster.unreachable_primaries;
     if count == 0 || repair.command.gives_up_unreachable {
@@ -206,7 +209,8 @@ fn find_parties(cluster: &mut Cluster, slot: u16) -> Outcome<Parties> {
     Ok(parties)
 }
 
-/// Finds the nodes that are migrating or importing the slot. A node that only has keys of the slot counts as importing.
+/// Finds the nodes that are migrating or importing the slot.
+/// A node that only has keys of the slot counts as importing.
 fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: &mut Parties) -> Outcome {
     for index in cluster.primaries() {
         let node = &cluster.members[index].node;
@@ -227,8 +231,8 @@ fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: 
     Ok(())
 }
 
-/// Chooses the owner of a slot. If the choice is ambiguous, `--cluster-fix-owner` decides. Otherwise the primary with the
-/// most keys becomes the owner.
+/// Chooses the owner of a slot. If the choice is ambiguous, `--cluster-fix-owner` decides.
+/// Otherwise the primary with the most keys becomes the owner.
 fn choose_owner(
     cluster: &mut Cluster,
     slot: u16,
@@ -262,7 +266,8 @@ fn choose_owner(
     Ok(Some(owner))
 }
 
-/// Removes the slot from all nodes except its owner. These nodes then count as importing, because their keys move next.
+/// Removes the slot from all nodes except its owner.
+/// These nodes then count as importing, because their keys move next.
 fn depose_others(cluster: &mut Cluster, slot: u16, owner: usize, parties: &mut Parties) -> Outcome {
     for index in parties.owners.clone().into_iter().filter(|index| *index != owner) {
         delete_slot(cluster, index, slot)?;
@@ -300,8 +305,8 @@ fn bring_keys_home(
     Ok(())
 }
 
-/// Repairs a slot that one node is migrating and several nodes are importing. The slot moves to the target of the migration
-/// if that node is importing it. Otherwise the slot stays.
+/// Repairs a slot that one node is migrating and several nodes are importing.
+/// The slot moves to the target of the migration if that node is importing it. Otherwise the slot stays.
 fn finish_or_close(
     cluster: &mut Cluster,
     slot: u16,
@@ -374,8 +379,8 @@ fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Outco
     Ok(fixed + gather_in_one_place(cluster, several, &holders, repair)?)
 }
 
-/// Covers uncovered slots of which several nodes have keys. Needs a chosen owner for the slot and the consent of the user.
-/// Returns the number of covered slots.
+/// Covers uncovered slots of which several nodes have keys.
+/// Needs a chosen owner for the slot and the consent of the user. Returns the number of covered slots.
 fn gather_in_one_place(
     cluster: &mut Cluster,
     slots: Vec<u16>,

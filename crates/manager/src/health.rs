@@ -58,8 +58,8 @@ impl<'a> Health<'a> {
         }
     }
 
-    /// Prints the remarks of the verdict for which the check has no lines of its own, and then its summary. A healthy
-    /// cluster gets only the lines of `redis-cli`, and so does one with a fault of its slots.
+    /// Prints the remarks of the verdict for which the check has no lines of its own, and then its summary.
+    /// A healthy cluster gets only the lines of `redis-cli`, and so does one with a fault of its slots.
     pub(crate) fn print_verdict(&self, operator: &Operator, are_slots_clean: bool) {
         let is_due = |finding: &&Finding<'_>| match finding.problem {
             Problem::Down(_) => are_slots_clean,

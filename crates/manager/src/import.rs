@@ -77,7 +77,8 @@ pub fn run(command: &Import, context: &Context) -> Outcome<i32> {
     Ok(0)
 }
 
-/// Whether a server has had writes between two replies to INFO. A snapshot resets the counter, and can hide some of them.
+/// Whether a server has had writes between two replies to INFO.
+/// A snapshot resets the counter, and can hide some of them.
 fn has_changed(before: &str, after: &str) -> bool {
     let has_saved = info_number(before, "rdb_last_save_time") != info_number(after, "rdb_last_save_time");
     let changes = |info| info_number(info, "rdb_changes_since_last_save");
@@ -129,8 +130,8 @@ fn info_of(source: &mut LinkedNode) -> Outcome<String> {
     source.text(&["INFO"])
 }
 
-/// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
-/// already.
+/// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of
+/// them exist already.
 pub(crate) fn planned(
     cluster: &mut Cluster,
     command: &Import,

@@ -59,7 +59,8 @@ impl KeyCounts {
     }
 }
 
-/// DBSIZE shows whether the node serves its keys. A durable primary without a majority refuses it. INFO has the numbers, so the check can continue and name the fault.
+/// DBSIZE shows whether the node serves its keys. A durable primary without a majority refuses it.
+/// INFO has the numbers, so the check can continue and name the fault.
 fn key_count(primary: &mut LinkedNode) -> Outcome<i64> {
     match primary.call(&["DBSIZE"]) {
         Ok(_) => primary.size_in_info(),

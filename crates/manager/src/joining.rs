@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two dots.
 const DOT_INTERVAL: Duration = Duration::from_secs(1);
-/// The time in seconds after which nodes that may be unreachable are printed, and the interval until this repeats.
+/// The time in seconds after which nodes that may be unreachable are printed, and the interval until this
+/// repeats.
 const JOIN_COMPLAINT_S: u64 = 20;
 /// The additional time for each node, in seconds.
 const JOIN_COMPLAINT_PER_NODE_S: f64 = 0.15;

@@ -1,4 +1,5 @@
-//! Collects the nodes of a [`Layout`] for the planner. A node is first [`listed`] by another one, and then [`answered`].
+//! Collects the nodes of a [`Layout`] for the planner.
+//! A node is first [`listed`] by another one, and then [`answered`].
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::node::Node;
@@ -42,7 +43,8 @@ pub fn silence_of(error: &ClientError) -> Silence {
     Silence::new(kind, error.to_string())
 }
 
-/// Asks a cluster node for all that a verdict needs. Also returns the nodes that it knows. `ask` sends one command.
+/// Asks a cluster node for all that a verdict needs. Also returns the nodes that it knows.
+/// `ask` sends one command.
 ///
 /// # Errors
 /// The node does not answer INFO.
@@ -102,7 +104,8 @@ pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
     node
 }
 
-/// The manager judges a node only by its own connection. The check has its own words for the flags of failure.
+/// The manager judges a node only by its own connection.
+/// The check has its own words for the flags of failure.
 pub(crate) fn convert(mut node: shoal_planner::Node, answer: Result<Facts, Silence>) -> shoal_planner::Node {
     node.observed.is_connected &= node.observed.standing == Standing::Trusted;
     node.observed.standing = Standing::Trusted;

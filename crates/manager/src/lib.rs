@@ -1,9 +1,9 @@
 //! The cluster manager. Its commands check a cluster, make a plan and carry it out. The pure plans are in
 //! `shoal-planner`.
 //!
-//! The crate uses no terminal and no signal. Each command has a struct, and a function that takes it with a [`Context`].
-//! The function returns its exit code or an [`Error`], and sends its messages and questions to the [`Operator`] of the
-//! context. A [`Change`] is planned first, and carried out later.
+//! The crate uses no terminal and no signal. Each command has a struct, and a function that takes it with a
+//! [`Context`]. The function returns its exit code or an [`Error`], and sends its messages and questions to
+//! the [`Operator`] of the context. A [`Change`] is planned first, and carried out later.
 //!
 //! No modules form a circle.
 //!

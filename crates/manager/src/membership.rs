@@ -1,5 +1,5 @@
-//! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`. They change the members of a cluster, their
-//! roles and their node timeout.
+//! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`.
+//! They change the members of a cluster, their roles and their node timeout.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
@@ -142,8 +142,8 @@ pub(crate) enum JoinProgress {
     Done,
 }
 
-/// Finds out how far a node has been added. `known` has the other nodes that it knows. With `--cluster-if-needed`, an
-/// earlier run may have added the node fully or partly.
+/// Finds out how far a node has been added. `known` has the other nodes that it knows.
+/// With `--cluster-if-needed`, an earlier run may have added the node fully or partly.
 ///
 /// # Errors
 /// The node is not empty and cannot get the requested role.
@@ -199,7 +199,8 @@ fn with_fewest_replicas(cluster: &Cluster, but: Option<usize>) -> Option<usize> 
     primaries.min_by_key(|index| cluster.node(*index).replica_count)
 }
 
-/// Copies the functions of the cluster to a new primary. Skips this step if the cluster does not support functions.
+/// Copies the functions of the cluster to a new primary.
+/// Skips this step if the cluster does not support functions.
 fn copy_functions(existing: &mut LinkedNode, new: &mut LinkedNode) -> Outcome {
     log!(existing.operator, Information, ">>> Getting functions from cluster\n");
     let dump = match existing.call(&["FUNCTION", "DUMP"]) {
@@ -250,7 +251,8 @@ fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) 
     Ok(())
 }
 
-/// Waits until a replica gets data, and until all members know its primary. Before that, they would not vote for it.
+/// Waits until a replica gets data, and until all members know its primary.
+/// Before that, they would not vote for it.
 fn wait_for_replica(members: &mut [LinkedNode], replica: usize, context: &Context) -> Outcome {
     links::require(&mut members[replica], context)?;
     let id = members[replica].node.id.clone();
@@ -375,8 +377,8 @@ fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Outcome<i32> {
     Ok(0)
 }
 
-/// Makes all members forget a node, except the member with the index `but`. The replicas of the node get other primaries.
-/// `listener` gets the steps.
+/// Makes all members forget a node, except the member with the index `but`.
+/// The replicas of the node get other primaries. `listener` gets the steps.
 fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operator) -> Outcome {
     log!(listener, Information, ">>> Sending CLUSTER FORGET messages to the cluster...\n");
     for index in (0..cluster.members.len()).filter(|index| Some(*index) != but) {
@@ -411,7 +413,8 @@ pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> O
         }
         ManagerStyle::Trib => {
             log!(listener, Information, ">>> SHUTDOWN the node.\n");
-            // A successful SHUTDOWN closes the connection without a reply. An error reply means that the node refused.
+            // A successful SHUTDOWN closes the connection without a reply.
+            // An error reply means that the node refused.
             if let Err(CallError::Refused(error)) = cluster.members[removed].call(&["SHUTDOWN"]) {
                 abort!(Node: "[ERR] The node does not shut down: {error}");
             }

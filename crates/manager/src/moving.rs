@@ -1,4 +1,5 @@
-//! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close it.
+//! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close
+//! it.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::Context;
@@ -53,7 +54,8 @@ impl KeyMoves {
 }
 
 impl Cluster {
-    /// Sets the state of a slot at a node. `state` is `importing`, `migrating` or `node`, and `node` is the other node.
+    /// Sets the state of a slot at a node. `state` is `importing`, `migrating` or `node`, and `node` is the
+    /// other node.
     pub(crate) fn set_slot(&mut self, at: usize, slot: u16, state: &str, node: usize) -> Outcome {
         let id = self.members[node].node.id.clone();
         self.members[at].call_or_complain(&["CLUSTER", "SETSLOT", &slot.to_string(), state, &id])?;
@@ -104,7 +106,8 @@ impl Cluster {
         node_settings::give_libraries(&libraries, &mut self.members[target]);
     }
 
-    /// Ends the command if the target cannot hold a key of an open slot. The source gets the other keys back, and keeps the slot.
+    /// Ends the command if the target cannot hold a key of an open slot.
+    /// The source gets the other keys back, and keeps the slot.
     fn undo_if_unheld(
         &mut self,
         slot: u16,
@@ -168,8 +171,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes the target the owner of the slot in the view of all primaries. The target comes first. If its command failed after
-    /// the others, no node would own the slot.
+    /// Makes the target the owner of the slot in the view of all primaries. The target comes first.
+    /// If its command failed after the others, no node would own the slot.
     fn close_slot(&mut self, slot: u16, source: usize, target: usize) -> Outcome {
         self.set_slot(target, slot, "node", target)?;
         let id = self.members[target].node.id.clone();
@@ -186,7 +189,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Moves the keys of all databases. An open slot gets no new keys at its source, so no further database can get any.
+    /// Moves the keys of all databases. An open slot gets no new keys at its source, so no further database
+    /// can get any.
     fn migrate_keys(
         &mut self,
         slot: u16,

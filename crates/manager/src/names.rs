@@ -12,7 +12,8 @@ pub(crate) const ADVICE: &str =
     "Name a node by its id, by at least 6 characters of it, or by host:port. `--cluster check` shows them.";
 
 impl Cluster {
-    /// Returns the id of the node with this name, which may be unreachable. An unknown name is returned unchanged.
+    /// Returns the id of the node with this name, which may be unreachable.
+    /// An unknown name is returned unchanged.
     ///
     /// # Errors
     /// Several nodes have this name.

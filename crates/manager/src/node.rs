@@ -5,7 +5,8 @@ use shoal_protocol::cluster_nodes::range_texts;
 
 pub(crate) use shoal_protocol::cluster_nodes::{Node, OpenSlots, parse_address, parse_nodes, ranges};
 
-/// Describes a node in two or three lines. These are `M: id host:port`, its slots, and its replicas or its primary.
+/// Describes a node in two or three lines. These are `M: id host:port`, its slots, and its replicas or its
+/// primary.
 pub(crate) fn describe(node: &Node, style: ManagerStyle) -> String {
     let role = if node.is_replica() { 'S' } else { 'M' };
     let flags: Vec<_> = node.flags.iter().filter(|flag| *flag != "myself").map(String::as_str).collect();

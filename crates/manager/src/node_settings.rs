@@ -1,5 +1,5 @@
-//! Users, function libraries and directives. Clients need them at each node, but nodes exchange them only with
-//! `cluster-shared-settings`.
+//! Users, function libraries and directives. Clients need them at each node, but nodes exchange them only
+//! with `cluster-shared-settings`.
 
 use crate::client::{CallError, LinkedNode};
 use shoal_protocol::info::info_field;
@@ -46,7 +46,8 @@ pub(crate) fn libraries(member: &mut LinkedNode) -> Result<Vec<Library>, CallErr
     Ok(listed.as_elements().unwrap_or_default().iter().filter_map(library).collect())
 }
 
-/// Gives a node the libraries that it lacks, before it gets keys. Its own libraries stay. A failure is only a warning.
+/// Gives a node the libraries that it lacks, before it gets keys. Its own libraries stay.
+/// A failure is only a warning.
 pub(crate) fn give_libraries(wanted: &[Library], target: &mut LinkedNode) {
     if wanted.is_empty() {
         return;
@@ -66,8 +67,8 @@ pub(crate) fn give_libraries(wanted: &[Library], target: &mut LinkedNode) {
     }
 }
 
-/// Names the users and libraries that only some nodes have, and all that differ. A node that refuses a question is left out.
-/// The texts show no values, because these can be secret.
+/// Names the users and libraries that only some nodes have, and all that differ.
+/// A node that refuses a question is left out. The texts show no values, because these can be secret.
 pub(crate) fn gaps(members: &mut [LinkedNode]) -> Vec<String> {
     let users = of_each(members, users);
     let libraries = of_each(members, |member| {

@@ -1,5 +1,5 @@
-//! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and changes
-//! nothing.
+//! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and
+//! changes nothing.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};

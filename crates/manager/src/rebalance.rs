@@ -173,7 +173,8 @@ fn shares(cluster: &Cluster, command: &Rebalance) -> Outcome<Vec<Share>> {
     Ok(shares)
 }
 
-/// Plans by the number of slots, or by the cost that `--cluster-by` names. Returns `None` if all nodes have their shares.
+/// Plans by the number of slots, or by the cost that `--cluster-by` names.
+/// Returns `None` if all nodes have their shares.
 fn planned(cluster: &mut Cluster, shares: Vec<Share>, command: &Rebalance) -> Outcome<Option<Balance>> {
     let by = command.by.as_str();
     if by == "slots" {
@@ -201,7 +202,8 @@ fn shown(number: f32, is_whole: bool, context: &Context) -> String {
     }
 }
 
-/// The weight of every node. The default is 1. The options name a node by its address, or by any beginning of its id.
+/// The weight of every node. The default is 1. The options name a node by its address, or by any beginning of
+/// its id.
 fn weights(cluster: &Cluster, given: &[String]) -> Outcome<Vec<f32>> {
     let mut weights = vec![None; cluster.members.len()];
     for word in given {

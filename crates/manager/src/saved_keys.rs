@@ -1,5 +1,5 @@
-//! Saves keys to a file before a repair or a move replaces them. The file has one JSON object per line with the node, slot,
-//! database, key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
+//! Saves keys to a file before a repair or a move replaces them. The file has one JSON object per line with
+//! the node, slot, database, key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
 
 use crate::client::Cluster;
 use crate::error::{OrFail, Outcome};
@@ -9,7 +9,8 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::Path;
 
-/// Appends the values of these keys at a member to the file of this run, and syncs the file. Skips missing keys.
+/// Appends the values of these keys at a member to the file of this run, and syncs the file.
+/// Skips missing keys.
 pub(crate) fn save(
     cluster: &mut Cluster,
     at: usize,

@@ -5,7 +5,8 @@ use crate::context::Context;
 use crate::error::Outcome;
 use crate::timeouts::Deadline;
 
-/// Waits until these nodes serve keys. They refuse commands for a short time after the last slot got an owner.
+/// Waits until these nodes serve keys. They refuse commands for a short time after the last slot got an
+/// owner.
 pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut LinkedNode>, context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     for node in nodes {

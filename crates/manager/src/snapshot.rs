@@ -4,7 +4,8 @@
 //!   Receiver::psync ─▶ answer ─▶ snapshot ─▶ Snapshot::next_piece …      backups with their streams
 //!   Snapshot::sync ────────────────────────▶ Snapshot::next_piece …      `--rdb`, `--replica`, `--cluster backup`
 //! ```
-//! The caller logs in and sends REPLCONF before. The stream that follows the snapshot stays in the connection.
+//! The caller logs in and sends REPLCONF before. The stream that follows the snapshot stays in the
+//! connection.
 
 use crate::error::{OrFail, Outcome, fail};
 use crate::operator::Operator;

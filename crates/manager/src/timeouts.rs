@@ -14,8 +14,8 @@ use crate::operator::Operator;
 use shoal_client::Waiting;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The maximum time for a MIGRATE, as a multiple of its timeout. The server restarts the timeout for every part of a large
-/// value.
+/// The maximum time for a MIGRATE, as a multiple of its timeout.
+/// The server restarts the timeout for every part of a large value.
 const MIGRATE_TIMEOUTS_MAX: u32 = 10;
 
 /// The interval between two checks while waiting for nodes.

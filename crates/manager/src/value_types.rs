@@ -64,7 +64,8 @@ pub(crate) fn find_unheld_in(
     Ok((count > 0).then(|| format!("Node {address} has {count} keys that Shoal cannot hold, such as:\n{named}*** Delete or convert them first.")))
 }
 
-/// The owner for a slot whose keys are at several nodes. It is the chosen one, unless that cannot hold the keys of another.
+/// The owner for a slot whose keys are at several nodes.
+/// It is the chosen one, unless that cannot hold the keys of another.
 pub(crate) fn able_owner(
     cluster: &mut Cluster,
     slot: u16,

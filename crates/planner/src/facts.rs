@@ -350,7 +350,8 @@ impl Facts {
     /// The part of the replication stream that a linked replica at this address lacks.
     pub fn lag_bytes(&self, address: &str, primary: &Self) -> Option<u64> {
         self.link.as_ref().filter(|link| link.is_up)?;
-        // A replica confirms its offset only once a second. Its own reading is often newer, so the greater offset counts.
+        // A replica confirms its offset only once a second.
+        // Its own reading is often newer, so the greater offset counts.
         let follower = primary.followers.iter().find(|follower| follower.address == address);
         Some(primary.offset.saturating_sub(self.offset.max(follower.map_or(0, |follower| follower.offset))))
     }

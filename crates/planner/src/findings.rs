@@ -1,6 +1,7 @@
 //! The judge of health. It turns a [`Layout`] into findings.
 //!
-//! The manager, the launcher and the console collect the facts. [`crate::Verdict`] puts the findings into words.
+//! The manager, the launcher and the console collect the facts.
+//! [`crate::Verdict`] puts the findings into words.
 
 mod differences;
 pub mod domains;
@@ -61,7 +62,8 @@ pub enum Problem<'a> {
     Unlinked(&'a Node, &'a Link),
     /// The replica has loaded its snapshot, but its primary does not send it changes yet.
     Unfed(&'a Node),
-    /// The synchronisation of the replica at this address has broken off. Only its primary knows that replica.
+    /// The synchronisation of the replica at this address has broken off.
+    /// Only its primary knows that replica.
     BrokenSync(&'a Node, &'a str),
     /// The node is a replica although it is listed as a primary, or the reverse.
     OtherRole(&'a Node),
@@ -112,7 +114,8 @@ pub enum Problem<'a> {
     MixedLevels(BTreeMap<&'a str, Vec<&'a Node>>),
     /// This number of slots has no owner.
     Unowned(usize),
-    /// The first node cannot reach the second on the bus, although neither is lost. It appears once for two machines.
+    /// The first node cannot reach the second on the bus, although neither is lost.
+    /// It appears once for two machines.
     NoBusLink(&'a Node, &'a Node),
     /// These nodes say `cluster_state:fail`.
     Down(Vec<&'a Node>),

@@ -1,7 +1,8 @@
 //! The one rule that decides whether a node is fit to lead its shard.
 //!
-//! An unfit replica is not promoted to spread the primaries, and comes last in a failover. A *faulty* one does not even
-//! count as a copy of the data, so a spare replaces it. A primary that is faulty or slow hands over to a fit replica.
+//! An unfit replica is not promoted to spread the primaries, and comes last in a failover. A *faulty* one
+//! does not even count as a copy of the data, so a spare replaces it. A primary that is faulty or slow hands
+//! over to a fit replica.
 
 use crate::layout::Node;
 use std::fmt;
@@ -21,11 +22,13 @@ pub struct Condition {
     pub has_disk: bool,
     /// The node is an empty replica that has not reached its primary for a long time, or has been one.
     pub is_cut_off: bool,
-    /// The level and the state of the disk are older than `cluster-replace-after`. So they are not a part of a short change.
+    /// The level and the state of the disk are older than `cluster-replace-after`.
+    /// So they are not a part of a short change.
     pub is_steady: bool,
     /// Protected mode refuses the clients of other machines.
     pub is_protected: bool,
-    /// Clients get the host name of the node, and name servers may still have its address from before its start.
+    /// Clients get the host name of the node, and name servers may still have its address from before its
+    /// start.
     pub has_new_name: bool,
     /// The most memory that the node may use for data. 0 means no limit.
     pub limit_bytes: u64,
@@ -165,7 +168,8 @@ impl Unfitness {
         self <= Self::NoDisk
     }
 
-    /// Whether the node could lose data or serve no client as a primary. Otherwise it is only the worse choice.
+    /// Whether the node could lose data or serve no client as a primary.
+    /// Otherwise it is only the worse choice.
     pub fn is_grave(self) -> bool {
         self <= Self::Unreachable
     }

@@ -124,7 +124,8 @@ impl Layout {
         std::iter::once(primary).chain(self.replicas(primary))
     }
 
-    /// The replica that answers, and has the most of a lost primary's writes. The layout may lack that primary.
+    /// The replica that answers, and has the most of a lost primary's writes.
+    /// The layout may lack that primary.
     pub fn heir(&self, primary_id: &str) -> Option<&Node> {
         let replicas = self.nodes.iter().filter(|node| node.primary() == Some(primary_id));
         let answers = replicas.filter_map(|replica| Some((replica, replica.facts()?.offset)));
@@ -168,7 +169,8 @@ impl Node {
         Self { lost_for_ms: is_lost.then_some(0), ..node }
     }
 
-    /// Creates a node from its line in another node's CLUSTER NODES, and from its own answer, if it was asked.
+    /// Creates a node from its line in another node's CLUSTER NODES, and from its own answer, if it was
+    /// asked.
     pub fn of_line(line: &cluster_nodes::Node, answer: Option<Result<Facts, Silence>>) -> Self {
         let standing = Standing::of(line.has_flag("fail?"), line.has_flag("fail"));
         let is_connected = !line.has_flag("disconnected") && !line.has_flag("noaddr");

@@ -75,7 +75,8 @@ pub fn counted_memory_bytes(info: &str) -> u64 {
     u64::try_from(info_number(info, "used_memory").saturating_sub(uncounted)).unwrap_or(0)
 }
 
-/// The error codes that writes get at a server without the field `write_refusals`, as far as its other fields show them.
+/// The error codes that writes get at a server without the field `write_refusals`, as far as its other fields
+/// show them.
 fn likely_refusals(info: &str) -> Vec<ErrorCode> {
     let has = |name, value| info_field(info, name) == Some(value);
     let limit_bytes = u64::try_from(info_number(info, "maxmemory")).unwrap_or(0);

@@ -1,5 +1,5 @@
-//! Builds a [`Layout`] from the replies of nodes at one instant. With [`crate::Verdict::of`], simulations get the verdict
-//! of `shoal status` without sockets.
+//! Builds a [`Layout`] from the replies of nodes at one instant.
+//! With [`crate::Verdict::of`], simulations get the verdict of `shoal status` without sockets.
 
 use crate::facts::{Facts, Form};
 use crate::layout::{Layout, Node, Observation, Role};
@@ -27,7 +27,8 @@ impl Replies {
     }
 }
 
-/// The cluster as the best informed of the nodes at these addresses lists it. `None` if none of them lists a member.
+/// The cluster as the best informed of the nodes at these addresses lists it.
+/// `None` if none of them lists a member.
 pub fn cluster(addresses: &[String], ask: Ask<'_>) -> Option<Layout> {
     let answers =
         Vec::from_iter(addresses.iter().map(|address| (address, ask(address).map(|replies| replies.read()))));

@@ -21,8 +21,8 @@ pub fn closeness<'a>(node: &Node, others: impl Iterator<Item = &'a Node>) -> u64
     others.map(weight).sum()
 }
 
-/// Returns a replica whose failover spreads the primaries with slots better. Repeated calls reach the best spread
-/// over the zones.
+/// Returns a replica whose failover spreads the primaries with slots better.
+/// Repeated calls reach the best spread over the zones.
 pub fn next_promotion(layout: &Layout) -> Option<&Node> {
     next_promotion_among(layout, |_| true)
 }
@@ -58,8 +58,8 @@ fn machine(place: &Place) -> &str {
     &place.machine
 }
 
-/// Searches the shortest chain of failovers from a group to one with at least two primaries less. Returns the last
-/// failover of the chain, which crowds no group. The rest is then a shorter chain.
+/// Searches the shortest chain of failovers from a group to one with at least two primaries less.
+/// Returns the last failover of the chain, which crowds no group. The rest is then a shorter chain.
 fn replace_unfit_primary<'a>(
     primaries: &[&'a Node],
     failovers: &[Failover<'a>],

@@ -1,16 +1,18 @@
 //! Chooses the next step towards a goal.
 //!
-//! A step depends only on the present layout, so another node can continue after any interruption. The rules, in the
-//! order in which they are tried:
+//! A step depends only on the present layout, so another node can continue after any interruption.
+//! The rules, in the order in which they are tried:
 //!
 //! 1. Nothing happens without a majority of the primaries.
 //! 2. A primary that is not [fit](crate::fitness) hands over to a replica that is.
 //! 3. While a running node is silent, only repairs of other nodes happen.
 //! 4. A lost node is forgotten after its grace time, if all shards are whole without it. A durable pair
 //!    does not wait that long.
-//! 5. A step waits for the end of the previous one. Only a repair overtakes open slots, and work that lasts long.
+//! 5. A step waits for the end of the previous one.
+//!    Only a repair overtakes open slots, and work that lasts long.
 //! 6. A shard gets its new member before the old one leaves.
-//! 7. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
+//! 7. A new shard gets its replicas before its slots.
+//!    The first one takes all slots, and so founds the cluster.
 //! 8. Primaries and members spread over zones and machines.
 //!
 //! No step touches a lost shard, or a node with keys that no shard owns.
@@ -251,7 +253,8 @@ fn replaced_partner<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
     replicas.find(|node| !shards.has_place(node))
 }
 
-/// Returns the promotion that spreads the primaries among the nodes that `may_lead` accepts, or the wait for its node.
+/// Returns the promotion that spreads the primaries among the nodes that `may_lead` accepts, or the wait for
+/// its node.
 fn spread_primaries<'a>(
     shards: &Shards<'_, 'a>,
     may_lead: fn(Option<Unfitness>) -> bool,

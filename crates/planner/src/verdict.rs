@@ -1,7 +1,7 @@
 //! The verdict on the health of a [`Layout`]: its state, and the findings in words.
 //!
-//! Both forms of `shoal status`, `--cluster check`, the console and `/ready` print this verdict. A tool adds a remark only
-//! for a fact that the nodes cannot know, such as the end of `shoal up`.
+//! Both forms of `shoal status`, `--cluster check`, the console and `/ready` print this verdict.
+//! A tool adds a remark only for a fact that the nodes cannot know, such as the end of `shoal up`.
 
 mod absence;
 mod readiness;
@@ -50,8 +50,8 @@ pub enum Topic {
 }
 
 impl Verdict {
-    /// Judges a layout. A shard gets at most one remark about its promise. One calm remark replaces the findings that
-    /// a [`Start`] explains.
+    /// Judges a layout. A shard gets at most one remark about its promise.
+    /// One calm remark replaces the findings that a [`Start`] explains.
     pub fn of(layout: &Layout) -> Self {
         let mut weakened = BTreeSet::new();
         let mut verdict = Self::default();

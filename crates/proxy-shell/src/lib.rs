@@ -35,7 +35,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The configuration files that are tried if the command line names none: that of twemproxy, and that of its Debian package.
+/// The configuration files that are tried if the command line names none: that of twemproxy, and that of its
+/// Debian package.
 const DEFAULT_FILES: [&str; 2] = ["conf/nutcracker.yml", "/etc/nutcracker/nutcracker.yml"];
 
 /// Runs the proxy as `shoal proxy` or as `nutcracker`, and returns the exit code.

@@ -1,6 +1,7 @@
 //! Begins new log files, as the line `LogRotate` of predixy's files says.
 //!
-//! The configured name is a link to the present file: `x.log` to `x.20261219.log`. The log follows its name by itself.
+//! The configured name is a link to the present file: `x.log` to `x.20261219.log`.
+//! The log follows its name by itself.
 
 use shoal_proxy::config::predixy::Rotation;
 use shoal_system::{LocalTime, local_time};

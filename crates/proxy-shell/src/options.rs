@@ -94,7 +94,8 @@ pub struct StatisticsAddress {
 }
 
 impl StatisticsAddress {
-    /// The host of `--stats-addr`. Without it, the statistics of `proxy.toml` are not open wider than any of its pools.
+    /// The host of `--stats-addr`. Without it, the statistics of `proxy.toml` are not open wider than any of
+    /// its pools.
     pub fn host<'a>(&'a self, pools: &'a [PoolConfig]) -> &'a str {
         const LOCAL: &str = "127.0.0.1";
         let hosts =

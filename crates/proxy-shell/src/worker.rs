@@ -52,8 +52,8 @@ impl Orders {
 /// A running thread of a pool.
 pub struct Worker {
     orders: Orders,
-    /// Takes all threads of the pool. The thread serves clients when it has them. Orders can arrive earlier, because the first threads
-    /// already serve clients then.
+    /// Takes all threads of the pool. The thread serves clients when it has them.
+    /// Orders can arrive earlier, because the first threads already serve clients then.
     begin: SyncSender<Vec<Orders>>,
     thread: JoinHandle<()>,
 }

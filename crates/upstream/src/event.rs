@@ -6,7 +6,8 @@ use crate::links::LinkId;
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 
-/// Work for the owner. The call that causes an event limits their number, because the owner takes them after each input.
+/// Work for the owner. The call that causes an event limits their number, because the owner takes them after
+/// each input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     Connect {
@@ -45,7 +46,8 @@ pub enum Event {
     Notice(String),
 }
 
-/// A request whose reply the owner must give to [`crate::Upstream::answer`]. Later requests of the client wait for that.
+/// A request whose reply the owner must give to [`crate::Upstream::answer`].
+/// Later requests of the client wait for that.
 #[derive(Clone, Debug)]
 pub struct Handover {
     pub client: Handle,

@@ -112,7 +112,8 @@ impl Fixture {
         self.wait_ms(0);
     }
 
-    /// The new output for a server, or for the client with port 0. Lengths are left out, and lines are joined by spaces.
+    /// The new output for a server, or for the client with port 0.
+    /// Lengths are left out, and lines are joined by spaces.
     pub fn output(&mut self, port: u16) -> String {
         let handle = if port == 0 { self.client } else { self.links[&port].1 };
         let bytes = std::mem::take(self.core.output_mut(handle).unwrap()).to_vec();

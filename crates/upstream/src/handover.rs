@@ -1,6 +1,8 @@
-//! Requests that no single server can run. An owner with [`crate::RelayDialect::takes_handovers`] runs them itself.
+//! Requests that no single server can run. An owner with [`crate::RelayDialect::takes_handovers`] runs them
+//! itself.
 //!
-//! The relay hands over a transaction with keys of several homes. A server gives back a script that needs other keys than it has.
+//! The relay hands over a transaction with keys of several homes.
+//! A server gives back a script that needs other keys than it has.
 
 use crate::event::{Event, Handover};
 use crate::expected::Task;
@@ -13,7 +15,8 @@ use shoal_protocol::join::Targets;
 use shoal_protocol::{Command, CommandId, errors};
 use shoal_server_core::ClientCore;
 
-/// The replies with which a server gives a request back, unchanged. They are blob errors, which no script can return.
+/// The replies with which a server gives a request back, unchanged.
+/// They are blob errors, which no script can return.
 pub const CROSS_SHARD: &[u8] = b"!10\r\nCROSSSHARD\r\n";
 pub const MISSING_SCRIPT: &[u8] = b"!8\r\nNOSCRIPT\r\n";
 

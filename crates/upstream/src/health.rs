@@ -42,10 +42,12 @@ pub(crate) fn record_reply(state: &mut State, server: usize, bytes: usize) -> bo
     has_returned
 }
 
-/// Takes the reply to the test of a failed server. An ejected server gets its keys again if it can serve them. The other servers
-/// keep these keys meanwhile, whereas the server of a shard returns with any reply, because its requests can only wait for it.
+/// Takes the reply to the test of a failed server. An ejected server gets its keys again if it can serve
+/// them. The other servers keep these keys meanwhile, whereas the server of a shard returns with any reply,
+/// because its requests can only wait for it.
 pub(crate) fn take_test(state: &mut State, server: usize, reply: &[u8]) {
-    // This server runs, but serves no keys yet. Other errors, such as a missing permission, concern only PING.
+    // This server runs, but serves no keys yet. Other errors, such as a missing permission, concern only
+    // PING.
     let is_unready = matches!(
         ErrorCode::of_reply(reply),
         Some(ErrorCode::Loading | ErrorCode::Busy | ErrorCode::MasterDown)

@@ -10,8 +10,8 @@ pub struct LatencyMonitor {
     pub steps_us: Vec<u64>,
 }
 
-/// The requests of a latency monitor by their duration: the sum of microseconds and the number for each step. The last step has no
-/// end.
+/// The requests of a latency monitor by their duration: the sum of microseconds and the number for each step.
+/// The last step has no end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Steps(pub Vec<(u64, u64)>);
 

@@ -71,7 +71,8 @@ pub enum Layout {
     Groups {
         groups: Vec<GroupConfig>,
         spread: Spread,
-        /// The Sentinels that know the servers of the groups. Without them, the first server of each group is the primary.
+        /// The Sentinels that know the servers of the groups.
+        /// Without them, the first server of each group is the primary.
         sentinels: Vec<ServerAddress>,
     },
     Cluster {

@@ -1,4 +1,5 @@
-//! Carries the requests of clients to other servers, and their replies back in order. It has no sockets and no clock.
+//! Carries the requests of clients to other servers, and their replies back in order.
+//! It has no sockets and no clock.
 //!
 //! ```text
 //!  owner ──▶ Relay: transactions, subscriptions, split requests
@@ -10,14 +11,15 @@
 //!            State: Pool (key → server), Links (connections), Clients (order of replies) ──▶ Events
 //! ```
 //!
-//! Each layer uses only those below it. A part owns its fields, and gets the shared `State` for each call. Modules such as
-//! `link_choice`, `questions` and `health` are rules without state.
+//! Each layer uses only those below it. A part owns its fields, and gets the shared `State` for each call.
+//! Modules such as `link_choice`, `questions` and `health` are rules without state.
 //!
-//! All clients share a few connections to each server. The servers reply in order, so a connection only remembers who asked.
+//! All clients share a few connections to each server.
+//! The servers reply in order, so a connection only remembers who asked.
 //!
-//! The proxy and a node that forwards are the owners. An owner has the sessions of clients and connections, and lends its
-//! `ClientCore` for each call. It decides which requests may run, and finds out which servers exist. It must take the [`Event`]s
-//! before it handles its next input.
+//! The proxy and a node that forwards are the owners. An owner has the sessions of clients and connections,
+//! and lends its `ClientCore` for each call. It decides which requests may run, and finds out which servers
+//! exist. It must take the [`Event`]s before it handles its next input.
 
 mod clients;
 mod counters;

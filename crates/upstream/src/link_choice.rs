@@ -41,8 +41,8 @@ pub(crate) fn is_full_for(
         && (state.clients().owes_replies(client) || state.clients().tunnel(client).is_some())
 }
 
-/// Sends an encoded request of a client on a connection that suits it. It can have an earlier time limit than others
-/// there.
+/// Sends an encoded request of a client on a connection that suits it.
+/// It can have an earlier time limit than others there.
 pub(crate) fn send_encoded(
     state: &mut State,
     core: &mut ClientCore,
@@ -128,8 +128,8 @@ pub(crate) fn close_all_of(state: &mut State, core: &mut ClientCore, client: Han
     }
 }
 
-/// Closes the connections of open transactions, because their servers may change. With `has_new_channels`, also
-/// those of subscribers.
+/// Closes the connections of open transactions, because their servers may change.
+/// With `has_new_channels`, also those of subscribers.
 pub(crate) fn close_bound(state: &mut State, core: &mut ClientCore, has_new_channels: bool) {
     let error = error(SERVERS_CHANGED);
     for index in state.links().indexes() {
@@ -156,8 +156,8 @@ pub(crate) fn follow_session(state: &mut State, core: &mut ClientCore, now: Now,
         }
         if old.database != new.database {
             ask(state, core, now, index, Task::Usual, &encoded_words(&["SELECT", &new.database.to_string()]));
-            // If the server refuses SELECT, the next requests would run in the old database. So they wait for its
-            // reply. The client has no open requests that could wait here.
+            // If the server refuses SELECT, the next requests would run in the old database.
+            // So they wait for its reply. The client has no open requests that could wait here.
             state.link_mut(index).prepare_again(core);
         }
     }
@@ -218,7 +218,8 @@ pub(crate) fn publish_after_exec(
     }
 }
 
-/// Begins client-side caching with new connections. Returns the first one, on which the caller must send `setup`.
+/// Begins client-side caching with new connections.
+/// Returns the first one, on which the caller must send `setup`.
 pub(crate) fn begin_tracking(
     state: &mut State,
     core: &mut ClientCore,

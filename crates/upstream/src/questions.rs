@@ -1,4 +1,5 @@
-//! Sends the requests that an upstream makes itself: those that prepare a connection, and questions to servers.
+//! Sends the requests that an upstream makes itself: those that prepare a connection, and questions to
+//! servers.
 
 use crate::encoded::{ASKING, encoded_words};
 use crate::expected::{Expected, Task};

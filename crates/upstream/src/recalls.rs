@@ -1,12 +1,14 @@
-//! Takes blocked writes back from a primary that Sentinels have replaced, and from all primaries before a shutdown.
+//! Takes blocked writes back from a primary that Sentinels have replaced, and from all primaries before a
+//! shutdown.
 //!
 //! ```text
 //!  own connection:     CLIENT ID ─▶ :7    BLPOP jobs 0 ─────────────────▶ -UNBLOCKED ─▶ the new primary
 //!  shared connection:                     a new view ─▶ CLIENT UNBLOCK 7 ERROR
 //! ```
 //!
-//! The old primary learns of its replacement seconds later, and Sentinels then close its connections without a reply. The worker
-//! would lose its connection, because only a reply proves that its command has taken nothing. The node of a cluster replies by itself.
+//! The old primary learns of its replacement seconds later, and Sentinels then close its connections without
+//! a reply. The worker would lose its connection, because only a reply proves that its command has taken
+//! nothing. The node of a cluster replies by itself.
 //!
 //! Before a shutdown, a blocked write would take a job whose reply the ending process no longer passes on.
 
@@ -37,7 +39,8 @@ pub(crate) enum Recall {
     },
 }
 
-/// Must precede a blocking command on its connection. A read needs no recall, because it can always be sent again.
+/// Must precede a blocking command on its connection.
+/// A read needs no recall, because it can always be sent again.
 pub(crate) fn prepare(state: &mut State, core: &mut ClientCore, now: Now, link: usize, expected: &Expected) {
     let has_sentinels = state.settings().has_views && !state.pool().is_cluster();
     let is_needed = expected.may_write() && (has_sentinels || state.settings().dialect.recalls_at_end);
@@ -55,8 +58,8 @@ pub(crate) fn take_id(state: &mut State, link: usize, reply: &[u8]) {
     }
 }
 
-/// Asks a primary to end the wait on this connection, if it is replaced or this process stops. The caller repeats this, because
-/// the order can arrive before the blocking command.
+/// Asks a primary to end the wait on this connection, if it is replaced or this process stops.
+/// The caller repeats this, because the order can arrive before the blocking command.
 pub(crate) fn send(state: &mut State, core: &mut ClientCore, now: Now, index: usize) {
     let link = state.link(index);
     let (Recall::Possible { id } | Recall::Sent { id }) = link.recall() else { return };
@@ -80,7 +83,8 @@ pub(crate) fn send_all(state: &mut State, core: &mut ClientCore, now: Now) -> bo
     requests.any(|expected| expected.task == Task::Waiting && expected.may_write())
 }
 
-/// Gives the reply to a recall the words of a demoted primary. An operator's own CLIENT UNBLOCK reaches the client.
+/// Gives the reply to a recall the words of a demoted primary.
+/// An operator's own CLIENT UNBLOCK reaches the client.
 pub(crate) fn translate<'a>(state: &State, link: usize, reply: &'a [u8]) -> &'a [u8] {
     if reply == RECALLED && matches!(state.link(link).recall(), Recall::Sent { .. }) {
         DEMOTED

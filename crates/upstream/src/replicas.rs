@@ -1,6 +1,7 @@
 //! Reads from replicas: the commands that a replica answers rightly, and whether it has the data.
 //!
-//! The proxy asks each replica itself. Sentinels and other nodes learn only later that it has restarted without data.
+//! The proxy asks each replica itself. Sentinels and other nodes learn only later that it has restarted
+//! without data.
 
 use crate::encoded::encoded_words;
 use crate::expected::{Expected, Task};
@@ -86,7 +87,8 @@ pub(crate) fn take_answer(state: &mut State, server: usize, reply: &[u8]) {
     state.notice(server, text);
 }
 
-/// Whether a replica may lack a key because MIGRATE has moved it. Only its primary knows that the slot is migrating.
+/// Whether a replica may lack a key because MIGRATE has moved it.
+/// Only its primary knows that the slot is migrating.
 #[inline]
 pub(crate) fn is_miss(state: &State, link: usize, expected: &Expected, reply: &[u8]) -> bool {
     let server = state.link(link).server().map(|server| state.server(server));

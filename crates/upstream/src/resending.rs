@@ -1,4 +1,5 @@
-//! The only rule for sending a request again. The proxy, forwarding ports and spans all ask [`may_send_again`].
+//! The only rule for sending a request again. The proxy, forwarding ports and spans all ask
+//! [`may_send_again`].
 //!
 //! | the request | its [`Delivery`] |
 //! |---|---|
@@ -7,8 +8,9 @@
 //! | was on a connection that has failed, however long it had been blocked there | `Unanswered` |
 //! | has got another reply, or an error that its script could have made up | `Answered` |
 //!
-//! A failover does not prove that a request has not run, because the new primary may have received its effect. A caller can have
-//! further reasons not to send a request again, such as the order of its client's requests.
+//! A failover does not prove that a request has not run, because the new primary may have received its
+//! effect. A caller can have further reasons not to send a request again, such as the order of its client's
+//! requests.
 
 /// The knowledge about the last attempt of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +52,8 @@ pub fn may_send_again(delivery: Delivery, effect: Effect) -> bool {
 }
 
 impl Delivery {
-    /// The delivery of a request without a reply, whose connection has ended. Requests leave only on a ready connection.
+    /// The delivery of a request without a reply, whose connection has ended.
+    /// Requests leave only on a ready connection.
     pub fn on_lost_connection(was_ready: bool) -> Self {
         if was_ready { Self::Unanswered } else { Self::Unsent }
     }

@@ -1,6 +1,7 @@
 //! Keeps reads away from independent servers that are replicas without the data of their primaries.
 //!
-//! The file of such a pool does not name roles, and a restart can change them. So each connection for reads begins with INFO.
+//! The file of such a pool does not name roles, and a restart can change them.
+//! So each connection for reads begins with INFO.
 //!
 //! | the server is | the pool may move keys | otherwise |
 //! |---|---|---|
@@ -80,7 +81,8 @@ pub(crate) fn setup_request(state: &State, link: usize) -> Option<(Vec<u8>, Task
     is_needed.then(|| (INFO.to_vec(), Task::Inspection))
 }
 
-/// A server has closed a connection. Another proxy, such as twemproxy, does that for INFO, and is then used without it.
+/// A server has closed a connection. Another proxy, such as twemproxy, does that for INFO, and is then used
+/// without it.
 pub(crate) fn record_hang_up(state: &mut State, link: usize, server: usize) {
     if state.link(link).awaits(Task::Inspection)
         && state.server(server).inspection() == Inspection::Unanswered

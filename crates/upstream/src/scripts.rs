@@ -1,7 +1,7 @@
 //! Tells the refusals of a server from the errors of a script, which can write and then return any text.
 //!
-//! If the text could be a refusal, the same server gets a probe: an empty script with the same keys. The client's script is sent again
-//! only if the server refuses the probe too.
+//! If the text could be a refusal, the same server gets a probe: an empty script with the same keys.
+//! The client's script is sent again only if the server refuses the probe too.
 
 use crate::encoded::{ACCEPTED, encoded_words};
 use shoal_protocol::error_code::is_script_refusal;

@@ -305,8 +305,8 @@ impl State {
         self.answer(core, expected, Answer::Error(error));
     }
 
-    /// Closes the connection of a worker whose command has an unknown outcome, as the end of a single server would. Celery and RQ
-    /// then connect again, but they exit after an error reply.
+    /// Closes the connection of a worker whose command has an unknown outcome, as the end of a single server
+    /// would. Celery and RQ then connect again, but they exit after an error reply.
     pub fn hang_up(&mut self, core: &mut ClientCore, expected: &Expected) {
         if let Some(to) = expected.recipient(core) {
             self.counters.record_refusal();
@@ -365,7 +365,8 @@ impl State {
         }
     }
 
-    /// Sends requests on a connection whose replies are not counted: that of a subscriber, a tunnel or the owner.
+    /// Sends requests on a connection whose replies are not counted: that of a subscriber, a tunnel or the
+    /// owner.
     pub fn send_stream(
         &mut self,
         core: &mut ClientCore,

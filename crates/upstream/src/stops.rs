@@ -5,9 +5,9 @@
 //!  replies:   -MOVED  !STOPPED   !STOPPED   +OK         +OK     +OK
 //! ```
 //!
-//! After `CLIENT CAPA order`, a node of Shoal stops a connection with each refusal that its client will repeat. So no later
-//! request passes the refused one. READWRITE lets the connection continue. Requests behind that word could pass again, so each
-//! client first gets its open replies.
+//! After `CLIENT CAPA order`, a node of Shoal stops a connection with each refusal that its client will
+//! repeat. So no later request passes the refused one. READWRITE lets the connection continue. Requests
+//! behind that word could pass again, so each client first gets its open replies.
 
 use crate::encoded::encoded_words;
 use crate::expected::Task;

@@ -77,7 +77,8 @@ impl Upstream {
         }
     }
 
-    /// Replaces the servers. Requests that were sent get their replies. Transactions end, because their keys may move.
+    /// Replaces the servers. Requests that were sent get their replies.
+    /// Transactions end, because their keys may move.
     pub fn reconfigure(&mut self, core: &mut ClientCore, now: Now, settings: Settings) {
         let state = &mut self.state;
         self.retries.end_all(state, core);
@@ -93,8 +94,8 @@ impl Upstream {
         state.links().indexes().for_each(|index| state.end_if_done(core, index));
     }
 
-    /// Requests that need `slow_ms` appear in the log. An owner that limits its memory itself needs no limit for
-    /// unread replies.
+    /// Requests that need `slow_ms` appear in the log.
+    /// An owner that limits its memory itself needs no limit for unread replies.
     pub fn set_limits(&mut self, slow_ms: Option<u64>, limits_unread: bool) {
         self.slow_requests.set_limit(slow_ms);
         self.state.set_limits_unread(limits_unread);
@@ -217,8 +218,8 @@ impl Upstream {
         self.views.apply(&mut self.state, core, now, view)
     }
 
-    /// Ends the connections to former primaries on which a client still waits. Returns true if a later call has
-    /// more work.
+    /// Ends the connections to former primaries on which a client still waits.
+    /// Returns true if a later call has more work.
     pub(crate) fn end_replaced_links(&mut self, core: &mut ClientCore, now: Now) -> bool {
         for index in self.state.links().indexes() {
             if views::has_outstayed(&mut self.state, now.monotonic, index) {
@@ -312,8 +313,9 @@ impl Upstream {
         self.retries.has_requests_out(&self.state, client) || self.clients().has_kept(client)
     }
 
-    /// Whether a request for this home could take effect before an open one of its client, although one of them writes.
-    /// A request without a home goes to several servers. [`crate::RelayContext::check_order`] must have let it pass.
+    /// Whether a request for this home could take effect before an open one of its client, although one of
+    /// them writes. A request without a home goes to several servers. [`crate::RelayContext::check_order`]
+    /// must have let it pass.
     #[inline]
     pub fn could_overtake(&mut self, client: Handle, home: Option<usize>, may_write: bool) -> bool {
         self.state.could_overtake(client, home, may_write)
@@ -325,8 +327,9 @@ impl Upstream {
         self.state.pool_mut().server_at(home, false)
     }
 
-    /// Gives a request its place in the order. The owner answers it, or gives it to [`crate::RelayContext::send_kept`].
-    /// All later requests of the client [could overtake](Upstream::could_overtake) it.
+    /// Gives a request its place in the order. The owner answers it, or gives it to
+    /// [`crate::RelayContext::send_kept`]. All later requests of the client [could
+    /// overtake](Upstream::could_overtake) it.
     #[inline]
     pub fn keep(
         &mut self,
@@ -360,8 +363,8 @@ impl Upstream {
         self.client_mut(client).written().record_report(is_in_doubt);
     }
 
-    /// Whether the owner can run a request for this home itself. It would overtake no open request, and no server
-    /// has to track its keys. [`crate::RelayContext::check_order`] must have let it pass.
+    /// Whether the owner can run a request for this home itself. It would overtake no open request, and no
+    /// server has to track its keys. [`crate::RelayContext::check_order`] must have let it pass.
     #[inline]
     pub fn may_bypass(&mut self, client: Handle, home: usize) -> bool {
         if self.clients().is_tracking(client) {
@@ -372,8 +375,8 @@ impl Upstream {
                 .is_some_and(|server| !self.state.client(client).has_used(server))
     }
 
-    /// Gives the reply to a request its place in the order. The result, or each of its parts, must be sent, delayed
-    /// or answered.
+    /// Gives the reply to a request its place in the order.
+    /// The result, or each of its parts, must be sent, delayed or answered.
     pub fn expect(
         &mut self,
         core: &ClientCore,
@@ -395,7 +398,8 @@ impl Upstream {
         self.state.enqueue(core, client, reply);
     }
 
-    /// Follows SELECT or HELLO. The client uses other shared connections from now on, and its own connections change.
+    /// Follows SELECT or HELLO. The client uses other shared connections from now on, and its own connections
+    /// change.
     pub fn follow_session(&mut self, core: &mut ClientCore, now: Now, client: Handle) {
         link_choice::follow_session(&mut self.state, core, now, client);
     }
@@ -429,8 +433,9 @@ impl Upstream {
 
     /// Begins a connection on which the owner itself talks to any server, also to one outside the pool.
     ///
-    /// It begins with the usual greeting. Afterwards, each reply or message becomes an [`Event::Aside`], up to
-    /// [`Event::AsideEnded`]. The owner sets its own time limits, and a failure does not count against a server.
+    /// It begins with the usual greeting. Afterwards, each reply or message becomes an [`Event::Aside`], up
+    /// to [`Event::AsideEnded`]. The owner sets its own time limits, and a failure does not count against a
+    /// server.
     pub fn open_aside(&mut self, address: Address) -> LinkId {
         let index = self.state.links_mut().take(None, LinkKind::default(), Purpose::Aside, None);
         let link = self.state.link_mut(index).begin_attempt(index);
@@ -716,7 +721,8 @@ impl Upstream {
                 let text = String::from_utf8_lossy(&reply[1..]);
                 let text = format!("refuses a request of {}: {}", dialect.owner, text.trim_end());
                 state.notice(server, &text);
-                // Without its password or its database, the connection is useless. The old proxies continue with it.
+                // Without its password or its database, the connection is useless.
+                // The old proxies continue with it.
                 if dialect.needs_setup {
                     self.fail_open_link(core, now, index, &text);
                 }

@@ -1,6 +1,7 @@
 //! Changes of the servers. The owner finds out which servers exist, and passes on each view.
 //!
-//! Clients must leave a primary that was replaced. A frozen server closes no connection, so they would wait for ever.
+//! Clients must leave a primary that was replaced.
+//! A frozen server closes no connection, so they would wait for ever.
 
 use crate::event::Event;
 use crate::expected::{Expected, Task};
@@ -76,8 +77,8 @@ impl Views {
         }
     }
 
-    /// Drops the servers that no longer belong to a shard. Those with open requests stay: a second connection to
-    /// the same server could overtake the first one.
+    /// Drops the servers that no longer belong to a shard.
+    /// Those with open requests stay: a second connection to the same server could overtake the first one.
     fn forget_unnamed(&self, state: &mut State, core: &mut ClientCore) {
         // A node without slots can still answer questions.
         let asked = self.source.map(|source| source.server);
@@ -102,9 +103,11 @@ pub(crate) fn has_outstayed(state: &mut State, now: Monotonic, index: usize) -> 
     link.owner().is_some() || link.requests().front().is_some_and(|oldest| oldest.since <= at)
 }
 
-/// Marks the connections to those of these servers that are no longer primaries. Returns false if there are none.
+/// Marks the connections to those of these servers that are no longer primaries.
+/// Returns false if there are none.
 ///
-/// A redirection can name a new primary before the views do. So the mark ends when a view names the server again.
+/// A redirection can name a new primary before the views do.
+/// So the mark ends when a view names the server again.
 fn mark_replaced(state: &mut State, core: &mut ClientCore, now: Now, mut servers: Vec<usize>) -> bool {
     let primaries = state.pool().primaries();
     servers.retain(|server| !primaries.contains(server));

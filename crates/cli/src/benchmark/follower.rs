@@ -20,7 +20,8 @@ pub(super) struct Follower<'a> {
 struct Found {
     target: Option<Target>,
     at: Instant,
-    /// The number of finished requests at the last search that followed a success, and the time of that search.
+    /// The number of finished requests at the last search that followed a success, and the time of that
+    /// search.
     finished: u64,
     finished_at: Instant,
 }
@@ -36,8 +37,8 @@ impl<'a> Follower<'a> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).target.clone()
     }
 
-    /// Returns the primary that replaces a lost connection. If this connection is older than the last search, its result is
-    /// still valid. Returns `None` if no request has succeeded for a long time.
+    /// Returns the primary that replaces a lost connection. If this connection is older than the last search,
+    /// its result is still valid. Returns `None` if no request has succeeded for a long time.
     pub(super) fn find(&self, opened_at: Instant, finished: u64) -> Option<Target> {
         let mut found = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if found.at > opened_at && found.target.is_some() {

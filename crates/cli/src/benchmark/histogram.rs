@@ -1,6 +1,8 @@
-//! The distribution of latencies, with the buckets and rounding of `redis-benchmark`, so that the results are comparable.
+//! The distribution of latencies, with the buckets and rounding of `redis-benchmark`, so that the results are
+//! comparable.
 
-/// The largest latency that the histogram distinguishes, in microseconds. Longer latencies count as this value.
+/// The largest latency that the histogram distinguishes, in microseconds.
+/// Longer latencies count as this value.
 pub(super) const LATENCY_US_MAX: u64 = 3_000_000;
 /// The smallest latency that the histogram must distinguish from zero, in microseconds.
 const LATENCY_US_MIN: u64 = 10;
@@ -65,8 +67,8 @@ impl Histogram {
         }
     }
 
-    /// The latency that this share of the counted ones, in percent, does not exceed. The library rounds the number of latencies
-    /// up, and `redis-benchmark` rounds it to the nearest.
+    /// The latency that this share of the counted ones, in percent, does not exceed.
+    /// The library rounds the number of latencies up, and `redis-benchmark` rounds it to the nearest.
     pub(super) fn at_percentile(&self, percentile: f64) -> u64 {
         let wanted = ((percentile / 100.0 * self.total() as f64 + 0.5) as u64).max(1);
         let mut cumulative_count = 0;
@@ -100,7 +102,8 @@ impl Histogram {
         lines
     }
 
-    /// The distribution in steps of 0.1 ms up to 2 ms, then in steps of 1 ms. Steps without new latencies are left out.
+    /// The distribution in steps of 0.1 ms up to 2 ms, then in steps of 1 ms.
+    /// Steps without new latencies are left out.
     pub(super) fn cumulative(&self) -> Vec<Percentile> {
         const FINE_STEP_US: u64 = 100;
         const FINE_MAX_US: u64 = 2000;

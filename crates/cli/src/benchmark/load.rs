@@ -1,11 +1,13 @@
-//! One thread of the load generator. It polls many connections, and each connection has one batch of requests in flight.
+//! One thread of the load generator. It polls many connections, and each connection has one batch of requests
+//! in flight.
 //!
 //! ```text
 //!   start ──► write ──► read replies ──► all there? ──► start
 //!     |                                       └──► without keep-alive: connect again
 //!     └──► enough requests issued: the connection rests
 //! ```
-//! Sockets are registered once, for both directions and edge-triggered. So a batch costs one poll, one read and one write.
+//! Sockets are registered once, for both directions and edge-triggered.
+//! So a batch costs one poll, one read and one write.
 
 use super::cluster::LoadedNode;
 use super::follower::Follower;
@@ -32,7 +34,8 @@ const READ_LENGTH: usize = 64 * 1024;
 const EVENTS_PER_POLL: usize = 1024;
 /// The interval at which a waiting thread checks the stop flag.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The number of connections opened between two pauses. The pauses are needed because the listen queue of a server is short.
+/// The number of connections opened between two pauses.
+/// The pauses are needed because the listen queue of a server is short.
 const CONNECT_BURST: usize = 64;
 const CONNECT_PAUSE: Duration = Duration::from_millis(5);
 
@@ -222,7 +225,8 @@ impl<'a> Worker<'a> {
         Ok(has_input && self.read(index)? && !self.start(index)?)
     }
 
-    /// Connects a client to the new primary after a failover, and sends its batch again. Without Sentinels, the run ends.
+    /// Connects a client to the new primary after a failover, and sends its batch again.
+    /// Without Sentinels, the run ends.
     fn follow(&mut self, index: usize, error: LoadError) -> Result<(), LoadError> {
         let shared = self.shared;
         let Some(follower) = shared.follower.filter(|_| error.is_primary_lost) else { return Err(error) };
@@ -244,7 +248,8 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Begins the next batch, or lets the client wait for its turn. False if enough requests have been issued.
+    /// Begins the next batch, or lets the client wait for its turn.
+    /// False if enough requests have been issued.
     fn start(&mut self, index: usize) -> Result<bool, LoadError> {
         if self.pace.allows(self.shared.pause, Instant::now(), index) {
             return self.send_batch(index);
@@ -285,7 +290,8 @@ impl<'a> Worker<'a> {
         Ok(true)
     }
 
-    /// Reads the available data. Returns true if the batch is answered and the client is ready for the next one.
+    /// Reads the available data. Returns true if the batch is answered and the client is ready for the next
+    /// one.
     fn read(&mut self, index: usize) -> Result<bool, LoadError> {
         loop {
             let client = &mut self.clients[index];
@@ -353,8 +359,8 @@ impl<'a> Worker<'a> {
         Ok(true)
     }
 
-    /// Ends the run after an error reply, because the results would be useless. In cluster mode, a redirection of a request
-    /// with hash tags only reloads the slots.
+    /// Ends the run after an error reply, because the results would be useless.
+    /// In cluster mode, a redirection of a request with hash tags only reloads the slots.
     fn bear(&self, index: usize, error: &str) -> Result<(), LoadError> {
         let code = ErrorCode::of(error);
         if self.shared.members.is_empty() {

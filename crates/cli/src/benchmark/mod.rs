@@ -1,7 +1,7 @@
 //! The load generator. It behaves like `redis-benchmark` but needs less CPU time per request.
 //!
-//! `request` builds the requests, `load` sends them from one or more threads, `histogram` stores the latencies, and `report`
-//! prints the results.
+//! `request` builds the requests, `load` sends them from one or more threads, `histogram` stores the
+//! latencies, and `report` prints the results.
 
 mod cluster;
 mod follower;

@@ -26,8 +26,8 @@ impl Measured<'_> {
         self.requests as f64 / self.elapsed.as_secs_f64().max(1e-6)
     }
 
-    /// Prints the result in the chosen output format. `last_progress` is the length of the progress line, which is erased
-    /// first.
+    /// Prints the result in the chosen output format.
+    /// `last_progress` is the length of the progress line, which is erased first.
     pub(super) fn print(
         &self,
         options: &Options,

@@ -1,5 +1,5 @@
-//! The requests of the benchmark. These are the tests of the default suite, and templates with parts that change for every
-//! request.
+//! The requests of the benchmark. These are the tests of the default suite, and templates with parts that
+//! change for every request.
 
 use shoal_protocol::value::encode_request;
 use shoal_terminal::exit::{Outcome, fail};
@@ -7,7 +7,8 @@ use shoal_terminal::output::err;
 
 /// A random number with the same length replaces this text.
 const RANDOM_PLACEHOLDER: &[u8] = b"__rand_int__";
-/// All texts that random numbers replace. Except for the first one, each text gets one number for a whole request.
+/// All texts that random numbers replace. Except for the first one, each text gets one number for a whole
+/// request.
 pub(super) const RANDOM_PLACEHOLDERS: [&[u8]; 10] = [
     RANDOM_PLACEHOLDER,
     b"__rand_1st__",
@@ -102,7 +103,8 @@ pub(super) fn check_tests(chosen: &[String]) -> Outcome {
 }
 
 impl Test {
-    /// Whether the names of `-t` include this test. `None` selects the default suite. The names are in lower case.
+    /// Whether the names of `-t` include this test. `None` selects the default suite.
+    /// The names are in lower case.
     pub(super) fn is_selected(&self, names: Option<&[String]>) -> bool {
         self.names.iter().any(|name| {
             names.map_or(!OPTIONAL.contains(name), |names| names.iter().any(|other| other == name))
@@ -132,13 +134,14 @@ impl Test {
 /// A batch of requests and the places in it that change.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
-    /// The commands that a new connection sends first, such as AUTH and SELECT. `prefix_replies` is the number of their
-    /// replies.
+    /// The commands that a new connection sends first, such as AUTH and SELECT.
+    /// `prefix_replies` is the number of their replies.
     pub prefix: Vec<u8>,
     pub prefix_replies: u32,
     /// The requests of the batch.
     pub body: Vec<u8>,
-    /// The offsets of the random numbers. With the index of its placeholder, a number is new. Otherwise it repeats the last one.
+    /// The offsets of the random numbers. With the index of its placeholder, a number is new.
+    /// Otherwise it repeats the last one.
     random_offsets: Vec<(usize, Option<usize>)>,
     /// The offsets of the three-byte hash tags in the body.
     tag_offsets: Vec<usize>,

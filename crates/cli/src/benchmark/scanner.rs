@@ -1,4 +1,5 @@
-//! Counts the replies in a stream without storing them. The load generator needs only their number and the errors.
+//! Counts the replies in a stream without storing them.
+//! The load generator needs only their number and the errors.
 
 use shoal_protocol::scanner::{NotAReply, ReplyScanner};
 
@@ -13,7 +14,8 @@ pub(super) struct Scanner {
 }
 
 impl Scanner {
-    /// Parses received bytes. Calls `on_reply` for each reply that ends in them, with its text if it is an error.
+    /// Parses received bytes. Calls `on_reply` for each reply that ends in them, with its text if it is an
+    /// error.
     pub(super) fn feed(
         &mut self,
         bytes: &[u8],

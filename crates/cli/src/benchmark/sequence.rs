@@ -9,7 +9,8 @@ const DATA_PLACEHOLDER: &[u8] = b"__data__";
 /// The maximum number of commands in a sequence.
 const COMMANDS_MAX: u32 = 100_000;
 
-/// Returns the requests and their number. `last` is one more argument of the last command, and is taken as it is.
+/// Returns the requests and their number. `last` is one more argument of the last command, and is taken as it
+/// is.
 ///
 /// # Errors
 /// The words have no command, or too many. The error has been printed.

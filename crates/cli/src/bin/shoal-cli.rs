@@ -1,5 +1,5 @@
-//! The client and the benchmark as a separate program, for the tests of this crate. Users run them through the `shoal`
-//! binary.
+//! The client and the benchmark as a separate program, for the tests of this crate.
+//! Users run them through the `shoal` binary.
 
 use std::ffi::OsStr;
 

@@ -1,7 +1,8 @@
 //! The manager as `redis-trib.rb`, with the command line of Redis 3 and 4.
 //!
-//! The commands do the same as those of `--cluster`. The order of the arguments differs, and some lines are printed in
-//! another way ([`ManagerStyle::Trib`]). Unlike the original, this version accepts `-a` and `--user`.
+//! The commands do the same as those of `--cluster`. The order of the arguments differs, and some lines are
+//! printed in another way ([`ManagerStyle::Trib`]). Unlike the original, this version accepts `-a` and
+//! `--user`.
 
 use crate::options::{self, Options};
 use crate::text::lossy;
@@ -9,8 +10,8 @@ use shoal_manager::operator::ManagerStyle;
 use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::out;
 
-/// A command with its arguments for the help text. `count` has the minimum and maximum number of arguments. An option with a
-/// value has `<arg>` after its name.
+/// A command with its arguments for the help text. `count` has the minimum and maximum number of arguments.
+/// An option with a value has `<arg>` after its name.
 struct Command {
     name: &'static str,
     arguments: &'static str,

@@ -8,7 +8,8 @@ use shoal_protocol::value::Value;
 /// How strings are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strings {
-    /// Strings are escaped as JSON requires. A byte that is not part of UTF-8 becomes the character with its number.
+    /// Strings are escaped as JSON requires. A byte that is not part of UTF-8 becomes the character with its
+    /// number.
     Plain,
     /// Quoted as for people, with the backslashes doubled, so that any bytes fit into ASCII.
     Quoted,

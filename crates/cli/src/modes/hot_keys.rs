@@ -17,7 +17,8 @@ struct Hottest {
 }
 
 impl Hottest {
-    /// Adds a key if the list is not full or the key is hotter than the coldest one. Returns whether it was added.
+    /// Adds a key if the list is not full or the key is hotter than the coldest one.
+    /// Returns whether it was added.
     fn offer(&mut self, counter: i64, key: &[u8]) -> bool {
         if counter <= 0 {
             return false;

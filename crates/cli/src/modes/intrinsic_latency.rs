@@ -1,5 +1,5 @@
-//! The mode `--intrinsic-latency`. It measures how long the system interrupts a process that only computes. The longest of
-//! many short runs is a lower limit for the worst latency of any server on this machine.
+//! The mode `--intrinsic-latency`. It measures how long the system interrupts a process that only computes.
+//! The longest of many short runs is a lower limit for the worst latency of any server on this machine.
 
 use super::interrupt_flag;
 use crate::options::Options;

@@ -23,7 +23,8 @@ struct Samples {
     count: u64,
 }
 
-/// Measures until interrupted if the output goes to a terminal or `--latency-history` is given. Otherwise prints one result and ends.
+/// Measures until interrupted if the output goes to a terminal or `--latency-history` is given.
+/// Otherwise prints one result and ends.
 pub(super) fn run(session: &mut Session) -> Outcome {
     let history = session.options.latency_history;
     let format = session.options.format;

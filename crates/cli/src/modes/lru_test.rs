@@ -1,4 +1,5 @@
-//! The mode `--lru-test`. It sends 80 % of the requests to 20 % of the keys and shows the hit rate of the cache.
+//! The mode `--lru-test`. It sends 80 % of the requests to 20 % of the keys and shows the hit rate of the
+//! cache.
 
 use super::connection;
 use crate::session::Session;

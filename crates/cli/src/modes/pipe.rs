@@ -1,7 +1,7 @@
 //! The mode `--pipe`. It copies raw protocol from standard input to the server as fast as possible.
 //!
-//! One thread copies the input, and the main thread counts the replies. An ECHO of random bytes at the end marks the last
-//! reply.
+//! One thread copies the input, and the main thread counts the replies.
+//! An ECHO of random bytes at the end marks the last reply.
 
 mod cluster;
 
@@ -81,8 +81,8 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     if errors > 0 { Err(Exit(1)) } else { Ok(()) }
 }
 
-/// Copies standard input and then sends the ECHO. Sets `finished` when all input has been sent. If that fails, the error has
-/// been printed.
+/// Copies standard input and then sends the ECHO. Sets `finished` when all input has been sent.
+/// If that fails, the error has been printed.
 fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) -> Outcome {
     let mut chunk = vec![0; CHUNK_LENGTH];
     let mut input = piped_commands(std::io::stdin().lock())?;

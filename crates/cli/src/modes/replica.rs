@@ -10,7 +10,8 @@ use shoal_terminal::frontend::attend;
 use shoal_terminal::output::err;
 use std::time::Duration;
 
-/// The delay before the first acknowledgement. The primary checks only at intervals whether its child process has ended.
+/// The delay before the first acknowledgement. The primary checks only at intervals whether its child process
+/// has ended.
 const ONLINE_DELAY: Duration = Duration::from_secs(1);
 
 /// Follows a primary until the connection breaks.

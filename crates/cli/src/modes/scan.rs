@@ -36,7 +36,8 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     Ok(())
 }
 
-/// A scan of the database, with the pattern of the options. With `-c`, it continues at the other primaries of the cluster.
+/// A scan of the database, with the pattern of the options.
+/// With `-c`, it continues at the other primaries of the cluster.
 #[derive(Default)]
 pub(super) struct Scan {
     /// The primaries that follow. `None` before the first SCAN.
@@ -120,8 +121,8 @@ impl Progress {
     }
 }
 
-/// Passes all keys of the database to `visit`, some at a time. Ctrl-C ends the scan. Prints a heading and a summary. Returns
-/// the number of keys.
+/// Passes all keys of the database to `visit`, some at a time. Ctrl-C ends the scan.
+/// Prints a heading and a summary. Returns the number of keys.
 pub(super) fn survey(
     session: &mut Session,
     wanted: &str,

@@ -59,7 +59,8 @@ pub(crate) enum ProtocolChoice {
     PreferResp3,
 }
 
-/// The modes that replace the normal execution of commands. Of several, `redis-cli` runs the first in this order.
+/// The modes that replace the normal execution of commands.
+/// Of several, `redis-cli` runs the first in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mode {
     Latency,

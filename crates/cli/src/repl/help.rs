@@ -1,5 +1,5 @@
-//! The help of the prompt. Names, syntax and groups come from the command table. The summaries come from the server, if it
-//! has them.
+//! The help of the prompt. Names, syntax and groups come from the command table.
+//! The summaries come from the server, if it has them.
 
 use crate::text::lossy;
 use shoal_client::Client;
@@ -40,7 +40,8 @@ pub(crate) fn groups() -> Vec<&'static str> {
     groups
 }
 
-/// Finds the topic with the longest name at the beginning of `words`. Returns the topic and the number of words in its name.
+/// Finds the topic with the longest name at the beginning of `words`.
+/// Returns the topic and the number of words in its name.
 pub(crate) fn find(words: &[Vec<u8>]) -> Option<(&'static Topic, usize)> {
     let matches = |topic: &Topic| {
         let names: Vec<_> = topic.name.split(' ').collect();

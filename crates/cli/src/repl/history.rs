@@ -13,7 +13,8 @@ pub(crate) struct HistoryFile {
 }
 
 impl HistoryFile {
-    /// The file named by `REDISCLI_HISTFILE`, or `~/.rediscli_history`. `None` if the variable is `/dev/null`.
+    /// The file named by `REDISCLI_HISTFILE`, or `~/.rediscli_history`.
+    /// `None` if the variable is `/dev/null`.
     pub(crate) fn find() -> Option<Self> {
         dot_file("REDISCLI_HISTFILE", ".rediscli_history").map(|path| Self { path })
     }
@@ -42,7 +43,8 @@ impl HistoryFile {
     }
 }
 
-/// The path in an environment variable, or a file in the home directory. `None` if the variable is `/dev/null`.
+/// The path in an environment variable, or a file in the home directory.
+/// `None` if the variable is `/dev/null`.
 pub(crate) fn dot_file(variable: &str, name: &str) -> Option<PathBuf> {
     match std::env::var_os(variable).filter(|path| !path.is_empty()) {
         Some(path) if path == "/dev/null" => None,

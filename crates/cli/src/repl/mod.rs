@@ -1,4 +1,5 @@
-//! The interactive prompt. It reads lines, runs its own commands such as `connect`, and sends all others to the server.
+//! The interactive prompt. It reads lines, runs its own commands such as `connect`, and sends all others to
+//! the server.
 
 mod editor;
 pub(crate) mod help;
@@ -223,8 +224,8 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Outcome<N
     Ok(Next::Read)
 }
 
-/// Parses the repeat count before a command. Returns `None` if there is none, and 0 if it is too large. The caller rejects
-/// counts below 1.
+/// Parses the repeat count before a command. Returns `None` if there is none, and 0 if it is too large.
+/// The caller rejects counts below 1.
 fn repeat_count(words: &[Vec<u8>]) -> Option<i64> {
     let first = words.first()?;
     let digits = first.strip_prefix(b"-").or(first.strip_prefix(b"+")).unwrap_or(first);

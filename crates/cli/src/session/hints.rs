@@ -51,8 +51,8 @@ impl Hints {
         }
     }
 
-    /// Explains a connection that was closed before its first reply. A port with TLS does that to each connection without TLS,
-    /// and a limit only to one. So a second connection tells them apart.
+    /// Explains a connection that was closed before its first reply. A port with TLS does that to each
+    /// connection without TLS, and a limit only to one. So a second connection tells them apart.
     pub(crate) fn explain_disconnect(&mut self, address: &Address) {
         if std::mem::replace(&mut self.is_tls_settled, true) {
             return;

@@ -1,5 +1,5 @@
-//! CLIENT REPLY. The session hides the replies itself, and the server continues to send them. So the session always knows whether a
-//! command was refused, and never waits for a reply that does not come.
+//! CLIENT REPLY. The session hides the replies itself, and the server continues to send them.
+//! So the session always knows whether a command was refused, and never waits for a reply that does not come.
 
 /// Which replies are shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

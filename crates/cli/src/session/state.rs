@@ -1,7 +1,7 @@
 //! The state of a connection: database, login, protocol, READONLY, transaction and watched keys.
 //!
-//! The session follows the commands that change this state, so that a new connection gets it again. A script stops where that is
-//! impossible, because its next commands would have another effect than its author meant.
+//! The session follows the commands that change this state, so that a new connection gets it again. A script
+//! stops where that is impossible, because its next commands would have another effect than its author meant.
 
 use super::Session;
 use crate::options::ProtocolChoice;
@@ -56,7 +56,8 @@ impl Session {
         }
     }
 
-    /// Stops a script if a command would not use the database that it wants. At the prompt, the user sees the one in use.
+    /// Stops a script if a command would not use the database that it wants.
+    /// At the prompt, the user sees the one in use.
     pub(super) fn require_wanted_database(&self, words: &[Vec<u8>]) -> Outcome {
         let is_at_prompt = self.interactive && !self.is_piped;
         if !is_at_prompt && self.is_database_refused && may_use_data(words) {
@@ -65,7 +66,8 @@ impl Session {
         Ok(())
     }
 
-    /// Stops a script if the loss of the connection during this command leaves a state that no new connection can get.
+    /// Stops a script if the loss of the connection during this command leaves a state that no new connection
+    /// can get.
     pub(super) fn require_restorable_state(&self, words: &[Vec<u8>]) -> Outcome {
         match () {
             () if !self.is_piped => Ok(()),

@@ -1,4 +1,5 @@
-//! Tests the load generator with a real server. They check the requests it sends and the output that scripts read.
+//! Tests the load generator with a real server. They check the requests it sends and the output that scripts
+//! read.
 
 use crate::support::{Server, our_client, run};
 use std::process::Command;

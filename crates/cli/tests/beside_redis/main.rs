@@ -1,4 +1,5 @@
-//! The client, the benchmark and the cluster manager on Redis servers, most of them beside the programs of Redis.
+//! The client, the benchmark and the cluster manager on Redis servers, most of them beside the programs of
+//! Redis.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,5 +1,5 @@
-//! Compares the changes that the manager makes to a cluster with those of the real client on another cluster. Output and
-//! results must be equal.
+//! Compares the changes that the manager makes to a cluster with those of the real client on another cluster.
+//! Output and results must be equal.
 
 use crate::support::{Server, converse, our_client, real_client, run};
 use std::process::Command;
@@ -31,7 +31,8 @@ impl Nodes {
         self.servers[index].real(&["CLUSTER", "MYID"]).trim().to_owned()
     }
 
-    /// Removes a slot from all nodes. A message in transit may restore it at a node that has already removed it.
+    /// Removes a slot from all nodes. A message in transit may restore it at a node that has already removed
+    /// it.
     fn unassign(&self, slot: &str) {
         let deadline = Instant::now() + Duration::from_secs(40);
         let drop =
@@ -126,7 +127,8 @@ impl Nodes {
     }
 }
 
-/// Sorts the lines, because nodes are listed in random order. Also sorts the open slots within a line and removes short ids.
+/// Sorts the lines, because nodes are listed in random order.
+/// Also sorts the open slots within a line and removes short ids.
 fn sorted(text: &str) -> Vec<String> {
     let plain = |line: &str| {
         if let Some((before, slots)) = line.split_once("slots are open: ") {

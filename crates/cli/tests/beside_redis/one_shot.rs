@@ -159,8 +159,8 @@ const CASES: &[Case] = &[
     case(&["-p", "PORT", "--hotkeys"]),
 ];
 
-/// The output without parts that differ between runs. The real client lists the types of keys in random order. A killed
-/// connection can be closed or reset, depending on pending data.
+/// The output without parts that differ between runs. The real client lists the types of keys in random
+/// order. A killed connection can be closed or reset, depending on pending data.
 fn comparable(bytes: &[u8], line: &[&str]) -> String {
     let text = String::from_utf8_lossy(bytes).into_owned();
     let text = text.replace("Error: Connection reset by peer", "Error: Server closed the connection");

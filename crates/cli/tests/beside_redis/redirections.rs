@@ -11,7 +11,8 @@ const FOLLOWED: usize = 16;
 /// Bytes that a request of these tests may have.
 const REQUEST_BYTES: usize = 4096;
 
-/// Nodes that redirect every command to the next node in a circle. After a given number of redirections they execute it.
+/// Nodes that redirect every command to the next node in a circle.
+/// After a given number of redirections they execute it.
 struct Circle {
     ports: Vec<u16>,
     asked: Arc<AtomicUsize>,

@@ -15,7 +15,8 @@ struct Hint {
     name: String,
     syntax: String,
     summary: &'static str,
-    /// The position of the first key, of the last key, and the distance between two. See [`Command::first_key`].
+    /// The position of the first key, of the last key, and the distance between two.
+    /// See [`Command::first_key`].
     keys: (i16, i16, i16),
 }
 

@@ -107,8 +107,8 @@ fn name_of(command: &Command) -> String {
     command.name.replace('|', " ").to_uppercase()
 }
 
-/// Chooses the nodes by the first key, or by the tips of the table. Other commands go to the first primary, which may
-/// redirect them.
+/// Chooses the nodes by the first key, or by the tips of the table.
+/// Other commands go to the first primary, which may redirect them.
 fn route(
     servers: Servers<'_>,
     node: Option<&str>,
@@ -186,7 +186,8 @@ fn text_of(command: &str, mut reply: Value) -> String {
     String::from_utf8_lossy(text.trim_ascii_end()).into_owned()
 }
 
-/// Turns each string into a status line, which [`replies::write`] leaves as it is. The console uses only RESP2.
+/// Turns each string into a status line, which [`replies::write`] leaves as it is.
+/// The console uses only RESP2.
 fn quote_strings(reply: &mut Value) {
     match reply {
         Value::Bulk(bytes) => *reply = Value::Simple(quoted(bytes).into_bytes()),

@@ -1,4 +1,5 @@
-//! Decides which commands a console without `--allow-changes` runs. It refuses each command that no rule here allows.
+//! Decides which commands a console without `--allow-changes` runs.
+//! It refuses each command that no rule here allows.
 
 use super::rules::is_among;
 use crate::http::Refusal;
@@ -15,7 +16,8 @@ const REPORTING: &str = "ping echo time info role lastsave acl|whoami acl|cat cl
                          command|count command|docs command|info command|list command|getkeys memory|stats memory|doctor \
                          latency|latest latency|history latency|histogram latency|doctor pubsub|channels pubsub|numsub \
                          pubsub|numpat pubsub|shardchannels pubsub|shardnumsub";
-/// The commands with the flag `readonly` that change idle times or the cursors of other clients, or only use the processor.
+/// The commands with the flag `readonly` that change idle times or the cursors of other clients, or only use
+/// the processor.
 const EXCLUDED: &str = "touch lolwut ft.cursor|del ft.cursor|gc ft.cursor|read";
 /// The commands of the category `@dangerous` whose only danger is their time.
 const SLOW: &str = "keys sort_ro";

@@ -1,6 +1,7 @@
 //! Decides which commands the command line refuses, and which need a confirmation.
 //!
-//! Each command gets a new connection that ends with its reply. So no command may wait, or depend on an earlier one.
+//! Each command gets a new connection that ends with its reply.
+//! So no command may wait, or depend on an earlier one.
 
 use shoal_protocol::Command;
 use shoal_protocol::command::{Categories, Flags, Properties};

@@ -1,4 +1,5 @@
-//! The keys with the most requests. They come from a short sample of MONITOR, which all servers have with any eviction policy.
+//! The keys with the most requests. They come from a short sample of MONITOR, which all servers have with any
+//! eviction policy.
 
 use super::greatest;
 use crate::nodes::{Peer, ask_all, cause};
@@ -57,7 +58,8 @@ fn take_sample(mut client: Client, peer: &Peer) -> Result<(u64, Vec<Json>), Clie
     }
     // The node must not collect further lines while they are counted.
     drop(client);
-    // The console may read more slowly than the node runs, so a full sample has the duration of its own times.
+    // The console may read more slowly than the node runs, so a full sample has the duration of its own
+    // times.
     let span_s = sample.span_s.map(|(first, last)| last - first).filter(|span_s| *span_s > 0.0);
     let is_full = Instant::now() < end || sample.commands >= SAMPLE_COMMANDS_MAX / 10;
     let seconds = span_s.filter(|_| is_full).unwrap_or(SAMPLE_TIME.as_secs_f64());

@@ -1,4 +1,5 @@
-//! The keys with the most memory. Each request measures a further part of the keys, and the page merges the results.
+//! The keys with the most memory. Each request measures a further part of the keys, and the page merges the
+//! results.
 
 use super::greatest;
 use crate::keys::{Cursors, Key, Scan, database, describe};

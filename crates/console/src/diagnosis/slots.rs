@@ -7,8 +7,8 @@ use shoal_manager::Access;
 use shoal_protocol::cluster_nodes::{Node, parse_address};
 use shoal_protocol::slot::SLOT_COUNT;
 
-/// Returns one figure for each slot, or null where the owner gives none. `by` is `keys`, `bytes` or `load`. The load is the
-/// processor time in microseconds since the owner began to count.
+/// Returns one figure for each slot, or null where the owner gives none. `by` is `keys`, `bytes` or `load`.
+/// The load is the processor time in microseconds since the owner began to count.
 pub(crate) fn slots(access: &Access, primaries: &[Peer], by: &str) -> Json {
     let answers = ask_all(primaries, |peer| {
         let (host, port, _) = parse_address(&peer.address).unwrap_or_default();

@@ -54,7 +54,8 @@ fn command_line(mut words: Vec<Vec<u8>>) -> String {
     line
 }
 
-/// Writes a word as the command line reads it. A remark of the server, such as `... (5 more arguments)`, gets no quotes.
+/// Writes a word as the command line reads it. A remark of the server, such as `... (5 more arguments)`, gets
+/// no quotes.
 fn argument(word: &[u8]) -> String {
     let text = quoted(word);
     let is_remark = word.starts_with(b"... (") && word.ends_with(b")");

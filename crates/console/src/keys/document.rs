@@ -199,7 +199,8 @@ impl Node {
         self.length.is_none_or(|length| self.kind == "string" && length <= STRING_BYTES_MAX)
     }
 
-    /// The checks that the server still has what the page shows. The length comes first, so that no large value is read.
+    /// The checks that the server still has what the page shows.
+    /// The length comes first, so that no large value is read.
     fn checks(&self, key: &[u8], path: &str) -> Vec<Check> {
         let mut checks = vec![Check::new(words("JSON.TYPE", key, &[path]), &self.kind, CHANGED)];
         if let (Some(command), Some(length)) = (self.length_command(), self.length) {

@@ -1,7 +1,7 @@
 //! The changes of keys that the page asks for, and the commands of each.
 //!
-//! A request that overwrites or removes something carries the value that the page has shown. The change is refused unless
-//! the server still has exactly this value. So a part of a value can never replace the whole.
+//! A request that overwrites or removes something carries the value that the page has shown. The change is
+//! refused unless the server still has exactly this value. So a part of a value can never replace the whole.
 
 use super::document::{Change, Node, Path};
 use super::link::{Servers, Target};
@@ -182,7 +182,8 @@ impl New {
         }
     }
 
-    /// Overwrites no element. A key that has expired is not created again, because it would have no time to live.
+    /// Overwrites no element. A key that has expired is not created again, because it would have no time to
+    /// live.
     fn addition(&self, key: &[u8]) -> Result<Write, String> {
         let (kind, absent) = match self {
             Self::String { .. } => return Err("A string has no elements.".to_owned()),
@@ -212,7 +213,8 @@ impl New {
 }
 
 impl Shown {
-    /// The checks that the server still has the element. The length comes first, so that no large value is read.
+    /// The checks that the server still has the element.
+    /// The length comes first, so that no large value is read.
     fn checks(&self, key: &[u8]) -> Vec<Check> {
         let same = |command, expected: &[u8]| Check::new(command, expected, CHANGED);
         let length = |value: &Text| value.0.len().to_string().into_bytes();

@@ -40,7 +40,8 @@ impl TryFrom<String> for Filter {
     }
 }
 
-/// The pattern for all texts that contain this one. The page shows a backslash as two, so one and two mean the same.
+/// The pattern for all texts that contain this one.
+/// The page shows a backslash as two, so one and two mean the same.
 fn containing(mut text: &[u8]) -> Vec<u8> {
     let mut pattern = vec![b'*'];
     while let Some(&byte) = text.first() {

@@ -36,7 +36,8 @@ struct Group {
     name: Name,
     consumers: u64,
     pending: u64,
-    /// The number of entries that the group has not read. `None` if the server cannot tell, as after some deletions.
+    /// The number of entries that the group has not read.
+    /// `None` if the server cannot tell, as after some deletions.
     lag: Option<i64>,
     last_delivered_id: String,
 }

@@ -13,7 +13,8 @@ use shoal_protocol::value::Value;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-/// The time limit for a reply. Large values and writes with `durability` take longer than the questions of the survey.
+/// The time limit for a reply. Large values and writes with `durability` take longer than the questions of
+/// the survey.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const REPLY_BYTES_MAX: usize = 8 << 20;
 const REDIRECTIONS_MAX: usize = 5;
@@ -70,7 +71,8 @@ impl<'a> Servers<'a> {
         self.at_node(self.holder(&target.id.0, target.node.as_deref())?, target.database, work)
     }
 
-    /// Returns the primary that has a key. `node` decides between the groups of a Sentinel, which can have equal keys.
+    /// Returns the primary that has a key. `node` decides between the groups of a Sentinel, which can have
+    /// equal keys.
     pub fn holder(self, key: &[u8], node: Option<&str>) -> Result<&'a Peer, String> {
         let holders: Vec<&Peer> =
             self.peers.iter().filter(|peer| peer.is_primary && may_hold(peer, key)).collect();
@@ -82,7 +84,8 @@ impl<'a> Servers<'a> {
         }
     }
 
-    /// Runs `work` at a node, and again at the node that MOVED or ASK names. Only known nodes get the password.
+    /// Runs `work` at a node, and again at the node that MOVED or ASK names.
+    /// Only known nodes get the password.
     pub fn at_node<T>(
         self,
         mut peer: &'a Peer,

@@ -1,4 +1,5 @@
-//! The key browser. It reads keys and values in pages, changes them, and never sends a command whose time grows with the whole dataset.
+//! The key browser. It reads keys and values in pages, changes them, and never sends a command whose time
+//! grows with the whole dataset.
 
 mod document;
 mod edit;
@@ -39,8 +40,8 @@ const PAGE_TIME: Duration = Duration::from_millis(300);
 /// The COUNT of a SCAN that follows one without results.
 const SPARSE_COUNT: usize = 1000;
 
-/// Returns the next keys of `database` that match `pattern` and `type`, one primary after another. The result has the `cursors`
-/// for the next request.
+/// Returns the next keys of `database` that match `pattern` and `type`, one primary after another.
+/// The result has the `cursors` for the next request.
 pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Json {
     let pattern =
         pattern_bytes(parameters["pattern"].as_str().filter(|text| !text.is_empty()).unwrap_or("*"));

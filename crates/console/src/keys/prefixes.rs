@@ -1,7 +1,8 @@
-//! Groups keys by the next part of their names. One result is one level of the tree of keys, or of the memory by prefix.
+//! Groups keys by the next part of their names. One result is one level of the tree of keys, or of the memory
+//! by prefix.
 //!
-//! Each request scans a further part of the keys, and the page adds up the results. The console filters the names itself,
-//! because SCAN with MATCH does not say how many keys it has seen.
+//! Each request scans a further part of the keys, and the page adds up the results.
+//! The console filters the names itself, because SCAN with MATCH does not say how many keys it has seen.
 
 use super::scan::{Cursors, Key, Scan, describe};
 use crate::nodes::Peer;

@@ -1,4 +1,5 @@
-//! Deletes the keys that match a search. Each request deletes a further part, so the user can stop between two.
+//! Deletes the keys that match a search. Each request deletes a further part, so the user can stop between
+//! two.
 
 use super::scan::{Cursors, Scan};
 use crate::http::Refusal;
@@ -30,7 +31,8 @@ pub(crate) struct Request {
 #[derive(Serialize)]
 pub(crate) struct Reply {
     deleted: u64,
-    /// The number of keys for which a node has refused UNLINK, as it does without rights or while their slot moves.
+    /// The number of keys for which a node has refused UNLINK, as it does without rights or while their slot
+    /// moves.
     refused: u64,
     cursors: Cursors,
     missing: Vec<Json>,

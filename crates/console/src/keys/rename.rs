@@ -1,7 +1,7 @@
 //! Renames a key with one RENAMENX, which replaces no key and keeps the expiry.
 //!
-//! The console never copies a value and then deletes it, because a write between both steps would be lost. Across slots, only
-//! a forwarding port of Shoal runs the command atomically.
+//! The console never copies a value and then deletes it, because a write between both steps would be lost.
+//! Across slots, only a forwarding port of Shoal runs the command atomically.
 
 use super::link::{Failure, Link, Servers, Target, explain};
 use super::write::Write;
@@ -69,7 +69,8 @@ fn forwarding_address(link: &mut Link<'_>) -> Result<String, Failure> {
             )
         })?;
     let setting = |name| count(reply.field(name));
-    // Behind a mapping of ports, the forwarding port can belong to another program, which must not get the password.
+    // Behind a mapping of ports, the forwarding port can belong to another program, which must not get the
+    // password.
     let (host, port) = host_and_port(&link.peer.address)
         .map(|(host, port)| (host, u64::from(port)))
         .filter(|(_, port)| [setting("port"), setting("tls-port")].contains(port))

@@ -1,4 +1,5 @@
-//! Walks over the keys of primaries with SCAN. The page keeps the cursors, so the console has no state for a walk.
+//! Walks over the keys of primaries with SCAN. The page keeps the cursors, so the console has no state for a
+//! walk.
 
 use crate::nodes::{Peer, ask_all, cause, missing};
 use crate::text::{self, Name, bytes_of, elements};
@@ -33,8 +34,8 @@ impl Cursors {
         Self(primaries.iter().map(|peer| (peer.address.clone(), START.to_owned())).collect())
     }
 
-    /// Runs `step` side by side at all primaries that have further keys. It gets a cursor, and returns the next one with its
-    /// result. Returns the results, and the missing nodes, whose walks end.
+    /// Runs `step` side by side at all primaries that have further keys. It gets a cursor, and returns the
+    /// next one with its result. Returns the results, and the missing nodes, whose walks end.
     pub fn advance<T: Send>(
         &mut self,
         access: &Access,

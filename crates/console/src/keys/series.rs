@@ -1,4 +1,5 @@
-//! The points for the chart of a time series. The server sums up the samples, so a reply is small for any series.
+//! The points for the chart of a time series. The server sums up the samples, so a reply is small for any
+//! series.
 
 use super::link::{Failure, Link, Servers, Target};
 use crate::http::Refusal;

@@ -1,7 +1,7 @@
 //! Reads one page of the value of a key.
 //!
-//! No command returns a part of an element. So read-only scripts cut long elements in the server. Without the right to run
-//! scripts, the console reads whole elements, up to the limit of a reply.
+//! No command returns a part of an element. So read-only scripts cut long elements in the server.
+//! Without the right to run scripts, the console reads whole elements, up to the limit of a reply.
 
 use super::document::Path;
 use super::filter::{Filter, Progress};
@@ -23,7 +23,8 @@ const PAGE_BYTES: u64 = 64 * 1024;
 const WHOLE_BYTES_MAX: u64 = 8 << 20;
 /// A string with this start is a HyperLogLog.
 const HYPERLOGLOG: &[u8] = b"HYLL";
-/// The dense form has 12 KiB. A much longer value is probably forged, and opening a key must not make the server parse it.
+/// The dense form has 12 KiB. A much longer value is probably forged, and opening a key must not make the
+/// server parse it.
 const HYPERLOGLOG_BYTES_MAX: u64 = 16 << 10;
 /// A page has fewer elements if they have more memory than this, because the server copies them whole.
 const PAGE_MEMORY_BYTES: u64 = 1 << 20;
@@ -227,8 +228,8 @@ impl Reader<'_, '_> {
         Ok(Page::text(bytes, first, self.check_length(total_bytes)?))
     }
 
-    /// Reads elements by their positions, which form the first column. `read` gets the first and the last place in the
-    /// wanted order. No command filters in this order, so the console does.
+    /// Reads elements by their positions, which form the first column. `read` gets the first and the last
+    /// place in the wanted order. No command filters in this order, so the console does.
     fn range(
         &mut self,
         read: fn(&mut Self, u64, u64) -> Result<Part, Failure>,
@@ -348,7 +349,8 @@ impl Reader<'_, '_> {
         Ok(Page::rows(columns, page, rows.next().map(|_| (self.offset() + PAGE_ELEMENTS).to_string())))
     }
 
-    /// Shows pairs of a position and its content. The reply has one pair more than the page, and the next page begins there.
+    /// Shows pairs of a position and its content.
+    /// The reply has one pair more than the page, and the next page begins there.
     fn pairs(&self, columns: &'static [&'static str], reply: &Value, content: fn(&Value) -> Cell) -> Page {
         let mut rows = elements(reply).iter().filter_map(|pair| match elements(pair) {
             [position, value] => Some([Cell::new(position), content(value)]),

@@ -1,7 +1,7 @@
 //! The recent events with their causes.
 //!
-//! Shoal cluster nodes report events in CLUSTER EVENTS. For all other servers, the events are the differences between two
-//! topologies. The console adds what it sees itself, such as a node that stops answering.
+//! Shoal cluster nodes report events in CLUSTER EVENTS. For all other servers, the events are the differences
+//! between two topologies. The console adds what it sees itself, such as a node that stops answering.
 
 use super::topology::{KnownServer, Role, Topology};
 use crate::text::{count, field_text};
@@ -86,7 +86,8 @@ impl Events {
         }
     }
 
-    /// Adds an event that a node has reported, unless another node has reported the same. `at_ms` is on the console's clock.
+    /// Adds an event that a node has reported, unless another node has reported the same.
+    /// `at_ms` is on the console's clock.
     pub fn add_logged(&mut self, at_ms: u64, logged: &Logged, reporter: &str, topology: &Topology) {
         let Some((level, text)) = logged.describe() else { return };
         let named =

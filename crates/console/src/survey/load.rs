@@ -7,7 +7,8 @@ use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::info::{info_field, info_fields, info_number, property};
 use shoal_protocol::value::Value;
 
-/// The commands of consoles, Sentinels and other nodes, and those that prepare a connection. They are not requests of applications.
+/// The commands of consoles, Sentinels and other nodes, and those that prepare a connection.
+/// They are not requests of applications.
 const OVERHEAD: [&str; 17] = [
     "auth",
     "client",
@@ -29,7 +30,8 @@ const OVERHEAD: [&str; 17] = [
 ];
 /// The commands with which the console walks over the keys.
 const SCANNING: [&str; 3] = ["scan", "type", "pttl"];
-/// Bucket `n` of the latencies counts the commands that took about 2^n microseconds, and more than half of that.
+/// Bucket `n` of the latencies counts the commands that took about 2^n microseconds, and more than half of
+/// that.
 const BUCKETS: usize = 32;
 
 /// Sums since the start of a node, or their growth per second.
@@ -49,13 +51,15 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Reads INFO, INFO commandstats and LATENCY HISTOGRAM. A replica counts only reads, so that each write counts once.
+    /// Reads INFO, INFO commandstats and LATENCY HISTOGRAM.
+    /// A replica counts only reads, so that each write counts once.
     pub fn read(info: &str, commands: &str, histograms: &[Value], is_replica: bool) -> Self {
         Self::read_some(info, commands, histograms, |name| is_request(name, is_replica))
     }
 
-    /// Like [`Self::read`], for a time in which the console scans. No server counts commands by client, so this leaves out
-    /// the same commands of applications. The hits are unknown, because TYPE and PTTL count as hits.
+    /// Like [`Self::read`], for a time in which the console scans. No server counts commands by client, so
+    /// this leaves out the same commands of applications. The hits are unknown, because TYPE and PTTL count
+    /// as hits.
     pub fn read_without_scans(info: &str, commands: &str, histograms: &[Value], is_replica: bool) -> Self {
         let counts = |name: &[u8]| {
             is_request(name, is_replica) && !SCANNING.iter().any(|other| other.as_bytes() == name)
@@ -102,7 +106,8 @@ impl Load {
     /// Describes a rate. A figure without requests is null.
     pub fn to_json(&self) -> Json {
         let ratio = |part: f64, all: f64| (all > 0.0).then(|| (part / all * 100.0).round() / 100.0);
-        // The replies of a pipeline wait together, so their number is not known. Each request counts as one that waits.
+        // The replies of a pipeline wait together, so their number is not known.
+        // Each request counts as one that waits.
         let mean_wait_us = ratio(self.waited_us, self.waits.iter().sum()).unwrap_or(0.0);
         let long_wait_us = percentile_us(&self.waits, 0.99).unwrap_or(0);
         json!({

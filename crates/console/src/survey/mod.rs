@@ -3,9 +3,10 @@
 //! ```text
 //!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ Verdict
 //! ```
-//! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
-//! the greatest [rank](Facts::rank). So it needs the first address only while no member answers.
-//! A proxy is not a member. It names the servers to ask, and their own topology counts if they are a cluster.
+//! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the
+//! answering node with the greatest [rank](Facts::rank). So it needs the first address only while no member
+//! answers. A proxy is not a member. It names the servers to ask, and their own topology counts if they are a
+//! cluster.
 
 mod events;
 mod load;
@@ -110,7 +111,8 @@ impl Survey {
 
     fn wanted(&self) -> impl Iterator<Item = &String> {
         let members = self.topology.members.iter().map(|member| &member.node.address);
-        // The members may have addresses that cannot be reached from here. Only the first address then shows that they run.
+        // The members may have addresses that cannot be reached from here.
+        // Only the first address then shows that they run.
         let answers = |address| self.nodes.get(address).and_then(Observed::facts).is_some();
         let needs_seed =
             !members.clone().any(answers) || self.doubtful_seed().is_some() || self.pool().is_some();
@@ -122,7 +124,8 @@ impl Survey {
         self.nodes.get(&self.seed)?.last.as_ref()?.0.pool.as_deref()
     }
 
-    /// The facts of the first address, if its node doubts its identity. A copy names the nodes of the original.
+    /// The facts of the first address, if its node doubts its identity.
+    /// A copy names the nodes of the original.
     fn doubtful_seed(&self) -> Option<&Facts> {
         self.nodes.get(&self.seed)?.facts().filter(|facts| facts.identity_fault.is_some())
     }
@@ -136,7 +139,8 @@ impl Survey {
         self.witnesses.first().map(String::as_str)
     }
 
-    /// Whether the lead's word about its connection to an address is new enough. It is too old if that node has stopped answering since.
+    /// Whether the lead's word about its connection to an address is new enough.
+    /// It is too old if that node has stopped answering since.
     fn knows_connection_to(&self, address: &str) -> bool {
         let node = self.nodes.get(address).filter(|node| node.last.is_some());
         let silent_since_ms = node.and_then(|node| node.problem.as_ref()).map(|(_, since_ms)| *since_ms);

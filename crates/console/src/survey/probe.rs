@@ -12,8 +12,8 @@ use shoal_planner::facts::{Facts, Form, zones_in};
 use shoal_planner::{Silence, SilenceKind};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 
-/// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings. That reply grows
-/// with the cluster, so asking all nodes each time would cost the square of their number.
+/// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings.
+/// That reply grows with the cluster, so asking all nodes each time would cost the square of their number.
 const VIEW_PERIOD: u32 = 10;
 /// The number of events that a reading asks for.
 const EVENTS_ASKED: &str = "64";
@@ -27,7 +27,8 @@ pub(crate) struct Reading {
     pub counters: Load,
     pub counters_without_scans: Load,
     pub view: Option<Topology>,
-    /// The newest events of a Shoal cluster node, the oldest first. `None` if the node has none or was not asked.
+    /// The newest events of a Shoal cluster node, the oldest first.
+    /// `None` if the node has none or was not asked.
     pub events: Option<Vec<Logged>>,
     /// The servers behind a proxy. `None` for all other programs.
     pub pool: Option<Vec<PoolServer>>,
@@ -36,7 +37,8 @@ pub(crate) struct Reading {
 pub(crate) struct Probe {
     client: Client,
     address: String,
-    /// Whether LATENCY HISTOGRAM has not been refused. Each refusal would show in the error statistics of the node.
+    /// Whether LATENCY HISTOGRAM has not been refused.
+    /// Each refusal would show in the error statistics of the node.
     has_histograms: bool,
     /// The lines of CLUSTER INFO that change with the topology, at the last CLUSTER NODES.
     summary: String,

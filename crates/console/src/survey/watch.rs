@@ -54,7 +54,8 @@ impl Watch {
     /// Asks a node until no member has its address.
     fn follow(self: &Arc<Self>, address: &str) {
         let mut probe = None;
-        // All threads ask at the same moments, so that their figures can be compared. The first pause is not too short for a rate.
+        // All threads ask at the same moments, so that their figures can be compared.
+        // The first pause is not too short for a rate.
         let mut pause_min_ms = self.interval_ms / 2;
         loop {
             let is_witness = self.survey().is_witness(address);

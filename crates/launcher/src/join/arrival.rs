@@ -1,6 +1,7 @@
 //! Decides when `shoal up --join --detach` returns.
 //!
-//! It returns when `shoal status` finds no fault, or when the nodes of this machine have done all that they can do alone.
+//! It returns when `shoal status` finds no fault, or when the nodes of this machine have done all that they
+//! can do alone.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::progress::{POLL_INTERVAL, tell};
 use crate::report::Report;
 use crate::survey;
 
-/// The nodes find those of other running machines within this time. A fault that is over by then belonged to the start.
+/// The nodes find those of other running machines within this time.
+/// A fault that is over by then belonged to the start.
 const CONTACT_TIME: Duration = Duration::from_secs(2);
 /// A start that takes longer, such as one with much data, continues in the background.
 const START_TIME: Duration = Duration::from_secs(30);

@@ -1,4 +1,5 @@
-//! Follows a change of the secret or the password in the running nodes. A node that restarts with the old ones could not rejoin.
+//! Follows a change of the secret or the password in the running nodes.
+//! A node that restarts with the old ones could not rejoin.
 
 use std::path::Path;
 
@@ -15,7 +16,8 @@ use crate::progress::say;
 const SECRETS: [&str; 2] = ["cluster-secret", "cluster-secret-previous"];
 const PASSWORD: &str = "requirepass";
 
-/// Saves the values on which all running nodes agree. Only its file can tell a new password, because the nodes ask for it.
+/// Saves the values on which all running nodes agree.
+/// Only its file can tell a new password, because the nodes ask for it.
 pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) -> Outcome {
     let ports = machine::ports(directory);
     // The nodes of an earlier supervisor must not undo the options of this one.

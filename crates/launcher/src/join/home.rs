@@ -37,7 +37,8 @@ impl Home {
         Ok((Self { path, directives, lock }, ports))
     }
 
-    /// Writes the lock or the whole directory again if it was deleted, unless another directory has taken its place.
+    /// Writes the lock or the whole directory again if it was deleted, unless another directory has taken its
+    /// place.
     pub(super) fn renew(&mut self, directory: &DataDirectory, options: &UpOptions) -> Outcome {
         if is_marked(directory.root()) {
             if !directory.path(SUPERVISOR_FILE).exists() {

@@ -135,7 +135,8 @@ pub(super) fn renew_process(directory: &DataDirectory, port: u16, process: u32) 
     fs::write(directory.pid_path(port), format!("{process}\n"))
 }
 
-/// Records whether the next start of a node is likely to succeed. Without the record, a silent node counts as failed.
+/// Records whether the next start of a node is likely to succeed.
+/// Without the record, a silent node counts as failed.
 pub(super) fn record_trust(directory: &DataDirectory, port: u16, is_trusted: bool) {
     let path = directory.node_path(port).join(TRUSTED_FILE);
     let _ = if is_trusted { fs::write(path, "") } else { fs::remove_file(path) };
@@ -159,7 +160,8 @@ pub(super) fn log_end(directory: &DataDirectory, port: u16) -> String {
     format!("The end of {directory}/{port}/log:\n{}", directory.log_end(port, LOG_END_LINES))
 }
 
-/// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these directives.
+/// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these
+/// directives.
 fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String>) -> Outcome {
     let Some(process) = directory.process(port).filter(|_| !changed.is_empty()) else { return Ok(()) };
     let names = Vec::from_iter(changed | &outdated(directory, port)).join(" ");
@@ -181,7 +183,8 @@ fn original_of(directory: &DataDirectory, port: u16) -> Option<u16> {
     (saved(original)?.id == own.id).then_some(original)
 }
 
-/// Removes the `dir` that CONFIG REWRITE has saved before the directory was copied. The node would use the files of the original.
+/// Removes the `dir` that CONFIG REWRITE has saved before the directory was copied.
+/// The node would use the files of the original.
 fn forget_original(config: &Path) -> io::Result<()> {
     let text = fs::read(config)?;
     let own = fs::canonicalize(config.with_file_name(""))?;

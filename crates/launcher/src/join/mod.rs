@@ -8,8 +8,8 @@
 //! shoal-data/shoal.console/  the process id and the address of the web console
 //! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated, shoal.trusted and its data
 //! ```
-//! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
-//! All its commands work inside the directory, because the path of a socket must be short.
+//! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes
+//! running. All its commands work inside the directory, because the path of a socket must be short.
 
 mod arrival;
 mod console;

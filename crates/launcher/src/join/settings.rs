@@ -49,7 +49,8 @@ fn metrics_port(options: &UpOptions, port: u16) -> Option<u16> {
     options.metrics_port.filter(|first| *first != 0)?.checked_add(port.checked_sub(first_port(options))?)
 }
 
-/// The directives of all nodes. Reads the files that the options name, and adds lines about them to `warnings`.
+/// The directives of all nodes. Reads the files that the options name, and adds lines about them to
+/// `warnings`.
 pub(super) fn directives(options: &UpOptions, warnings: &mut String) -> Outcome<Vec<u8>> {
     check_ports(options)?;
     let SecretText { secret, undecoded } =
@@ -70,7 +71,8 @@ pub(super) fn directives(options: &UpOptions, warnings: &mut String) -> Outcome<
     }
     lines += &tls_lines(options)?;
     let mut defaults = if options.cert.is_none() { "" } else { TLS_DEFAULTS }.to_owned();
-    // Earlier releases take the bytes of the file as the secret, and must stay in the cluster during an upgrade.
+    // Earlier releases take the bytes of the file as the secret, and must stay in the cluster during an
+    // upgrade.
     defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
     let further = options.config.as_deref().map(further::read).transpose()?.unwrap_or_default();
     let directives = Directives::parse(&further);
@@ -93,7 +95,8 @@ fn tls_lines(options: &UpOptions) -> Outcome<String> {
     for (directive, file) in files {
         let Some(file) = file else { continue };
         read(file)?;
-        // Each node has its own working directory. Links are not resolved, because a renewal may change their targets.
+        // Each node has its own working directory.
+        // Links are not resolved, because a renewal may change their targets.
         let path = std::path::absolute(file).or_fail(file.display())?;
         let _ = writeln!(lines, "{directive} {}", quote(path.as_os_str().as_encoded_bytes()));
     }
@@ -167,7 +170,8 @@ pub(super) fn remarks(options: &UpOptions, ports: &[u16]) -> String {
     text
 }
 
-/// Adds the first port to a name without one. Otherwise each node would meet only the nodes with its own port.
+/// Adds the first port to a name without one. Otherwise each node would meet only the nodes with its own
+/// port.
 fn with_port(name: &str, port: u16) -> String {
     if name.parse::<Ipv6Addr>().is_ok() {
         format!("[{name}]:{port}")

@@ -20,7 +20,8 @@ use crate::supervisor::{HANDOVER_TIMEOUT, Left, Supervisor};
 /// A node hangs if it is silent for this time.
 const HANG_TIME: Duration = Duration::from_secs(10);
 
-/// Warns if the cluster cannot do without this machine. It is not a refusal, because scripts stop all machines in turn.
+/// Warns if the cluster cannot do without this machine.
+/// It is not a refusal, because scripts stop all machines in turn.
 pub(super) fn warn(status: &Status) {
     if let Some(harm) = status.harm_of_stop() {
         err!(

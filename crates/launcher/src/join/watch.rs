@@ -87,7 +87,8 @@ pub(super) fn run(
 }
 
 impl Watch<'_> {
-    /// Starts the nodes whose time has come. Fails if no node can start, which means that the options are wrong.
+    /// Starts the nodes whose time has come. Fails if no node can start, which means that the options are
+    /// wrong.
     fn restart_ended(&mut self) -> Outcome {
         let mut ended = BTreeMap::from_iter(self.supervisor.reap());
         let mut last_failure = None;
@@ -130,7 +131,8 @@ impl Watch<'_> {
         }
     }
 
-    /// Prints the state of the cluster when it has changed, and reviews the credentials and the shares of memory.
+    /// Prints the state of the cluster when it has changed, and reviews the credentials and the shares of
+    /// memory.
     fn report(&mut self) {
         for (port, child) in
             self.starts.keys().filter_map(|port| Some((*port, self.supervisor.child(*port)?)))

@@ -1,4 +1,5 @@
-//! The nodes that the user has added to a cluster or a group. The launcher shows them, but neither starts nor stops them.
+//! The nodes that the user has added to a cluster or a group.
+//! The launcher shows them, but neither starts nor stops them.
 
 use shoal_client::{Address, Client, ClientError};
 use shoal_protocol::cluster_nodes::parse_node;

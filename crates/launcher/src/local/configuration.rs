@@ -24,7 +24,8 @@ const MARK: &str = "# Written by `shoal up`.";
 /// The node timeout. It allows a failover within a few seconds, but is long enough for a busy machine.
 const NODE_TIMEOUT_MS: u32 = 2000;
 
-/// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
+/// Creates the directories and configurations of all nodes, and the state file of a cluster that is not
+/// formed yet.
 pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Outcome {
     state::save(directory, plan, false)?;
     let mut level = storage_lines(plan, &[]);
@@ -33,8 +34,8 @@ pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Outcome {
     plan.ports().try_for_each(|port| prepare_node(directory, plan, port, None, &level))
 }
 
-/// Gives the nodes of a formed cluster what their start needs. A deleted directory is created again, and its node joins the
-/// cluster as a new one. Returns an error if that could cost data.
+/// Gives the nodes of a formed cluster what their start needs. A deleted directory is created again, and its
+/// node joins the cluster as a new one. Returns an error if that could cost data.
 pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Outcome {
     let has = |port: u16, file: &str| directory.node_path(port).join(file).is_file();
     let missing: Vec<u16> = plan.ports().filter(|port| !has(*port, "redis.conf")).collect();

@@ -5,18 +5,20 @@ use crate::survey::{NodeReport, Role};
 
 /// The name of the group for clients of Sentinel.
 pub(super) const NAME: &str = "mymaster";
-/// The time without an answer after which a Sentinel considers a node as down. It is long enough for a busy machine.
+/// The time without an answer after which a Sentinel considers a node as down.
+/// It is long enough for a busy machine.
 const DOWN_AFTER_MS: u32 = 2000;
 const FAILOVER_TIMEOUT_MS: u32 = 10_000;
 
-/// The lines for a node that has lost its directory. `files` are the configurations of the other nodes. Returns `None` if
-/// all servers or all Sentinels are lost.
+/// The lines for a node that has lost its directory. `files` are the configurations of the other nodes.
+/// Returns `None` if all servers or all Sentinels are lost.
 pub(super) fn lines_after_loss(plan: &Plan, port: u16, files: &[(u16, String)]) -> Option<String> {
     let (intact, _) = files.iter().find(|(port, _)| !plan.is_sentinel(*port))?;
     let start = format!("sentinel monitor {NAME} 127.0.0.1 ");
     let mut lines = files.iter().flat_map(|(_, text)| text.lines());
     let primary = lines.find_map(|line| line.strip_prefix(&start)?.split(' ').next()?.parse().ok())?;
-    // A lost primary returns as a replica, so that no server copies it. The Sentinels then promote another one.
+    // A lost primary returns as a replica, so that no server copies it.
+    // The Sentinels then promote another one.
     let lines = lines_for(plan, port, if primary == port { *intact } else { primary });
     let own = shoal_line(plan, port);
     Some(if files.iter().any(|(_, text)| text.contains(&own)) { lines + &own } else { lines })

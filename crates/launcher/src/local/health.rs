@@ -44,7 +44,8 @@ pub(super) fn readiness(plan: &Plan, reports: &[NodeReport]) -> Result<(), Strin
     problem.map(|(_, text)| text).or_else(|| outdated_view(reports)).map_or(Ok(()), Err)
 }
 
-/// Names a node that does not know the role of another one yet. `shoal status ADDRESS` could take the roles from it.
+/// Names a node that does not know the role of another one yet.
+/// `shoal status ADDRESS` could take the roles from it.
 fn outdated_view(reports: &[NodeReport]) -> Option<String> {
     let lines = Vec::from_iter(survey::answers(reports).filter_map(Answer::myself));
     reports.iter().find_map(|report| {
@@ -96,7 +97,8 @@ pub(super) fn layout(plan: &Plan, reports: &[NodeReport]) -> Layout {
     layout::of(reports, Source::Answers(form))
 }
 
-/// Separates the Sentinels from the servers. While a primary answers, the silent servers count as its replicas.
+/// Separates the Sentinels from the servers. While a primary answers, the silent servers count as its
+/// replicas.
 fn assign_group_roles(plan: &Plan, reports: &[NodeReport], layout: &mut Layout) {
     let primary = survey::answers(reports).find(|answer| answer.role() == Role::Primary);
     for (mut node, report) in std::mem::take(&mut layout.nodes).into_iter().zip(reports) {

@@ -1,7 +1,7 @@
 //! Finds nodes whose nodes.conf is missing, damaged or the copy of another one, before they start.
 //!
-//! Such a node would claim slots or an id that are not its own. If another node has its data, its files move into a directory beside
-//! them, and it joins the cluster as a new node. Nothing is deleted.
+//! Such a node would claim slots or an id that are not its own. If another node has its data, its files move
+//! into a directory beside them, and it joins the cluster as a new node. Nothing is deleted.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,8 +26,8 @@ const FILES: [&str; 7] = [
 /// The maximum number of directories with old files of one node.
 const SET_ASIDE_MAX: u32 = 100;
 
-/// Moves the files of those nodes away that have lost their identity. `stopped` has the ports of the nodes that do not run.
-/// Returns a sentence about each change.
+/// Moves the files of those nodes away that have lost their identity.
+/// `stopped` has the ports of the nodes that do not run. Returns a sentence about each change.
 pub(super) fn set_aside_lost(
     directory: &DataDirectory,
     plan: &Plan,
@@ -72,7 +72,8 @@ fn is_replaceable(port: u16, sound: &BTreeMap<u16, &NodesConf>) -> bool {
     })
 }
 
-/// Moves the files of a node into a new directory, and returns it. `None` if the node has none, or keeps its identity elsewhere.
+/// Moves the files of a node into a new directory, and returns it.
+/// `None` if the node has none, or keeps its identity elsewhere.
 fn set_aside(node_path: &Path) -> io::Result<Option<PathBuf>> {
     let names_usual_file = |line: &str| line.trim_end().replace('"', "").ends_with(" nodes.conf");
     let configuration = fs::read_to_string(node_path.join("redis.conf"))?;

@@ -30,7 +30,8 @@ pub(super) struct Launch<'a> {
 }
 
 impl Launch<'_> {
-    /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if the wait was in vain.
+    /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if
+    /// the wait was in vain.
     pub(super) fn wait_until_healthy(&mut self) -> Outcome<(Vec<NodeReport>, Option<String>)> {
         let Self { directory, plan, nodes, progress, interrupt } = self;
         let start = Waiting::begin();

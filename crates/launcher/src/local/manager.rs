@@ -23,7 +23,8 @@ const LOG_FILE: &str = "shoal.manager.log";
 /// On a busy machine, a handshake can expire, and a node can refuse a command while its bus starts.
 const FORM_ATTEMPTS_MAX: u32 = 8;
 const FORM_ATTEMPT_TIME: Duration = Duration::from_secs(4);
-/// The time limit for the end of cancelled migrations. A migration that was already granted completes instead.
+/// The time limit for the end of cancelled migrations.
+/// A migration that was already granted completes instead.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Assigns slots to the primaries, connects all nodes, and attaches the replicas.

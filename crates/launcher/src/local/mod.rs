@@ -6,9 +6,9 @@
 //! shoal-data/shoal.console/  the process id and the address of the web console
 //! shoal-data/shoal.removed/  the directories of removed nodes
 //! ```
-//! `up` starts one process per node and waits until the cluster is healthy. The first time, it also forms the cluster. Then
-//! it prints the nodes and runs until Ctrl-C, which stops all nodes. Every command finds the nodes through their process
-//! ids. So one terminal can stop or show nodes that another terminal started.
+//! `up` starts one process per node and waits until the cluster is healthy. The first time, it also forms the
+//! cluster. Then it prints the nodes and runs until Ctrl-C, which stops all nodes. Every command finds the
+//! nodes through their process ids. So one terminal can stop or show nodes that another terminal started.
 //!
 //! The planner chooses slots and roles, and the cluster manager forms the cluster and moves slots.
 
@@ -167,8 +167,8 @@ fn prepare(directory: &DataDirectory, saved: Option<&Plan>, plan: &Plan, options
 /// The nodes, what the user should know, and whether the cluster is healthy.
 type Started = (Vec<NodeReport>, Vec<String>, bool);
 
-/// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
-/// gets its new size. If something is wrong with an old one, the healthy nodes continue.
+/// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old
+/// one is repaired, and gets its new size. If something is wrong with an old one, the healthy nodes continue.
 fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Outcome<Started> {
     let Launch { directory, plan, nodes, progress, interrupt } = launch;
     let is_formed = saved.is_some();

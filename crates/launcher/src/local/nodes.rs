@@ -36,7 +36,8 @@ pub(super) struct Nodes<'a> {
     plan: Plan,
     /// Whether any node ran before this launcher.
     pub were_running: bool,
-    /// Whether this launcher changes the size of a running cluster. It then leaves all nodes running, also after a failure.
+    /// Whether this launcher changes the size of a running cluster.
+    /// It then leaves all nodes running, also after a failure.
     pub is_guest: bool,
     pub is_detached: bool,
     pub supervisor: Supervisor<'a>,

@@ -230,7 +230,8 @@ impl fmt::Display for Plan {
     }
 }
 
-/// The number of nodes, and of replicas per primary. With `--durable`, a missing number adapts to the given one.
+/// The number of nodes, and of replicas per primary.
+/// With `--durable`, a missing number adapts to the given one.
 fn size(options: &UpOptions) -> (u16, u16) {
     if !options.durable {
         return (options.nodes.unwrap_or(DEFAULT_NODES), options.replicas.unwrap_or(DEFAULT_REPLICAS));

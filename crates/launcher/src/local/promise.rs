@@ -1,6 +1,7 @@
 //! The promise of `durability`, as a line for the user.
 //!
-//! `--durable` only decides the first configuration. Users can change the level later, so the answers of the nodes count.
+//! `--durable` only decides the first configuration.
+//! Users can change the level later, so the answers of the nodes count.
 
 use shoal_planner::Durability;
 

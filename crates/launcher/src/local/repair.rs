@@ -1,4 +1,5 @@
-//! Brings a cluster together again after changes by hand, such as CLUSTER FORGET, CLUSTER RESET or a deleted directory.
+//! Brings a cluster together again after changes by hand, such as CLUSTER FORGET, CLUSTER RESET or a deleted
+//! directory.
 //!
 //! ```text
 //!   what each node says ──► replicas take over from lost nodes ──► lost nodes are forgotten ──► strangers meet
@@ -36,7 +37,8 @@ pub(super) fn repair(
         fail!("the nodes need a password. Give it in REDISCLI_AUTH");
     }
     announce_bus_ports(&ask_all(plan));
-    // This comes before strangers meet. A new node on the port of a lost one refuses its replicas only as long as it is a stranger.
+    // This comes before strangers meet. A new node on the port of a lost one refuses its replicas only as
+    // long as it is a stranger.
     let mut done = replace_lost(plan, interrupt)?;
     let all = ask_all(plan);
     let strangers = strangers(&all);
@@ -154,8 +156,8 @@ fn hub(all: &[Answer]) -> Option<&Answer> {
     all.iter().rev().max_by_key(rank)
 }
 
-/// The nodes that some node of the cluster does not know. A node with the slots of others is left out, because one of them would
-/// lose its keys.
+/// The nodes that some node of the cluster does not know.
+/// A node with the slots of others is left out, because one of them would lose its keys.
 fn strangers(all: &[Answer]) -> Vec<&Answer> {
     let Some(hub) = hub(all) else { return Vec::new() };
     let cluster = Vec::from_iter(all.iter().filter(|one| know_each_other(hub, one)));
@@ -169,8 +171,8 @@ fn strangers(all: &[Answer]) -> Vec<&Answer> {
     all.iter().filter(is_apart).collect()
 }
 
-/// Replaces nodes that cannot come back, because another node has their port now. Their replicas take over, and all nodes forget
-/// them. Returns a sentence about each takeover.
+/// Replaces nodes that cannot come back, because another node has their port now.
+/// Their replicas take over, and all nodes forget them. Returns a sentence about each takeover.
 fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Outcome<Vec<String>> {
     let all = ask_all(plan);
     let is_taken = |port: u16| all.iter().any(|answer| answer.port == port);
@@ -192,7 +194,8 @@ fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Outcome<Vec<String>> 
     Ok(done)
 }
 
-/// Gives the slots of a lost node to its replica with the newest data. Returns a sentence about it, or `None` after a failure.
+/// Gives the slots of a lost node to its replica with the newest data.
+/// Returns a sentence about it, or `None` after a failure.
 fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Outcome<Option<String>> {
     let heirs = Vec::from_iter(all.iter().filter(|answer| answer.primary_id() == Some(&lost.id)));
     let Some(port) = steps::heir_of(&lost.id, all) else { return Ok(None) };
@@ -203,7 +206,8 @@ fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Outcome<
             format!("127.0.0.1:{port} to replace its lost primary. It may lack the votes of other nodes.");
         interrupt.wait_until(&subject, STEP_TIMEOUT, || owner().is_some())
     };
-    // Only an election keeps the promise of a durable shard. But the lost node may have a vote that the election needs.
+    // Only an election keeps the promise of a durable shard.
+    // But the lost node may have a vote that the election needs.
     let is_durable = heirs.iter().any(|heir| heir.port == port && heir.facts.durability.is_some());
     let is_elected = is_durable && fail_over("FORCE")?;
     if !is_elected {

@@ -5,8 +5,9 @@
 //!                                        ▲                              │
 //!                                        └──────────────────────────────┘
 //! ```
-//! The state file lists every node that can own slots. A new node is listed before its first start, and a leaving node until
-//! it has stopped without slots. So the next `shoal up` finds all keys after an interruption, and continues.
+//! The state file lists every node that can own slots. A new node is listed before its first start, and a
+//! leaving node until it has stopped without slots. So the next `shoal up` finds all keys after an
+//! interruption, and continues.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Translates the planner's next step into the work of `shoal up --nodes`. This module has no side effects.
 //!
-//! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles and slots. So
-//! a change continues after an interruption or a failover.
+//! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles
+//! and slots. So a change continues after an interruption or a failover.
 
 use shoal_planner::facts::Form;
 use shoal_planner::steps::wanted_primaries;
@@ -164,7 +164,8 @@ mod tests {
         members.iter().map(answer).collect()
     }
 
-    /// One word per node from port 1 on: `P` has slots, `-` is an empty primary, and a number is the primary of a replica.
+    /// One word per node from port 1 on: `P` has slots, `-` is an empty primary, and a number is the primary
+    /// of a replica.
     fn members(text: &str) -> Vec<LocalNode> {
         let member = |(word, port): (&str, u16)| LocalNode {
             port,

@@ -1,4 +1,5 @@
-//! Brings requests to the primaries of their keys. It follows redirections, and connects again after a failure.
+//! Brings requests to the primaries of their keys.
+//! It follows redirections, and connects again after a failure.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
@@ -129,7 +130,8 @@ impl<'a> Delivery<'a> {
         Ok(delivery)
     }
 
-    /// Makes sure that all connections work, and renews the facts. A server may have closed an idle one. No request may wait.
+    /// Makes sure that all connections work, and renews the facts. A server may have closed an idle one.
+    /// No request may wait.
     pub fn wake(&mut self) -> Outcome {
         self.learn();
         self.reload_while_stale()

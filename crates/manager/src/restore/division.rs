@@ -136,7 +136,8 @@ impl<'a> Division<'a> {
         Ok(None)
     }
 
-    /// No command sets all state of consumer groups. So RESTORE creates the stream with its groups, but without entries.
+    /// No command sets all state of consumer groups.
+    /// So RESTORE creates the stream with its groups, but without entries.
     fn frame_stream(&mut self, payload: &[u8]) -> Option<()> {
         let (mut reader, layout) = open(payload)?;
         let mut frame = PayloadWriter::new(version_for(layout), false);
@@ -222,7 +223,8 @@ fn items_of(element: &RdbElement<'_>, layout: L) -> Option<Vec<Words>> {
     })
 }
 
-/// The id, the fields and the values of each entry in a node of a stream. `store/src/types/stream/node.rs` shows the layout.
+/// The id, the fields and the values of each entry in a node of a stream.
+/// `store/src/types/stream/node.rs` shows the layout.
 fn entries_of(base: StreamId, node: &Listpack) -> Option<Vec<Words>> {
     let number = |element: Option<listpack::Element<'_>>| match element?.canonical() {
         listpack::Element::Integer(number) => Some(number),

@@ -25,7 +25,8 @@ pub(super) fn read_all(
     read_events(path, Some((title, operator)), |event| take(event).map(ControlFlow::Continue))
 }
 
-/// Passes the events of a snapshot to `take`, until that breaks. `bar` has the title and the viewer of a progress bar.
+/// Passes the events of a snapshot to `take`, until that breaks.
+/// `bar` has the title and the viewer of a progress bar.
 ///
 /// # Errors
 /// The file cannot be read or is damaged, or `take` has failed.
@@ -37,7 +38,8 @@ pub fn read_events<E: From<Error>>(
     read_growing(path, bar, &|| false, take)
 }
 
-/// As [`read_events`], for a file that is still being written. `grows` waits a moment, and returns false if the file is complete.
+/// As [`read_events`], for a file that is still being written.
+/// `grows` waits a moment, and returns false if the file is complete.
 pub(super) fn read_growing<E: From<Error>>(
     path: &Path,
     bar: Option<(&str, &Operator)>,
@@ -83,7 +85,8 @@ pub(super) fn read_growing<E: From<Error>>(
     Ok(())
 }
 
-/// Passes a listpack with expiring fields as single fields. Only Redis reads that listpack, and the writers do not know it.
+/// Passes a listpack with expiring fields as single fields.
+/// Only Redis reads that listpack, and the writers do not know it.
 fn unpack<E: From<Error>>(
     event: RdbEvent<'_>,
     take: &mut impl FnMut(RdbEvent<'_>) -> Result<ControlFlow<()>, E>,

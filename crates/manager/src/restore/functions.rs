@@ -1,4 +1,5 @@
-//! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the cluster gets them.
+//! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the
+//! cluster gets them.
 
 use super::Existing;
 use crate::client::{CallError, Cluster, LinkedNode};
@@ -9,7 +10,8 @@ use shoal_protocol::ErrorCode;
 use shoal_protocol::quoting::split_arguments;
 use std::collections::BTreeSet;
 
-/// Loads libraries into every primary. Skips identical libraries that exist already. Returns the number of loads.
+/// Loads libraries into every primary. Skips identical libraries that exist already.
+/// Returns the number of loads.
 ///
 /// # Errors
 /// A node has another library with the same name and `existing` refuses that, or the node refuses
@@ -93,7 +95,8 @@ pub(super) fn refuse_other_libraries(
     Ok(())
 }
 
-/// Describes a function of this library that a present library has too, if the backup does not replace that one.
+/// Describes a function of this library that a present library has too, if the backup does not replace that
+/// one.
 fn conflict(code: &[u8], present: &[Library], saved: &BTreeSet<Vec<u8>>) -> Option<String> {
     let own = function_names(code);
     let mut others = present.iter().filter(|(name, _)| saved.iter().all(|code| library_name(code) != *name));
@@ -131,7 +134,8 @@ fn libraries_of(member: &mut LinkedNode) -> Outcome<Option<Vec<Library>>> {
     }
 }
 
-/// The name in the first line of a library, `#!lua name=NAME`. Servers accept quotes there, and `name` in any case.
+/// The name in the first line of a library, `#!lua name=NAME`.
+/// Servers accept quotes there, and `name` in any case.
 pub fn library_name(code: &[u8]) -> String {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let words = split_arguments(first).unwrap_or_default();

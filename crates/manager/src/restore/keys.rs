@@ -152,7 +152,8 @@ impl<'a, 'b> Restoration<'a, 'b> {
                 let version = if is_for_valkey { VALKEY_VERSION_MIN } else { version_for(open.layout) };
                 let mut payload = PayloadWriter::new(version, false);
                 if is_timed {
-                    // The fields have absolute expiries. With a base of 0, the payload keeps them as they are.
+                    // The fields have absolute expiries.
+                    // With a base of 0, the payload keeps them as they are.
                     payload.open_timed_hash(0, open.count);
                 } else {
                     payload.open(open.layout, open.count);
@@ -316,7 +317,8 @@ impl<'a, 'b> Restoration<'a, 'b> {
 
     /// Checks that a node can read a value. It stores nothing, because the key has expired already.
     fn try_value(&mut self, key: &[u8], payload: &[u8]) -> Outcome {
-        // A server looks at the payload only if the name is free. But the user may have a right only to the key itself.
+        // A server looks at the payload only if the name is free.
+        // But the user may have a right only to the key itself.
         for (name, is_last) in [(name_beside(key), false), (key.to_vec(), true)] {
             let words = &[b"RESTORE", name.as_slice(), b"1", payload, b"ABSTTL"];
             let Answer { address, reply, .. } = self.delivery.call(Request::new(self.database, words))?;

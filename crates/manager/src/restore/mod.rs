@@ -1,7 +1,7 @@
 //! Restores snapshots into a cluster of any size, for `--cluster restore` and for `shoal restore`.
 //!
-//! The snapshots are read in pieces. RESTORE sends each key to the primary that now owns its slot. An existing key ends the
-//! command, unless `--cluster-replace` or `--cluster-if-needed` is given.
+//! The snapshots are read in pieces. RESTORE sends each key to the primary that now owns its slot.
+//! An existing key ends the command, unless `--cluster-replace` or `--cluster-if-needed` is given.
 
 mod delivery;
 mod division;
@@ -75,7 +75,8 @@ pub struct Look {
     pub unserved: u64,
 }
 
-/// Takes the database and the name of a key in a snapshot. Returns the database that gets the key, or `None` to leave it out.
+/// Takes the database and the name of a key in a snapshot.
+/// Returns the database that gets the key, or `None` to leave it out.
 pub type Route<'a> = &'a dyn Fn(u64, &[u8]) -> Option<u64>;
 
 /// Gets each key that a [`Route`] leaves out, once. The route itself can be asked several times for a key.
@@ -200,7 +201,8 @@ impl Destination {
         self.send(snapshots, |_| {})
     }
 
-    /// Counts the keys of these snapshots that the destination lacks, apart from expired ones and those without a primary.
+    /// Counts the keys of these snapshots that the destination lacks, apart from expired ones and those
+    /// without a primary.
     ///
     /// # Errors
     /// A node has failed.
@@ -211,7 +213,8 @@ impl Destination {
         Ok(look.seen.values().map(|arrival| arrival.keys.saturating_sub(arrival.present)).sum())
     }
 
-    /// Sends snapshots for `shoal copy`, which notices failed primaries itself. Each connection begins with `greeting`.
+    /// Sends snapshots for `shoal copy`, which notices failed primaries itself.
+    /// Each connection begins with `greeting`.
     ///
     /// # Errors
     /// A node has failed, or has refused a key. The other keys stay.
@@ -232,7 +235,8 @@ impl Destination {
         })
     }
 
-    /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
+    /// A primary that fails can take keys with it that it has confirmed.
+    /// So all keys are sent again after that.
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Outcome<Restored> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         let mut existing = self.existing.0;
@@ -295,7 +299,8 @@ impl Destination {
     }
 }
 
-/// The command `--cluster restore`. It restores these snapshots into a cluster, and does not look at the directory.
+/// The command `--cluster restore`. It restores these snapshots into a cluster, and does not look at the
+/// directory.
 pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
@@ -333,8 +338,8 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outco
     Ok(0)
 }
 
-/// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and one for the
-/// function libraries. This reads the snapshots and asks the primaries which keys exist already.
+/// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and
+/// one for the function libraries. This reads the snapshots and asks the primaries which keys exist already.
 pub(crate) fn planned(
     cluster: &mut Cluster,
     command: &Restore,
@@ -367,7 +372,8 @@ pub(crate) fn planned(
     Ok(steps)
 }
 
-/// The databases and search definitions of the snapshots. It refuses a snapshot that cannot be restored whole, before the first key is sent.
+/// The databases and search definitions of the snapshots.
+/// It refuses a snapshot that cannot be restored whole, before the first key is sent.
 fn contents_of(snapshots: &[PathBuf], context: &Context) -> Outcome<(BTreeSet<u64>, Definitions)> {
     let mut databases = BTreeSet::new();
     let mut definitions = Definitions::default();

@@ -1,5 +1,5 @@
-//! Sends a collection, a stream or a filter that is too large for one RESTORE. It is built under another name, and then renamed. So no
-//! client sees a part of it, and an existing key stays until the end.
+//! Sends a collection, a stream or a filter that is too large for one RESTORE. It is built under another
+//! name, and then renamed. So no client sees a part of it, and an existing key stays until the end.
 
 use super::delivery::{Answer, Delivery, Request};
 use super::division::{Division, Indivisible, Pipeline};
@@ -67,7 +67,8 @@ impl LargeKey<'_> {
         self.build(&name, replaces, call)
     }
 
-    /// `call` returns the last reply and a doubt. With a doubt, a command may have run twice, or at a new primary that lacks parts.
+    /// `call` returns the last reply and a doubt.
+    /// With a doubt, a command may have run twice, or at a new primary that lacks parts.
     fn build(
         &self,
         name: &[u8],

@@ -8,14 +8,16 @@ use shoal_planner::plans::step::{Arrival, shown_bytes};
 use shoal_protocol::info::info_count;
 use std::collections::BTreeMap;
 
-/// The size of the values after which the nodes are asked again. The plan cannot know the memory that a value needs.
+/// The size of the values after which the nodes are asked again.
+/// The plan cannot know the memory that a value needs.
 const CHECK_BYTES: usize = 256 * 1024;
 
 /// The nodes that may evict keys during a restore, as their `maxmemory-policy` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MayEvict {
     None,
-    /// The nodes that have no keys before. They lose nothing that they had, and a full cache never fits exactly.
+    /// The nodes that have no keys before. They lose nothing that they had, and a full cache never fits
+    /// exactly.
     EmptyNodes,
     All,
 }

@@ -30,7 +30,8 @@ pub struct Domain<'a> {
 /// The reason why clients would get errors after a loss, until the nodes return.
 #[derive(Clone, Copy, Debug)]
 pub enum Harm<'a> {
-    /// No working member of the shard of this primary would be left. A replica without its link does not work.
+    /// No working member of the shard of this primary would be left.
+    /// A replica without its link does not work.
     WholeShard(&'a Node),
     /// The durable shard of this primary would have no majority of its members.
     ShardMajority(&'a Node),

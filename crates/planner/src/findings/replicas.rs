@@ -38,7 +38,8 @@ fn link<'a>(layout: &Layout, node: &'a Node, facts: &'a Facts) -> Option<Problem
     }
 }
 
-/// Whether the primary sends changes to fewer replicas than claim a link, and this one may be among the missing.
+/// Whether the primary sends changes to fewer replicas than claim a link, and this one may be among the
+/// missing.
 ///
 /// A primary can know its replicas by other hosts and ports than the observer does, so the numbers decide.
 fn is_unfed(layout: &Layout, replica: &Node) -> bool {

@@ -12,9 +12,10 @@ pub struct CostShare {
     pub weight: f64,
 }
 
-/// Plans moves after which the cost of each node is close to its share. The node with the largest surplus gives slots to the
-/// node with the largest deficit. The most expensive slots that fit go first. A slot moves only if both nodes come closer to
-/// their shares, so the loop ends. If all nodes are within `threshold` percent of their shares, nothing moves.
+/// Plans moves after which the cost of each node is close to its share. The node with the largest surplus
+/// gives slots to the node with the largest deficit. The most expensive slots that fit go first. A slot moves
+/// only if both nodes come closer to their shares, so the loop ends. If all nodes are within `threshold`
+/// percent of their shares, nothing moves.
 pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
     let total: u64 = shares.iter().flat_map(|share| &share.slots).map(|(_, cost)| cost).sum();
     let weights: f64 = shares.iter().map(|share| share.weight).sum();
@@ -48,8 +49,8 @@ pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
             break;
         };
         let most = surplus(&held, rich).min(-surplus(&held, poor)).max(0.0);
-        // Take the most expensive slot that leaves no deficit at the source and no surplus at the target. Otherwise take the
-        // cheapest slot if it still brings both nodes closer to their shares.
+        // Take the most expensive slot that leaves no deficit at the source and no surplus at the target.
+        // Otherwise take the cheapest slot if it still brings both nodes closer to their shares.
         let fits = left[rich].partition_point(|(cost, _)| *cost as f64 <= most);
         let place = match fits.checked_sub(1) {
             Some(place) => place,

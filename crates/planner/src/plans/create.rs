@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Rounds of swapping per node.
 const SWAPS_PER_NODE: usize = 500;
-/// The penalty for a replica on the host of its primary. A replica on the host of a sibling has a penalty of 1.
+/// The penalty for a replica on the host of its primary.
+/// A replica on the host of a sibling has a penalty of 1.
 const SAME_HOST_AS_PRIMARY_SCORE: usize = 10_000;
 /// A cluster needs this many primaries to agree on a failure.
 pub const PRIMARIES_MIN: usize = 3;

@@ -1,5 +1,5 @@
-//! Plans which slots move where, from the slots and weights of the nodes. The calculation uses single precision like
-//! `redis-cli`.
+//! Plans which slots move where, from the slots and weights of the nodes.
+//! The calculation uses single precision like `redis-cli`.
 
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::BTreeSet;
@@ -11,8 +11,8 @@ pub struct Move {
     pub slot: u16,
 }
 
-/// Takes `count` slots from the sources, in proportion to their numbers of slots. The largest source comes first. A source
-/// is an index and its sorted slots.
+/// Takes `count` slots from the sources, in proportion to their numbers of slots.
+/// The largest source comes first. A source is an index and its sorted slots.
 pub fn share_out(sources: &[(usize, &[u16])], count: usize) -> Vec<Move> {
     let total: usize = sources.iter().map(|(_, slots)| slots.len()).sum();
     let mut sorted = sources.to_vec();
@@ -66,8 +66,8 @@ pub struct Balance {
     pub transfers: Vec<Transfer>,
 }
 
-/// Plans moves after which every node has its share of the slots. Returns `None` if all nodes are within `threshold` percent
-/// of their shares.
+/// Plans moves after which every node has its share of the slots.
+/// Returns `None` if all nodes are within `threshold` percent of their shares.
 pub fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
     let total_weight: f32 = shares.iter().map(|share| share.weight).sum();
     let mut is_needed = false;
@@ -87,8 +87,8 @@ pub fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
     if !is_needed {
         return None;
     }
-    // Shares are rounded down, so the surplus can be larger than the deficit. The nodes without a surplus then take one slot
-    // more each.
+    // Shares are rounded down, so the surplus can be larger than the deficit.
+    // The nodes without a surplus then take one slot more each.
     let mut surplus: i32 = balances.iter().map(|(_, balance)| balance).sum();
     while surplus > 0 && balances.iter().any(|(_, balance)| *balance <= 0) {
         for (_, balance) in &mut balances {
@@ -105,8 +105,8 @@ pub fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
     Some(Balance { balances, transfers })
 }
 
-/// The node with the largest deficit takes slots from the node with the largest surplus. This repeats until all nodes have
-/// their shares.
+/// The node with the largest deficit takes slots from the node with the largest surplus.
+/// This repeats until all nodes have their shares.
 fn transfers(shares: &mut [Share], mut balances: Vec<(usize, i32)>) -> Vec<Transfer> {
     let mut transfers = Vec::new();
     let mut poor = 0;
@@ -135,8 +135,8 @@ fn transfers(shares: &mut [Share], mut balances: Vec<(usize, i32)>) -> Vec<Trans
     transfers
 }
 
-/// Distributes all slots of a node so that the others have nearly equal numbers of slots. `others` has the index and the
-/// number of slots of each other node. Each node gets consecutive entries of `slots`.
+/// Distributes all slots of a node so that the others have nearly equal numbers of slots. `others` has the
+/// index and the number of slots of each other node. Each node gets consecutive entries of `slots`.
 pub fn level(source: usize, slots: &[u16], others: &[(usize, usize)]) -> Vec<Transfer> {
     let mut wanted: Vec<(usize, usize, usize)> = others.iter().map(|&(node, have)| (node, have, 0)).collect();
     for _ in slots {

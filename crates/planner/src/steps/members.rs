@@ -163,7 +163,8 @@ pub(super) fn use_extra_node<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     Some(Next::Step(Step::Replicate { replica, primary: shard.primary }, Cause::ExtraNode))
 }
 
-/// Chooses the best placed node for a shard: a spare, an extra member, or the member of a shard without slots.
+/// Chooses the best placed node for a shard: a spare, an extra member, or the member of a shard without
+/// slots.
 fn fill<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>, cause: Cause) -> Option<Next<'a>> {
     let may_give = |other: &&Shard<'_>| {
         other.is_at_rest()

@@ -14,7 +14,8 @@ pub(super) struct Shards<'goal, 'a> {
     pub wanted: Vec<Shard<'a>>,
     /// The other shards. They give up their slots, and then their members.
     pub extra: Vec<Shard<'a>>,
-    /// The running nodes without slots, replicas and keys, except those that leave, are silent or have no disk.
+    /// The running nodes without slots, replicas and keys, except those that leave, are silent or have no
+    /// disk.
     pub spares: Vec<&'a Node>,
     /// The running primaries that have keys or import some, but own no slots.
     pub strays: Vec<&'a Node>,
@@ -143,7 +144,8 @@ impl<'goal, 'a> Shards<'goal, 'a> {
         self.spares.iter().copied().min_by_key(cost)
     }
 
-    /// Orders spares so that the place with the most of them is used first. Later shards then still have a choice.
+    /// Orders spares so that the place with the most of them is used first.
+    /// Later shards then still have a choice.
     pub fn rarity(&self, node: &Node) -> Reverse<u64> {
         Reverse(closeness(node, self.spares.iter().copied()))
     }
@@ -162,8 +164,8 @@ impl<'goal, 'a> Shards<'goal, 'a> {
         }
     }
 
-    /// Keeps the shards that need the fewest changes. A shard that has given up some slots ranks lower still, so the
-    /// choice is stable.
+    /// Keeps the shards that need the fewest changes.
+    /// A shard that has given up some slots ranks lower still, so the choice is stable.
     fn choose_wanted(&mut self) {
         let mut wanted = std::mem::take(&mut self.wanted);
         wanted.sort_by_cached_key(|shard| {

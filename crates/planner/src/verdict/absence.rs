@@ -1,6 +1,7 @@
 //! The words for a node that the observer or the other nodes cannot reach.
 //!
-//! The advice follows from what was seen. A node that shows any sign of life is never to be started, replaced or removed.
+//! The advice follows from what was seen. A node that shows any sign of life is never to be started, replaced
+//! or removed.
 
 use crate::facts::{Facts, Form};
 use crate::findings::other_cluster;

@@ -6,8 +6,9 @@
 //!        ▲                                                │
 //!        └── loads, copies, loses its role or its disk ───┘
 //! ```
-//! Load balancers use the same answer. They would lose all servers if one failure made the others unready. So only the
-//! findings about the server itself count, and not those that all servers get together, such as a reached `maxmemory`.
+//! Load balancers use the same answer. They would lose all servers if one failure made the others unready. So
+//! only the findings about the server itself count, and not those that all servers get together, such as a
+//! reached `maxmemory`.
 
 use super::Remark;
 use crate::facts::Facts;
@@ -26,7 +27,8 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    /// Judges a server by the lines of its INFO and CLUSTER INFO. Returns the remarks about a server that is ready.
+    /// Judges a server by the lines of its INFO and CLUSTER INFO.
+    /// Returns the remarks about a server that is ready.
     ///
     /// # Errors
     /// The reason why the server is not ready.
@@ -74,7 +76,8 @@ fn missing_contact(facts: &Facts) -> Option<String> {
     } else if facts.is_cluster_down {
         Some("The node has not found a working cluster yet.".to_owned())
     } else {
-        // `primary_differs` and `not_on_disk` last until a rolling restart has changed `durability` on all nodes.
+        // `primary_differs` and `not_on_disk` last until a rolling restart has changed `durability` on all
+        // nodes.
         reason_in(facts, &["electing", "joining", "no_link", "no_majority", "stalled"])
     }
 }

@@ -1,8 +1,8 @@
 //! Tells a start or a restart from an outage.
 //!
-//! A finding is calm only with evidence: the nodes are founding their cluster, or a node that the finding depends on is in
-//! one of the [phases](Phase) of a start. One fault that no start explains, such as a lost node, ends the calm for all
-//! findings, because that fault may be their cause.
+//! A finding is calm only with evidence: the nodes are founding their cluster, or a node that the finding
+//! depends on is in one of the [phases](Phase) of a start. One fault that no start explains, such as a lost
+//! node, ends the calm for all findings, because that fault may be their cause.
 
 use super::Remark;
 use super::words::named;

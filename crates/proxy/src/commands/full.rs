@@ -1,4 +1,5 @@
-//! The commands of pools in `proxy.toml`. The command table of Redis decides: it names the keys of each command.
+//! The commands of pools in `proxy.toml`. The command table of Redis decides: it names the keys of each
+//! command.
 
 use super::Route;
 use shoal_protocol::command::{COMMANDS, Properties};

@@ -1,7 +1,7 @@
 //! The commands that twemproxy 0.5 accepts.
 //!
-//! A request goes to the server of its first argument, also if it has more keys or if that argument is not a key. So programs find
-//! the data where they were written before.
+//! A request goes to the server of its first argument, also if it has more keys or if that argument is not a
+//! key. So programs find the data where they were written before.
 
 use super::{ListedRules, Route};
 use crate::config::Access;

@@ -53,7 +53,8 @@ impl Authority {
 }
 
 impl Entry {
-    /// Whether a command of this kind is allowed. Commands without a key are refused if only some keys are allowed.
+    /// Whether a command of this kind is allowed.
+    /// Commands without a key are refused if only some keys are allowed.
     pub fn permits(&self, access: Access, key: Option<&[u8]>) -> bool {
         let prefixes = if access == Access::Read { &self.read_prefixes } else { &self.write_prefixes };
         self.mode.is_some_and(|mode| mode >= access)

@@ -54,8 +54,8 @@ impl Dialect {
             repeats_requests: false,
             fatal_errors: &[ErrorCode::OutOfMemory, ErrorCode::Busy, ErrorCode::Loading],
             needs_setup: false,
-            // twemproxy sends SELECT first, and a server with a password refuses it then. So with a password, all data are in
-            // database 0, where pools with its files must find them.
+            // twemproxy sends SELECT first, and a server with a password refuses it then.
+            // So with a password, all data are in database 0, where pools with its files must find them.
             selects_with_password: false,
             failure_text: FailureText::Reason,
             ..LinkDialect::SHOAL

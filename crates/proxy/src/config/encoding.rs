@@ -17,7 +17,8 @@ pub fn parse_bytes(
         let read = |path: &Path| read_file(path).map(|bytes| decode(&bytes, substitute));
         parse(file, &decode(bytes, substitute), overrides, &read)
     };
-    // Only the reader of each format knows where comments are. Elsewhere, another substitute changes the result.
+    // Only the reader of each format knows where comments are.
+    // Elsewhere, another substitute changes the result.
     let config = with('\u{fffd}')?;
     if with('\u{fffc}')?.pools == config.pools {
         return Ok(config);

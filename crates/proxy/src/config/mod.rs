@@ -1,4 +1,5 @@
-//! The configuration of the proxy. Each file format has its own module, and all of them fill one [`ProxyConfig`].
+//! The configuration of the proxy. Each file format has its own module, and all of them fill one
+//! [`ProxyConfig`].
 
 mod address;
 pub mod authority;
@@ -38,8 +39,8 @@ pub struct ProxyConfig {
     pub warnings: Vec<String>,
 }
 
-/// Reads the text of a configuration file. The content decides which format it has. `read_file` returns the text of files that it
-/// includes.
+/// Reads the text of a configuration file. The content decides which format it has.
+/// `read_file` returns the text of files that it includes.
 ///
 /// # Errors
 /// The first reason why the file cannot be used.
@@ -118,7 +119,8 @@ pub struct PoolConfig {
 }
 
 impl PoolConfig {
-    /// Whether another configuration differs only in limits for clients, their users, certificates and the log.
+    /// Whether another configuration differs only in limits for clients, their users, certificates and the
+    /// log.
     pub fn has_same_servers(&self, other: &Self) -> bool {
         let log = |config: &Self| config.predixy.as_ref().map(|own| own.log.clone()).unwrap_or_default();
         let mut same = Self {

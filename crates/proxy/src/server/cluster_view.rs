@@ -13,7 +13,8 @@ fn node_id(pool: &str) -> String {
     Md5::digest(pool).iter().cycle().take(ID_LENGTH / 2).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Writes the reply to a command about the cluster. `address` is the one that the client has used. Returns `None` for other commands.
+/// Writes the reply to a command about the cluster. `address` is the one that the client has used.
+/// Returns `None` for other commands.
 pub fn reply(
     command: CommandId,
     request: &Request<'_>,

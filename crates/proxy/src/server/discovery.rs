@@ -103,8 +103,8 @@ impl Discovery {
         upstream.choose_source(&sources[self.attempts % sources.len()], role);
     }
 
-    /// Takes the next answer of the server that was `asked`. After the last one, returns the view. Without a view, the error has the
-    /// text of the server, if there is one.
+    /// Takes the next answer of the server that was `asked`. After the last one, returns the view.
+    /// Without a view, the error has the text of the server, if there is one.
     pub fn take_answer(
         &mut self,
         reply: &[u8],
@@ -155,7 +155,8 @@ impl Discovery {
     }
 }
 
-/// Reads the answer of a node of a cluster, which was asked at this address. Returns `None` if it knows no slots.
+/// Reads the answer of a node of a cluster, which was asked at this address.
+/// Returns `None` if it knows no slots.
 fn read_slots(answers: &[Value], asked: Option<&Address>) -> Option<View> {
     let rows: Vec<_> =
         answers.first()?.as_elements()?.iter().filter_map(|row| slot_row(row, asked)).collect();
@@ -169,7 +170,8 @@ fn address_of(words: &[Value]) -> Option<Address> {
     Some(Address::Tcp { host, port })
 }
 
-/// Reads a row of CLUSTER SLOTS. A node that does not know its own address has the one at which it was `asked`.
+/// Reads a row of CLUSTER SLOTS. A node that does not know its own address has the one at which it was
+/// `asked`.
 fn slot_row(row: &Value, asked: Option<&Address>) -> Option<(u16, u16, NamedShard)> {
     let [first, last, nodes @ ..] = row.as_elements()? else { return None };
     let address = |node: &Value| {

@@ -5,8 +5,8 @@ use shoal_server_core::{ClientCore, ClientKind, Handle};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::Upstream;
 
-/// The unread replies from which a client waits while it reads. A client that does not read may be sending a pipeline, and would
-/// wait for ever.
+/// The unread replies from which a client waits while it reads.
+/// A client that does not read may be sending a pipeline, and would wait for ever.
 const READING_MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// A client with less memory is never disconnected for the memory limit.
 const SMALL_CLIENT_BYTES: usize = 64 * 1024;
@@ -118,7 +118,8 @@ impl ProxyServer {
         }
     }
 
-    /// The memory is over its limit. Disconnects the largest client, if it has a great part of it or does not read.
+    /// The memory is over its limit. Disconnects the largest client, if it has a great part of it or does not
+    /// read.
     pub(super) fn free_memory(&mut self, now: Now) {
         self.memory.over_since.get_or_insert(now.monotonic);
         self.relay.ask_for_chores();

@@ -127,8 +127,8 @@ impl ProxyServer {
         Ok(server)
     }
 
-    /// Replaces the configuration. Clients stay connected, and their requests get their replies. The address for clients does not
-    /// change.
+    /// Replaces the configuration. Clients stay connected, and their requests get their replies.
+    /// The address for clients does not change.
     pub fn reconfigure(&mut self, now: Now, config: PoolConfig) {
         self.core.config = core_config(&config);
         self.use_users();

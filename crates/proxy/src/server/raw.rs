@@ -1,5 +1,5 @@
-//! Transactions in pools of `predixy.conf`. From WATCH or MULTI on, the client has a server connection to itself, and all its
-//! commands are passed on as they are.
+//! Transactions in pools of `predixy.conf`. From WATCH or MULTI on, the client has a server connection to
+//! itself, and all its commands are passed on as they are.
 
 use super::ProxyServer;
 use crate::commands::Route;

@@ -29,7 +29,8 @@ impl ProxyServer {
         entry.is_some_and(|entry| entry.permits(access, key))
     }
 
-    /// For each word of MGET or a similar request, whether the client cannot use it as a key. Empty if the pool has no such rights.
+    /// For each word of MGET or a similar request, whether the client cannot use it as a key.
+    /// Empty if the pool has no such rights.
     pub(super) fn denied_words(&self, call: &Call<'_>, access: Access) -> Vec<bool> {
         let count = if self.authority().is_some() { call.request.len() } else { 0 };
         (0..count).map(|at| at > 0 && !self.permits(call, access, Some(call.request.argument(at)))).collect()
@@ -122,8 +123,8 @@ impl ProxyServer {
         self.check_user(now, client, command, request)
     }
 
-    /// Uses the users of a new configuration. Clients with subscriptions or a tunnel are disconnected if their user has other rules
-    /// now.
+    /// Uses the users of a new configuration. Clients with subscriptions or a tunnel are disconnected if
+    /// their user has other rules now.
     pub(super) fn use_users(&mut self) {
         match self.core.use_configured_users() {
             Ok(changed) => {

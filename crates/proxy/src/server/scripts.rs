@@ -1,8 +1,9 @@
 //! Gives a transaction the texts of its scripts.
 //!
-//! Libraries such as ioredis send a script with EVAL once per connection, and only EVALSHA afterwards. A connection to the proxy
-//! outlasts a failover and reaches several servers, so the server of a later request may lack the script. Outside of a transaction,
-//! the library handles NOSCRIPT. In a transaction, the other commands would run without the script.
+//! Libraries such as ioredis send a script with EVAL once per connection, and only EVALSHA afterwards. A
+//! connection to the proxy outlasts a failover and reaches several servers, so the server of a later request
+//! may lack the script. Outside of a transaction, the library handles NOSCRIPT. In a transaction, the other
+//! commands would run without the script.
 //!
 //! So the first EVALSHA of each script in a transaction becomes an EVAL.
 
@@ -10,8 +11,8 @@ use shoal_protocol::{CommandId, OwnedRequest, Request};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The limits of the kept scripts, in each thread of a pool. Beyond them, the oldest script is forgotten. A server keeps the
-/// same number of scripts from EVAL.
+/// The limits of the kept scripts, in each thread of a pool. Beyond them, the oldest script is forgotten.
+/// A server keeps the same number of scripts from EVAL.
 const SCRIPTS_MAX: usize = 500;
 const TEXTS_MAX_BYTES: usize = 16 * 1024 * 1024;
 

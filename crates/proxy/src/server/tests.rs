@@ -54,8 +54,8 @@ struct Fixture {
     links: BTreeMap<u16, (LinkId, Handle)>,
     /// The ports on which nothing listens.
     down: Vec<u16>,
-    /// The replies of independent servers to the INFO of a new connection. A missing one is that of a primary, and an empty one
-    /// is left to the test.
+    /// The replies of independent servers to the INFO of a new connection.
+    /// A missing one is that of a primary, and an empty one is left to the test.
     infos: BTreeMap<u16, &'static str>,
 }
 

@@ -10,7 +10,8 @@ use shoal_protocol::join::{Followup, Join};
 use shoal_protocol::{Command, CommandId, OutputBuffer, Request};
 use shoal_state_machine::Monotonic;
 
-/// The number of unanswered requests from which a client waits. Within the range, the size of its replies decides.
+/// The number of unanswered requests from which a client waits.
+/// Within the range, the size of its replies decides.
 pub const OPEN_REQUESTS: std::ops::RangeInclusive<usize> = 4..=16 * 1024;
 /// The probable size of a client's open replies. Other clients of the connection wait behind them.
 const OPEN_REPLIES_BYTES: usize = 4 * 1024 * 1024;
@@ -127,15 +128,15 @@ impl Client {
             && (open >= *OPEN_REQUESTS.end() || open.saturating_mul(self.reply_bytes()) >= OPEN_REPLIES_BYTES)
     }
 
-    /// After WATCH, a client must see the present values. A replica that loses its primary would neither wake a
-    /// waiting client nor invalidate a cache.
+    /// After WATCH, a client must see the present values.
+    /// A replica that loses its primary would neither wake a waiting client nor invalidate a cache.
     #[inline]
     pub(crate) fn may_read_replica(&self) -> bool {
         !self.own_links.has_transaction() && self.wait.is_none() && !self.own_links.is_tracking()
     }
 
-    /// Whether the next request must wait for the replies to earlier ones, because it could overtake them. This
-    /// is always possible if it `changes_link`.
+    /// Whether the next request must wait for the replies to earlier ones, because it could overtake them.
+    /// This is always possible if it `changes_link`.
     #[inline]
     pub(crate) fn must_wait(&mut self, pool_version: u64, lanes: Lanes, changes_link: bool) -> bool {
         self.waits_for_replies |= std::mem::replace(&mut self.version, pool_version) != pool_version;
@@ -197,7 +198,8 @@ impl Client {
         }
     }
 
-    /// Whether a request could take effect before an open one, although one of them writes. `server` tells where it goes.
+    /// Whether a request could take effect before an open one, although one of them writes.
+    /// `server` tells where it goes.
     #[inline]
     pub(crate) fn could_overtake(&self, may_write: bool, server: impl FnOnce() -> Option<usize>) -> bool {
         if self.replies.is_empty() {

@@ -64,8 +64,8 @@ impl Clients {
         self.get(client).map_or(0, |state| state.replies().bytes())
     }
 
-    /// Whether a client that is leaving still gets replies. Data for a client that has left would be lost, so its
-    /// waiting ends at once.
+    /// Whether a client that is leaving still gets replies.
+    /// Data for a client that has left would be lost, so its waiting ends at once.
     pub fn can_get_replies(&self, client: Handle) -> bool {
         self.owes_replies(client) && !self.is_blocked(client)
     }

@@ -1,4 +1,5 @@
-//! Records which connections one client has for itself: for a transaction, for client-side caching, or as a tunnel.
+//! Records which connections one client has for itself: for a transaction, for client-side caching, or as a
+//! tunnel.
 
 /// Encoded requests, and their number.
 pub(crate) type Messages = (Vec<u8>, u32);
@@ -23,8 +24,8 @@ pub(crate) enum Fault {
     Lost,
 }
 
-/// A client with CLIENT TRACKING has its own connection to each server that it uses, because each server must remember the keys that
-/// it has read.
+/// A client with CLIENT TRACKING has its own connection to each server that it uses, because each server must
+/// remember the keys that it has read.
 #[derive(Debug)]
 struct Tracking {
     /// The request that begins the tracking on each connection.
@@ -103,7 +104,8 @@ impl OwnLinks {
         self.tracking.as_ref().is_some_and(|tracking| tracking.is_broadcast)
     }
 
-    /// Begins client-side caching with this request. Returns the former connections, which the caller must close.
+    /// Begins client-side caching with this request.
+    /// Returns the former connections, which the caller must close.
     pub fn begin_tracking(&mut self, setup: Vec<u8>, is_broadcast: bool) -> Vec<usize> {
         let new = Tracking { setup, links: Vec::new(), caching: Vec::new(), is_broadcast };
         let former = self.tracking.replace(Box::new(new));
@@ -122,7 +124,8 @@ impl OwnLinks {
         tracking.setup.clone()
     }
 
-    /// Keeps CLIENT CACHING for the server of the next command. Returns the former one, or `None` without tracking.
+    /// Keeps CLIENT CACHING for the server of the next command.
+    /// Returns the former one, or `None` without tracking.
     pub fn replace_caching(&mut self, request: Vec<u8>) -> Option<Vec<u8>> {
         Some(std::mem::replace(&mut self.tracking.as_mut()?.caching, request))
     }
@@ -148,7 +151,8 @@ impl Binding {
         self.link
     }
 
-    /// Whether a node that imports their slot has the keys of the first WATCH. Other keys may not be there yet.
+    /// Whether a node that imports their slot has the keys of the first WATCH.
+    /// Other keys may not be there yet.
     pub fn is_asking(&self) -> bool {
         self.is_asking
     }

@@ -1,4 +1,5 @@
-//! The ids `$` and `+` of a blocked XREAD. On the next server they would skip entries, so the proxy asks the first one for their values.
+//! The ids `$` and `+` of a blocked XREAD. On the next server they would skip entries, so the proxy asks the
+//! first one for their values.
 
 use crate::encoded::encoded_words;
 use crate::replies::{Redirection, bulk, elements};

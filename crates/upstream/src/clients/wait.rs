@@ -1,4 +1,5 @@
-//! The time limits of a command that waits for data, such as BLPOP. The command keeps its end when it moves to another server.
+//! The time limits of a command that waits for data, such as BLPOP.
+//! The command keeps its end when it moves to another server.
 
 use super::stream_ends::StreamEnds;
 use crate::encoded::{ACCEPTED, encoded_words};
@@ -6,9 +7,11 @@ use crate::expected::Expected;
 use shoal_protocol::{CommandId, OwnedRequest, Request, RequestReader};
 use shoal_state_machine::Monotonic;
 
-/// The time for which a waiting client stays without a server. By default, Sentinels begin a failover after 30 seconds.
+/// The time for which a waiting client stays without a server.
+/// By default, Sentinels begin a failover after 30 seconds.
 pub const FAILOVER_MS: u64 = 60_000;
-/// The time that a server may need to notice a timeout. A command that has waited this long has also found a working server.
+/// The time that a server may need to notice a timeout.
+/// A command that has waited this long has also found a working server.
 const SLACK_MS: u64 = 1000;
 
 #[derive(Debug)]
@@ -80,7 +83,8 @@ impl Wait {
         Expected { since, limit_ms: left_ms.clamp(SLACK_MS, FAILOVER_MS) as u32, ..expected }
     }
 
-    /// The request with the rest of its timeout and the known ends of its streams. `None` if it needs no change.
+    /// The request with the rest of its timeout and the known ends of its streams.
+    /// `None` if it needs no change.
     pub fn rewrite(&self, now: Monotonic, request: &[u8]) -> Option<Vec<u8>> {
         let rest = self.timeout.filter(|timeout| timeout.began_at < now).map(|timeout| {
             // Some servers round down, and 0 would mean no timeout.

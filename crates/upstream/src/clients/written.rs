@@ -44,7 +44,8 @@ impl Written {
         Unconfirmed::At { servers: primaries, since: (self.new != 0).then_some(self.since) }
     }
 
-    /// The client knows that replicas have its writes, or that these are in doubt. A repeated WAIT must not confirm those.
+    /// The client knows that replicas have its writes, or that these are in doubt.
+    /// A repeated WAIT must not confirm those.
     pub fn record_report(&mut self, is_in_doubt: bool) {
         self.asked |= std::mem::take(&mut self.new);
         self.is_in_doubt |= is_in_doubt;

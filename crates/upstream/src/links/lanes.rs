@@ -5,7 +5,8 @@
 //!
 //! - A client whose recent replies were large uses [`HEAVY`].
 //! - Reads such as LRANGE can have a large reply without a warning. They use [`FOR_SLOW_READS`].
-//! - A search can wait for its index, or compute for seconds. It uses [`FOR_SEARCHES`], also without the other lanes.
+//! - A search can wait for its index, or compute for seconds.
+//!   It uses [`FOR_SEARCHES`], also without the other lanes.
 //! - Other requests use [`USUAL`].
 //!
 //! In a range, clients take the first lane on which no large reply is arriving. A client changes its lane

@@ -18,7 +18,8 @@ impl GroupHash {
     }
 }
 
-/// The number at the beginning of a key, after an optional sign. It has 64 bits and wraps. Without digits, it is 0.
+/// The number at the beginning of a key, after an optional sign. It has 64 bits and wraps.
+/// Without digits, it is 0.
 fn leading_number(key: &[u8]) -> u64 {
     let (is_negative, digits) = match key {
         [b'-', digits @ ..] => (true, digits),

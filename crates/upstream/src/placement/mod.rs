@@ -5,8 +5,8 @@
 //!                                                          └▶ GroupHash ──▶ remainder: one of the groups (predixy)
 //! ```
 //!
-//! Keys that twemproxy or predixy has stored must be found again. So all results are equal to those of these programs, also where
-//! they differ from the usual definition of a hash. `vectors.json` has recorded results.
+//! Keys that twemproxy or predixy has stored must be found again. So all results are equal to those of these
+//! programs, also where they differ from the usual definition of a hash. `vectors.json` has recorded results.
 
 mod group_hash;
 mod key_hash;
@@ -23,8 +23,8 @@ pub struct HashTag {
     pub close: u8,
 }
 
-/// The part of a key that is hashed: the text between the first opening character and the next closing one, or the whole key if
-/// that text is missing or empty.
+/// The part of a key that is hashed: the text between the first opening character and the next closing one,
+/// or the whole key if that text is missing or empty.
 #[inline]
 pub fn hash_part(key: &[u8], tag: Option<HashTag>) -> &[u8] {
     let find = || {

@@ -122,7 +122,8 @@ fn points(servers: &[Server<'_>], order: &[usize]) -> Vec<(u32, u32)> {
     points
 }
 
-/// The number of digests of a server. The result depends on the precision of 32-bit numbers and on the order of the steps.
+/// The number of digests of a server. The result depends on the precision of 32-bit numbers and on the order
+/// of the steps.
 fn digest_count(weight: u32, total: u64, servers: usize) -> u32 {
     let share = weight as f32 / total as f32;
     let exact = share * POINTS_PER_SERVER / POINTS_PER_DIGEST * servers as f32;

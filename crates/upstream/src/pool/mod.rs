@@ -1,6 +1,7 @@
 //! The way from a key to a server.
 //!
-//! Keys with the same home can be in one request. The home is the server itself in a ring, a group, or the slot of a cluster.
+//! Keys with the same home can be in one request.
+//! The home is the server itself in a ring, a group, or the slot of a cluster.
 
 mod ring;
 mod servers;
@@ -282,7 +283,8 @@ impl Pool {
         known.unwrap_or_else(|| self.servers.add(Server::new(server, &server.address.to_string(), role)))
     }
 
-    /// The index of a server that another one has named. A server that does not know its own host name is on the host of that one.
+    /// The index of a server that another one has named.
+    /// A server that does not know its own host name is on the host of that one.
     pub(crate) fn learn_named(&mut self, mut address: Address, named_by: Option<usize>) -> usize {
         if let Address::Tcp { host, .. } = &mut address
             && let Some(Address::Tcp { host: known, .. }) =

@@ -28,7 +28,8 @@ pub(crate) enum Data {
     Current,
 }
 
-/// The answer of an independent server to INFO. It lasts until the next one, which precedes the reads of each connection.
+/// The answer of an independent server to INFO. It lasts until the next one, which precedes the reads of each
+/// connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Inspection {
     Unanswered,
@@ -211,8 +212,8 @@ impl Server {
         }
     }
 
-    /// Records a failure. `limit` is the number of failures after which the server is away for a time, or `None` if
-    /// it never is. Returns true if it is away from now on.
+    /// Records a failure. `limit` is the number of failures after which the server is away for a time, or
+    /// `None` if it never is. Returns true if it is away from now on.
     pub(super) fn record_failure(&mut self, now: Now, limit: Option<u32>, retry_ms: u64) -> bool {
         self.health.failures = self.health.failures.saturating_add(1);
         self.health.failing_since.get_or_insert(now.monotonic);

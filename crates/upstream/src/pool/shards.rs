@@ -41,7 +41,8 @@ impl ShardPool {
         Self { spread, reading: config.reading.clone(), shards, slots, version: 0 }
     }
 
-    /// The number of changes so far. After a change, a later request could reach the new server before an earlier one.
+    /// The number of changes so far. After a change, a later request could reach the new server before an
+    /// earlier one.
     #[inline]
     pub fn version(&self) -> u64 {
         self.version

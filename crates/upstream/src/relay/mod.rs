@@ -5,7 +5,8 @@
 //!                                                               └─▶ run_by_route ───────┘
 //! ```
 //!
-//! The owner runs the commands of [`Route::Here`] itself. It must call [`RelayContext::take_event`] after each input.
+//! The owner runs the commands of [`Route::Here`] itself.
+//! It must call [`RelayContext::take_event`] after each input.
 
 mod pauses;
 mod requests;
@@ -191,8 +192,8 @@ impl RelayContext<'_> {
         self.relay.events.pop_front()
     }
 
-    /// Ends late requests, and follows changes of the servers. Returns true if it is time for periodic work. The owner then calls
-    /// [`Upstream::send_due`].
+    /// Ends late requests, and follows changes of the servers. Returns true if it is time for periodic work.
+    /// The owner then calls [`Upstream::send_due`].
     pub fn work(&mut self, now: Now) -> bool {
         self.upstream.end_forbidden_waits(self.core, now);
         self.upstream.check_servers(self.core, now);
@@ -305,8 +306,8 @@ impl RelayContext<'_> {
         self.relay.subscriptions.is_changing(client).then(|| self.pause(client, PauseCause::Replies))
     }
 
-    /// Checks a request against the earlier ones of its client. Returns its status if it must wait or already has
-    /// its reply.
+    /// Checks a request against the earlier ones of its client.
+    /// Returns its status if it must wait or already has its reply.
     #[inline]
     pub fn check_order(&mut self, call: Call<'_>) -> Option<RequestStatus> {
         let Call { client, route, .. } = call;
@@ -365,8 +366,8 @@ impl RelayContext<'_> {
         self.status(call.client, attempt)
     }
 
-    /// Sends each key of a request to its server. `denied` tells for each word whether the client may not use it as
-    /// a key.
+    /// Sends each key of a request to its server.
+    /// `denied` tells for each word whether the client may not use it as a key.
     pub fn split(&mut self, call: Call<'_>, kind: JoinKind, denied: &[bool]) -> RequestStatus {
         let attempt = split::send_parts(&mut self.parts().sender, call, kind, denied);
         self.status(call.client, attempt)
@@ -494,7 +495,8 @@ struct Parts<'a> {
     subscriptions: &'a mut Subscriptions,
 }
 
-/// Whether the cause of a pause still exists. It must end clearly, so that the client does not stop again at once.
+/// Whether the cause of a pause still exists. It must end clearly, so that the client does not stop again at
+/// once.
 fn lasts(
     core: &ClientCore,
     upstream: &Upstream,

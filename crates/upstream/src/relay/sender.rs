@@ -28,7 +28,8 @@ pub struct Call<'a> {
     pub is_read: bool,
     pub route: Route,
     pub request: Request<'a>,
-    /// For a script or EXEC: the encoded RESTRICT that limits the rights of scripts. Empty if they need no limit.
+    /// For a script or EXEC: the encoded RESTRICT that limits the rights of scripts.
+    /// Empty if they need no limit.
     pub restriction: &'a [u8],
 }
 

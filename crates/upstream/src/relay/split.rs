@@ -168,8 +168,8 @@ fn parts(
     Some(parts)
 }
 
-/// Sends each key of a request to its server. Keys with the same home travel together. `denied` is empty, or tells for each
-/// word whether the client may not use it as a key.
+/// Sends each key of a request to its server. Keys with the same home travel together.
+/// `denied` is empty, or tells for each word whether the client may not use it as a key.
 pub(super) fn send_parts(
     sender: &mut Sender<'_>,
     call: Call<'_>,
@@ -220,7 +220,8 @@ pub(super) fn send_parts(
     Ok(())
 }
 
-/// Writes the request with only these keys and the words that follow each of them. The words from `end` on follow all keys.
+/// Writes the request with only these keys and the words that follow each of them.
+/// The words from `end` on follow all keys.
 fn write_part(request: &Request<'_>, places: &[u32], (step, end): (usize, usize), output: &mut OutputBuffer) {
     Reply::new(output, false).array(1 + places.len() * step + request.len() - end);
     request.write_word_to(0, output);

@@ -9,7 +9,8 @@ use shoal_server_core::Channel;
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeSet, VecDeque};
 
-/// The commands and confirmations for channels, patterns and shard channels: first those that begin a subscription.
+/// The commands and confirmations for channels, patterns and shard channels: first those that begin a
+/// subscription.
 const NAMES: [[&str; 3]; 2] =
     [["subscribe", "psubscribe", "ssubscribe"], ["unsubscribe", "punsubscribe", "sunsubscribe"]];
 const PATTERN: usize = 1;

@@ -1,4 +1,5 @@
-//! Pub/Sub. A subscriber has its own connection to each server that it needs. The proxy writes the confirmations itself.
+//! Pub/Sub. A subscriber has its own connection to each server that it needs.
+//! The proxy writes the confirmations itself.
 //!
 //! ```text
 //! channels and patterns ──────────▶ the server of the channels, which also gets PUBLISH
@@ -199,7 +200,8 @@ impl Subscriptions {
         sender.reply(client, error);
     }
 
-    /// Confirms the client's command if the servers have done so. After its last topic, the client frees its connections.
+    /// Confirms the client's command if the servers have done so.
+    /// After its last topic, the client frees its connections.
     fn finish(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let state = &mut self.clients[client.0 as usize];
         let (Some(subscriber), Some(session)) = (state.as_mut(), sender.core.clients.session_mut(client))

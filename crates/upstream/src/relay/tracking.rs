@@ -1,6 +1,7 @@
 //! Client-side caching.
 //!
-//! The client gets an invalidation after the replies to its earlier requests. So it cannot keep a value that has changed since.
+//! The client gets an invalidation after the replies to its earlier requests.
+//! So it cannot keep a value that has changed since.
 
 use super::pauses::{Attempt, PauseCause};
 use super::sender::{Call, Sender};
@@ -53,7 +54,8 @@ pub(super) fn run(sender: &mut Sender<'_>, call: Call<'_>, server: usize) -> Att
     Ok(())
 }
 
-/// Passes on a push message. The server does not know the user, so a broadcast can name keys that the user may not read.
+/// Passes on a push message. The server does not know the user, so a broadcast can name keys that the user
+/// may not read.
 pub(super) fn pass_invalidation(sender: &mut Sender<'_>, client: Handle, message: &[u8]) {
     let is_broadcast = sender.state.client(client).own_links().has_broadcast();
     let session = sender

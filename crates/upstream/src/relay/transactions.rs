@@ -6,8 +6,8 @@
 //! WATCH:               own connection until EXEC. If the keys move meanwhile, EXEC fails as after a change of a key.
 //! ```
 //!
-//! Two connections can overtake each other. So a client that changes between its own connection and the shared ones first gets all
-//! its replies.
+//! Two connections can overtake each other. So a client that changes between its own connection and the
+//! shared ones first gets all its replies.
 
 use super::pauses::{Attempt, PauseCause};
 use super::routes::Route;
@@ -394,7 +394,8 @@ impl Transactions {
         false
     }
 
-    /// Ends the transaction of a client without EXEC, or after its [`Handover`]. Its connection is free after the last reply.
+    /// Ends the transaction of a client without EXEC, or after its [`Handover`].
+    /// Its connection is free after the last reply.
     pub fn discard(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let Some(transaction) = self.0[client.0 as usize].take() else { return };
         let is_movable = sender.state.transaction(client).is_movable();

@@ -1,4 +1,5 @@
-//! The replies to requests that travel as one, such as MULTI, its commands and EXEC. Only the last reply has a recipient.
+//! The replies to requests that travel as one, such as MULTI, its commands and EXEC.
+//! Only the last reply has a recipient.
 
 use super::Redirection;
 use shoal_protocol::ErrorCode;
@@ -39,7 +40,8 @@ impl Batch {
         true
     }
 
-    /// Ends the batch. If the server has discarded the transaction, returns a reply with the cause. A redirection stands alone.
+    /// Ends the batch. If the server has discarded the transaction, returns a reply with the cause.
+    /// A redirection stands alone.
     pub fn finish(&mut self, reply: &[u8]) -> Option<Vec<u8>> {
         let first_error = std::mem::take(self).first_error;
         if ErrorCode::of_reply(reply) != Some(ErrorCode::ExecAbort) {

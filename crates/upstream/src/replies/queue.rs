@@ -17,7 +17,8 @@ const KEPT_ENTRIES: usize = 32;
 #[derive(Debug)]
 enum Entry {
     Waiting,
-    /// A request with several keys that all belong to one server. twemproxy hides the errors of such requests.
+    /// A request with several keys that all belong to one server. twemproxy hides the errors of such
+    /// requests.
     WaitingForAll,
     Split(Box<Join>),
     /// The reply, which waits for earlier ones.
@@ -96,8 +97,8 @@ impl ReplyQueue {
         self.first + self.entries.len() as u64 - 1
     }
 
-    /// Takes the answer to a request or to one of its parts. Writes it to the output as soon as all earlier ones are there.
-    /// Returns the requests of a further round, if the reply needs one.
+    /// Takes the answer to a request or to one of its parts. Writes it to the output as soon as all earlier
+    /// ones are there. Returns the requests of a further round, if the reply needs one.
     #[inline]
     pub fn answer(
         &mut self,

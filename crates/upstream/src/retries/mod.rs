@@ -5,7 +5,8 @@
 //! -LOADING, -TRYAGAIN, no connection … ──▶ holds.rs ──────▶ the server of the key, until the time limit
 //! ```
 //!
-//! `resending.rs` decides whether a request may be sent again. `order.rs` keeps the requests of a client from overtaking each other meanwhile.
+//! `resending.rs` decides whether a request may be sent again.
+//! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
 mod holds;
 mod order;
@@ -38,7 +39,8 @@ const PAUSES: Backoff = Backoff::new(10, 250);
 /// The number of servers that a request is sent to without a pause.
 const REDIRECTIONS_MAX: u8 = 5;
 
-/// The error instead of a redirection that the proxy could not follow. A client for clusters would leave the proxy.
+/// The error instead of a redirection that the proxy could not follow.
+/// A client for clusters would leave the proxy.
 const UNSETTLED: &[u8] = b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
 const PLACE_LOST: &[u8] =
     b"-UNBLOCKED the server has changed, and the last id of the stream is not known\r\n";
@@ -104,8 +106,8 @@ impl Retries {
             let due = self.holds.extract(client, |_| is_due);
             self.holds.end_visit(client);
             refuse_all(state, core, late);
-            // The way of the first request of each home. `None` after a request of the home has stayed. If all
-            // requests must keep their order, they count as one home.
+            // The way of the first request of each home. `None` after a request of the home has stayed.
+            // If all requests must keep their order, they count as one home.
             let keeps_order = state.settings().dialect.keeps_order;
             let mut ways = BTreeMap::new();
             for mut held in due {
@@ -129,7 +131,8 @@ impl Retries {
         }
     }
 
-    /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better one.
+    /// Lets an encoded request wait for a server of its home.
+    /// It gets the error if the pool will know no better one.
     pub fn delay(&mut self, state: &mut State, core: &mut ClientCore, now: Now, held: Held) {
         let expected = held.expected;
         let error = held.error.clone();
@@ -138,7 +141,8 @@ impl Retries {
         }
     }
 
-    /// Handles a reply after which the request may be sent again. Returns false if the client must get the reply.
+    /// Handles a reply after which the request may be sent again.
+    /// Returns false if the client must get the reply.
     pub fn redirect(
         &mut self,
         state: &mut State,
@@ -170,7 +174,8 @@ impl Retries {
         state.doubt_view();
         let is_script = expected.command.is_some_and(scripts::is_script);
         let delivery = if is_script { Delivery::Answered } else { Delivery::Refused };
-        // A script that only reads can be repeated, but it must not choose a server, which would get the password.
+        // A script that only reads can be repeated, but it must not choose a server, which would get the
+        // password.
         let is_doubtful =
             !may_send_again(delivery, expected.effect()) || is_script && redirection != Redirection::Later;
         // Later requests take the same way, so that they stay behind the script.
@@ -261,7 +266,8 @@ impl Retries {
         }
     }
 
-    /// Sends a refused request to the named server, or holds it. Returns false if the client must get the reply.
+    /// Sends a refused request to the named server, or holds it.
+    /// Returns false if the client must get the reply.
     fn follow(
         &mut self,
         state: &mut State,
@@ -341,8 +347,8 @@ impl Retries {
         true
     }
 
-    /// Holds a request without a usable server, if the pool will know a better one. Returns false if the client must
-    /// get the error.
+    /// Holds a request without a usable server, if the pool will know a better one.
+    /// Returns false if the client must get the error.
     fn await_better_server(&mut self, state: &mut State, core: &ClientCore, now: Now, held: Held) -> bool {
         if !state.settings().has_views {
             return false;
@@ -372,8 +378,8 @@ impl Retries {
         }
     }
 
-    /// A server has run a request whose client may have held ones. Returns true if the request is held now, and its
-    /// reply is void.
+    /// A server has run a request whose client may have held ones.
+    /// Returns true if the request is held now, and its reply is void.
     fn take_overtaker(
         &mut self,
         state: &mut State,
@@ -425,8 +431,8 @@ impl Retries {
     }
 }
 
-/// Repeats a read on the primary. Returns false if the primary fails, or if the read would see a later write of its
-/// client.
+/// Repeats a read on the primary. Returns false if the primary fails, or if the read would see a later write
+/// of its client.
 pub(crate) fn read_from_primary(
     state: &mut State,
     core: &mut ClientCore,
@@ -479,7 +485,8 @@ fn way_of(state: &mut State, held: &Held) -> Option<Way> {
     })
 }
 
-/// Whether the pool can follow a redirection, or the error will end by itself. Independent servers only end to load.
+/// Whether the pool can follow a redirection, or the error will end by itself.
+/// Independent servers only end to load.
 fn is_temporary(state: &State, redirection: &Redirection, reply: &[u8]) -> bool {
     match redirection {
         Redirection::Later => {

@@ -8,8 +8,8 @@ use std::io::Write;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
-/// Writes a snapshot with the keys of all parts, in a format for all of them. All primaries of a cluster have the same
-/// functions, so they come from the first part.
+/// Writes a snapshot with the keys of all parts, in a format for all of them.
+/// All primaries of a cluster have the same functions, so they come from the first part.
 ///
 /// # Errors
 /// A part is damaged, or the system reports an error.

@@ -8,7 +8,8 @@
 //!    - 127.0.0.1:6379:1 server1
 //! ```
 //!
-//! All files that twemproxy 0.5 accepts are read in the same way, except for numbers beyond 32 bits. It would wrap them.
+//! All files that twemproxy 0.5 accepts are read in the same way, except for numbers beyond 32 bits.
+//! It would wrap them.
 
 mod document;
 mod server_line;

@@ -194,7 +194,8 @@ fn split(line: &str) -> Result<Parts, &'static str> {
     }
 }
 
-/// The text up to the closing quote, and the rest of the line. Without a closing quote, all of it is the value.
+/// The text up to the closing quote, and the rest of the line.
+/// Without a closing quote, all of it is the value.
 fn unquote(text: &str) -> (String, &str) {
     let mut value = String::new();
     let mut letters = text.char_indices();

@@ -11,8 +11,8 @@
 //! }
 //! ```
 //!
-//! All files that predixy 1.0.5 accepts are read in the same way, except for values with blanks and without quotes: predixy cuts
-//! letters off at their ends.
+//! All files that predixy 1.0.5 accepts are read in the same way, except for values with blanks and without
+//! quotes: predixy cuts letters off at their ends.
 
 mod authority;
 mod centres;

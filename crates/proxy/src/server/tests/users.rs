@@ -62,7 +62,8 @@ fn a_refused_command_ends_its_transaction() {
     );
 }
 
-/// The server does not know the user, so the proxy checks all channels, and also requests that it passes on unchanged.
+/// The server does not know the user, so the proxy checks all channels, and also requests that it passes on
+/// unchanged.
 #[test]
 fn channels_and_tunnels_are_checked() {
     let mut fixture =
