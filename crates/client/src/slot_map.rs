@@ -62,7 +62,10 @@ impl SlotMap {
         let (index, node) = self.nodes.iter().enumerate().find(is_named)?;
         if !is_ask {
             let may_own = !node.is_replica() && !node.slots.is_empty();
-            *self.owners.get_mut(usize::from(*slot)).filter(|_| may_own)? = Some(index);
+            if !may_own {
+                return None;
+            }
+            *self.owners.get_mut(usize::from(*slot))? = Some(index);
         }
         Some(index)
     }

@@ -131,8 +131,8 @@ async fn route(site: Arc<Site>, request: Request<Incoming>) -> Result<Response, 
     }
     let Some(name) = request.uri().path().strip_prefix("/api/").map(str::to_owned) else {
         // The files hold no data, and the browser must load them before the page can read its token.
-        let file = files::find(request.uri().path())
-            .filter(|_| matches!(*request.method(), Method::GET | Method::HEAD));
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        let file = if is_read { files::find(request.uri().path()) } else { None };
         let (media_type, text) =
             file.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "This file does not exist."))?;
         return Ok(with_body(media_type, text.into()));

@@ -164,7 +164,7 @@ fn describe(servers: Servers<'_>, peer: &Peer, name: &[u8], info: &Value) -> Ind
         |name: &str| info.field(name).and_then(|value| word(value).parse::<f64>().ok()).unwrap_or(0.0);
     let nested = |group: &str, name: &str| info.field(group).and_then(|group| group.field(name));
     let failures = count(info.field("hash_indexing_failures"));
-    let last_failed = nested("Index Errors", "last indexing error key").filter(|_| failures > 0);
+    let last_failed = if failures > 0 { nested("Index Errors", "last indexing error key") } else { None };
     // Some servers have no total.
     let size_mib = SIZES.into_iter().map(number).sum::<f64>().max(number("total_index_memory_sz_mb"));
     Index {

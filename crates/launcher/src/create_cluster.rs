@@ -314,7 +314,7 @@ fn clean(settings: &Settings, takes_data: bool) -> Outcome<i32> {
         if takes_data && connect(port).is_ok() {
             fail!("node {port} is running: `create-cluster stop` first. Nothing was deleted of it.");
         }
-        let data = DATA_FILES.iter().filter(|_| takes_data);
+        let data: &[&str] = if takes_data { &DATA_FILES } else { &[] };
         for name in std::iter::once(&"PORT.log").chain(data) {
             let name = name.replace("PORT", &port.to_string());
             let path = Path::new(&name);

@@ -117,7 +117,10 @@ impl DataDirectory {
     /// The `nodes.conf` of a node, if the file is valid and complete.
     pub(crate) fn nodes_conf(&self, port: u16) -> Option<NodesConf> {
         let text = fs::read_to_string(self.work_path(port).join("nodes.conf")).ok()?;
-        NodesConf::parse(&text).ok()?.filter(|_| !NodesConf::is_cut_off(&text))
+        if NodesConf::is_cut_off(&text) {
+            return None;
+        }
+        NodesConf::parse(&text).ok()?
     }
 
     /// The process of a node, if it runs.

@@ -108,7 +108,7 @@ fn cell(mode: Mode, node: &NodeReport, column: &str) -> Option<String> {
         ("ID", Ok(answer)) => answer.id.get(..SHORT_ID_LENGTH).map(str::to_owned),
         ("PRIMARY", Ok(Answer { watched: Some(watched), .. })) => Some(watched.primary.clone()),
         ("PRIMARY" | "REPLICA OF", Ok(answer)) => {
-            let id = answer.primary_id().filter(|_| mode == Mode::Local);
+            let id = if mode == Mode::Local { answer.primary_id() } else { None };
             // The nodes of a fork have forgotten the hosts of the original cluster.
             let shown = |address: String| if address.starts_with(':') { "unknown".into() } else { address };
             replica_of(mode, answer).map(shown).or(id.map(str::to_owned))

@@ -73,7 +73,9 @@ impl<'a> Supervisor<'a> {
     pub(crate) fn process(&mut self, port: u16) -> Option<i32> {
         self.directory.process(port).or_else(|| {
             let child = self.children.get_mut(&port)?;
-            i32::try_from(child.id()).ok().filter(|_| matches!(child.try_wait(), Ok(None)))
+            let process = i32::try_from(child.id()).ok()?;
+            let is_running = matches!(child.try_wait(), Ok(None));
+            is_running.then_some(process)
         })
     }
 

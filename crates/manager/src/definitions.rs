@@ -228,9 +228,8 @@ impl Catalogue {
             commands.push((title_of(name), [owned(&[verb.as_bytes(), &name.owner]), rest].concat()));
         };
         for name in self.differences(wanted) {
-            let (Some(old), new) = (self.meaning(&name), wanted.meaning(&name).unwrap_or_default()) else {
-                continue;
-            };
+            let Some(old) = self.meaning(&name) else { continue };
+            let new = wanted.meaning(&name).unwrap_or_default();
             let needs_drop = match name.kind {
                 Kind::Index => !adds_fields(&old, &new),
                 // No command removes a synonym.

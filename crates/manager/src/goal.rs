@@ -208,7 +208,8 @@ impl<'a> Contact<'a> {
 
     /// Every second attempt goes to the address that the user gave, because all others can change.
     fn next_address(&self) -> Address {
-        let other = self.others.iter().cycle().nth(self.failures / 2).filter(|_| self.failures % 2 == 1);
+        let other =
+            if self.failures % 2 == 1 { self.others.iter().cycle().nth(self.failures / 2) } else { None };
         other.unwrap_or(&self.entry).clone()
     }
 

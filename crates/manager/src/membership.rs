@@ -66,7 +66,9 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     let place = place_of(&cluster, &mut member, &known, primary, command)?;
     if place == JoinProgress::Done {
         let index = cluster.members.iter().position(|known| known.node.id == id);
-        if let Some(replica) = index.filter(|_| command.as_replica) {
+        if let Some(replica) = index
+            && command.as_replica
+        {
             wait_for_replica(&mut cluster.members, replica, context)?;
         }
         log!(context.operator, Success, "[OK] The node belongs to the cluster already.\n");

@@ -259,7 +259,9 @@ fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Outc
             PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty and has no slots").to(&member.node),
         );
     }
-    if let Some(primary) = primary.filter(|_| !matches!(place, JoinProgress::Done)) {
+    if let Some(primary) = primary
+        && place != JoinProgress::Done
+    {
         steps.push(following(cluster, &member.node, primary)?);
     }
     Ok(steps)

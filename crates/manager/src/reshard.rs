@@ -70,11 +70,10 @@ pub fn run(command: &Reshard, context: &Context) -> Outcome<i32> {
 
 /// The transfers of a resharding whose sources, target and number of slots are all given.
 pub(crate) fn transfers(cluster: &Cluster, command: &Reshard) -> Outcome<Vec<Transfer>> {
-    let (Some(from), Some(to), Ok(count @ 1..)) =
-        (&command.from, &command.to, usize::try_from(command.slots))
-    else {
-        fail!("[ERR] Say --cluster-from, --cluster-to and --cluster-slots.");
-    };
+    const INCOMPLETE: &str = "[ERR] Say --cluster-from, --cluster-to and --cluster-slots.";
+    let Some(from) = &command.from else { fail!("{INCOMPLETE}") };
+    let Some(to) = &command.to else { fail!("{INCOMPLETE}") };
+    let Ok(count @ 1..) = usize::try_from(command.slots) else { fail!("{INCOMPLETE}") };
     let target = primary_with_id(cluster, to)?;
     let sources = sources_of(cluster, from.split(','), target)?;
     let moves = moves_from(cluster, &sources, count);

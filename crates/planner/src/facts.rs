@@ -344,7 +344,7 @@ impl Facts {
     /// Compares the node's clock with the observer's times before the request for INFO and after its reply.
     pub fn note_times(&mut self, asked_ms: u64, answered_ms: u64) {
         let lead = |own_ms| i64::try_from(i128::from(self.clock_ms) - i128::from(own_ms)).ok();
-        self.clock_lead_ms = lead(answered_ms).zip(lead(asked_ms)).filter(|_| self.clock_ms > 0);
+        self.clock_lead_ms = if self.clock_ms > 0 { lead(answered_ms).zip(lead(asked_ms)) } else { None };
     }
 
     /// The part of the replication stream that a linked replica at this address lacks.

@@ -304,7 +304,7 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     };
     let faults = facts.faults.iter().map(move |fault| Problem::Fault(node, *fault).at(Level::Critical));
     let can_fill_up = !facts.evicts && !facts.faults.contains(&NodeFault::Full);
-    let memory = percent(facts.counted_memory_bytes, facts.memory_max_bytes).filter(|_| can_fill_up);
+    let memory = if can_fill_up { percent(facts.counted_memory_bytes, facts.memory_max_bytes) } else { None };
     let memory = memory.map(|share| Problem::MemoryNear(node, share).at(Level::critical_if(share >= 100)));
     let clients = percent(facts.clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
@@ -316,7 +316,10 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
 
 fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {
     let has_failed = facts.faults.iter().any(|fault| matches!(fault, NodeFault::Disk { .. }));
-    let free_bytes = facts.disk_free_bytes.filter(|_| !has_failed)?;
+    if has_failed {
+        return None;
+    }
+    let free_bytes = facts.disk_free_bytes?;
     if facts.has_full_disk() {
         return Some(Problem::DiskFull(node).at(Level::Warning));
     }

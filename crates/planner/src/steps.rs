@@ -190,13 +190,14 @@ fn beside_silent_nodes<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let mut silent = shards.layout.nodes.iter().filter(is_awaited);
     let first = silent.clone().next()?;
     let may_repair = silent.all(|node| node.progress.stays_silent) && is_all_work_stuck(shards);
-    Some(members::repair(shards).filter(|_| may_repair).unwrap_or(Next::Wait(Obstacle::Silent(first))))
+    let repair = if may_repair { members::repair(shards) } else { None };
+    Some(repair.unwrap_or(Next::Wait(Obstacle::Silent(first))))
 }
 
 /// Returns `None` if no node is busy.
 fn beside_busy_nodes<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let busy = shards.busy_nodes().next()?;
-    let repair = members::repair(shards).filter(|_| is_all_work_stuck(shards));
+    let repair = if is_all_work_stuck(shards) { members::repair(shards) } else { None };
     let needy = shards.busy_nodes().find(|node| node.progress.needs_lost_members);
     Some(repair.unwrap_or(Next::Wait(needy.map_or(Obstacle::Busy(busy), Obstacle::NeedsMembers))))
 }
@@ -292,7 +293,9 @@ fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
     let running = || layout.nodes.iter().filter(|node| !node.is_lost());
     let staying = running().filter(|node| shards.stays(node)).count();
     let has_no_disk = |node: &&Node| node.progress.condition.is_some_and(|condition| !condition.has_disk);
-    if let Some(node) = running().find(has_no_disk).filter(|_| staying >= goal.nodes()) {
+    if let Some(node) = running().find(has_no_disk)
+        && staying >= goal.nodes()
+    {
         return Some(Obstacle::Unfit(node, Unfitness::NoDisk));
     }
     let too_few = match running().count() - staying {

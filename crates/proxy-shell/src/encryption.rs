@@ -19,7 +19,7 @@ pub fn settings(pool: &PoolConfig) -> Option<Settings> {
         key_password: String::new(),
     });
     Some(Settings {
-        server: own.clone().filter(|_| tls.clients),
+        server: if tls.clients { own.clone() } else { None },
         client: own,
         trust: match tls.authority_file.is_empty() {
             true => Trust::Anyone,

@@ -26,8 +26,10 @@ pub struct LogRotation {
 impl LogRotation {
     /// `None` if the log has no file or stays in one.
     pub fn new(name: Option<&Path>, rotation: Rotation) -> Option<Self> {
-        let is_rotated = rotation != Rotation::default();
-        name.filter(|_| is_rotated).map(|name| Self { name: name.to_owned(), rotation, period: u64::MAX })
+        if rotation == Rotation::default() {
+            return None;
+        }
+        name.map(|name| Self { name: name.to_owned(), rotation, period: u64::MAX })
     }
 
     /// Begins a new file if it is time, or if the present one is too large.

@@ -233,7 +233,8 @@ fn pop_front(letters: &mut String) -> Option<char> {
 fn by_name(name: &str) -> Option<char> {
     let exact = OPTIONS.iter().find(|(long, ..)| *long == name);
     let mut similar = OPTIONS.iter().filter(|(long, ..)| long.starts_with(name));
-    let only = similar.next().filter(|_| similar.next().is_none() && !name.is_empty());
+    let first = similar.next();
+    let only = if similar.next().is_none() && !name.is_empty() { first } else { None };
     exact.or(only).map(|(_, letter, _)| *letter)
 }
 
@@ -255,7 +256,8 @@ fn apply(
 ) -> Result<Option<String>, String> {
     let number = || {
         let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
-        value.parse::<u64>().ok().filter(|_| is_number).ok_or_else(|| missing(letter))
+        let number = if is_number { value.parse::<u64>().ok() } else { None };
+        number.ok_or_else(|| missing(letter))
     };
     let port = || {
         let port = u16::try_from(number()?).ok().filter(|&port| port > 0);

@@ -283,7 +283,8 @@ mod tests {
     fn the_owner_gets_messages_and_learns_of_lost_connections() {
         let mut fixture = Fixture::new();
         let Fixture { upstream, core, now, client, .. } = &mut fixture;
-        let (client, link) = (*client, take(upstream.state_mut(), core, *client, 0, Purpose::Feed));
+        let client = *client;
+        let link = take(upstream.state_mut(), core, client, 0, Purpose::Feed);
         upstream.state_mut().send_stream(core, link, |output| output.extend(b"SUBSCRIBE a\r\n"));
         let bound = bind_transaction(upstream.state_mut(), core, client, 1, false);
         ask(upstream.state_mut(), core, *now, bound, Task::Ignored, b"WATCH k1\r\n");

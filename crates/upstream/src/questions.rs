@@ -19,7 +19,8 @@ pub(crate) fn setup_requests(state: &State, index: usize) -> impl Iterator<Item 
     let settings = state.settings();
     let server = link.server().map(|server| state.server(server));
     // The password of a pool is not for its Sentinels.
-    let common = settings.password.as_ref().filter(|_| server.map(Server::role) != Some(Role::Sentinel));
+    let is_sentinel = server.map(Server::role) == Some(Role::Sentinel);
+    let common = if is_sentinel { None } else { settings.password.as_ref() };
     let password = server.and_then(|server| server.address_with_password().password.as_ref()).or(common);
     let auth = password.map(|password| encoded_words(&["AUTH", password]));
     let hello = kind.is_resp3.then(|| encoded_words(&["HELLO", "3"]));

@@ -21,7 +21,11 @@ pub(crate) fn end_forbidden_waits(state: &mut State, retries: &mut Retries, core
 }
 
 fn find_denial(state: &State, core: &mut ClientCore, now: Now, client: Handle) -> Option<ErrorReply> {
-    let request = state.client(client).wait().filter(|_| state.client(client).owes_replies())?.request();
+    let wait = state.client(client).wait()?;
+    if !state.client(client).owes_replies() {
+        return None;
+    }
+    let request = wait.request();
     let command = core.names.find(&request).ok()?;
     let session = core.clients.take(client)?;
     let checked = core.check_rights(now, &session, command, &request);

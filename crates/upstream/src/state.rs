@@ -337,7 +337,10 @@ impl State {
     /// Begins to connect, unless the connection exists or is retired.
     pub fn connect(&mut self, index: usize) {
         let link = &mut self.links[index];
-        let Some(server) = link.server().filter(|_| link.is_closed()) else { return };
+        let Some(server) = link.server() else { return };
+        if !link.is_closed() {
+            return;
+        }
         let link = link.begin_attempt(index);
         self.server_mut(server).record_attempt();
         self.emit(Event::Connect { link, address: self.server(server).address().clone() });

@@ -33,9 +33,10 @@ pub(crate) fn open(
 /// Passes bytes on to the client of a tunnel. Returns false if the connection is none.
 #[inline]
 pub(crate) fn deliver(state: &State, core: &mut ClientCore, index: usize, bytes: &[u8]) -> bool {
-    let Some(client) = client_of(state, index).filter(|_| state.link(index).requests().is_empty()) else {
+    let Some(client) = client_of(state, index) else { return false };
+    if !state.link(index).requests().is_empty() {
         return false;
-    };
+    }
     if let Some(session) = core.clients.session_mut(client) {
         session.output.extend(bytes);
         core.clients.mark_pending(client);

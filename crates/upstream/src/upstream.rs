@@ -754,7 +754,8 @@ impl Upstream {
                 {
                     return;
                 }
-                if let Some(server) = state.link(index).server().filter(|_| is_slow)
+                if is_slow
+                    && let Some(server) = state.link(index).server()
                     && let Some(text) = self.slow_requests.record(core, now, to.client, &request, duration_us)
                 {
                     state.notice(server, &text);

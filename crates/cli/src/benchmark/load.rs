@@ -229,7 +229,10 @@ impl<'a> Worker<'a> {
     /// Without Sentinels, the run ends.
     fn follow(&mut self, index: usize, error: LoadError) -> Result<(), LoadError> {
         let shared = self.shared;
-        let Some(follower) = shared.follower.filter(|_| error.is_primary_lost) else { return Err(error) };
+        if !error.is_primary_lost {
+            return Err(error);
+        }
+        let Some(follower) = shared.follower else { return Err(error) };
         let old = &mut self.clients[index];
         if !old.busy {
             return Ok(());

@@ -39,7 +39,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Runs the benchmark of a command line, without the program's name.
 pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome {
     let (mut options, command) = options::parse(arguments)?;
-    if let Some(names) = options.tests.as_deref().filter(|_| command.is_empty()) {
+    if let Some(names) = options.tests.as_deref()
+        && command.is_empty()
+    {
         check_tests(names)?;
     }
     if options.server.group.is_used() {

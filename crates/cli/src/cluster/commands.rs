@@ -238,7 +238,7 @@ pub(super) fn find(name: &[u8], arguments: &[Vec<u8>]) -> Outcome<Body> {
 /// alone and for an unknown command, the text lists all commands.
 pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
     let find = |name: &[u8]| COMMANDS.iter().find(|row| row.name.as_bytes() == name && row.name != "help");
-    let inner = arguments.first().filter(|_| matches!(command, b"help" | b"plan"));
+    let inner = if matches!(command, b"help" | b"plan") { arguments.first() } else { None };
     let rows: Vec<&Row> = find(command).into_iter().chain(inner.and_then(|name| find(name))).collect();
     let list = |row: &Row| {
         let options = row.options.iter().map(|option| format!("{:HELP_COLUMN$}--cluster-{option}\n", ""));

@@ -63,7 +63,9 @@ pub(super) fn run(session: &mut Session) -> Outcome {
         statistics.print_types();
     }
     // A cursor is valid for one node only.
-    if let Some(cursor) = scan.unfinished_cursor().filter(|_| !session.options.cluster_mode) {
+    if let Some(cursor) = scan.unfinished_cursor()
+        && !session.options.cluster_mode
+    {
         out!("\nScan interrupted:\nUse '--keystats --cursor {cursor}' to restart from the last cursor.\n");
     }
     Ok(())
@@ -78,7 +80,10 @@ impl Statistics {
         let lengths = sizes_of(session, keys, &types, &self.lengths, Measure::Elements)?;
         for ((key, kind), (size, length)) in keys.iter().zip(types).zip(sizes.into_iter().zip(lengths)) {
             // The key was deleted during the scan.
-            let Some(kind) = kind.filter(|_| size > 0) else { continue };
+            let Some(kind) = kind else { continue };
+            if size == 0 {
+                continue;
+            }
             self.memory[kind].add(key, size);
             self.lengths[kind].add(key, length);
             self.top.insert((Reverse(size), key.clone(), kind));

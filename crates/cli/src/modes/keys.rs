@@ -138,7 +138,8 @@ pub(super) fn sizes_of(
     let connection = connection(session)?;
     let mut asked = Vec::with_capacity(keys.len());
     for (key, index) in keys.iter().zip(types) {
-        let known = index.and_then(|index| found[index].known).filter(|_| measure == Measure::Elements);
+        let known =
+            if measure == Measure::Elements { index.and_then(|index| found[index].known) } else { None };
         let command = match measure {
             Measure::Elements => known.map(|known| known.length_command[0]),
             Measure::Memory { .. } => index.map(|_| "MEMORY USAGE"),

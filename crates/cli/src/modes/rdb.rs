@@ -22,7 +22,8 @@ pub(super) fn run(session: &mut Session) -> Outcome {
 /// Fetches a snapshot of each primary, and makes one file of them.
 fn fetch_cluster(session: &mut Session, path: &Path) -> Outcome {
     let to_output = path == Path::new("-");
-    let beside = path.parent().filter(|_| !to_output && (path.is_file() || !path.exists()));
+    let is_ordinary_file = !to_output && (path.is_file() || !path.exists());
+    let beside = if is_ordinary_file { path.parent() } else { None };
     let directory = beside.map_or_else(tempfile::tempdir, tempfile::tempdir_in);
     let directory = directory.or_fail(format_args!("Error opening '{}'", path.display()))?;
     let nodes = primaries::find(session)?;

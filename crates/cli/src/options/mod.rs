@@ -283,7 +283,8 @@ fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -
             fail!("Options {one} and {other} are mutually exclusive.");
         }
     }
-    match (name, rest.first().filter(|_| has_value)) {
+    let value = if has_value { rest.first() } else { None };
+    match (name, value) {
         ("--raw" | "--no-raw" | "--csv" | "--json" | "--quoted-json", _) => {
             given.replace(b"The output format", name.as_bytes());
         }
@@ -325,8 +326,9 @@ fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Outcome<usize> {
             return Err(Exit(0));
         }
         Action::ClusterCommand => {
-            let (Some(command), None) = (rest.first(), &options.cluster_command) else {
-                fail!("{}", help_text())
+            let command = match rest.first() {
+                Some(command) if options.cluster_command.is_none() => command,
+                _ => fail!("{}", help_text()),
             };
             let count = rest[1..].iter().take_while(|word| !word.starts_with(b"-")).count();
             options.cluster_command = Some(command.clone());

@@ -40,8 +40,12 @@ fn completions(line: &str) -> Vec<String> {
         }
         _ => ("", line, false),
     };
-    let groups = groups().into_iter().filter(|_| with_groups).map(|group| format!("@{group}"));
-    groups
+    let mut group_names = Vec::new();
+    if with_groups {
+        group_names.extend(groups().into_iter().map(|group| format!("@{group}")));
+    }
+    group_names
+        .into_iter()
         .chain(topics().iter().map(|topic| topic.name.clone()))
         .filter(|name| name.get(..typed.len()).is_some_and(|start| start.eq_ignore_ascii_case(typed)))
         .map(|name| format!("{head}{name}"))

@@ -81,7 +81,9 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool)
         reading::check(command, &name, &mut words)?;
     }
     let peers = route(servers, request.node.as_deref(), command, &words)?;
-    if let Some(warning) = command.and_then(rules::warning).filter(|_| !request.confirmed) {
+    if let Some(warning) = command.and_then(rules::warning)
+        && !request.confirmed
+    {
         let place = match &peers[..] {
             [peer] => peer.address.clone(),
             _ => format!("{} nodes", peers.len()),

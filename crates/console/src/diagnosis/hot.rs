@@ -62,7 +62,10 @@ fn take_sample(mut client: Client, peer: &Peer) -> Result<(u64, Vec<Json>), Clie
     // times.
     let span_s = sample.span_s.map(|(first, last)| last - first).filter(|span_s| *span_s > 0.0);
     let is_full = Instant::now() < end || sample.commands >= SAMPLE_COMMANDS_MAX / 10;
-    let seconds = span_s.filter(|_| is_full).unwrap_or(SAMPLE_TIME.as_secs_f64());
+    let seconds = match span_s {
+        Some(span_s) if is_full => span_s,
+        _ => SAMPLE_TIME.as_secs_f64(),
+    };
     let mut hottest: Vec<_> = sample.keys.iter().collect();
     hottest.sort_unstable_by_key(|(_, [reads, writes])| std::cmp::Reverse(reads + writes));
     let row = |((database, name), [reads, writes]): (&(u64, Vec<u8>), &[u64; 2])| {

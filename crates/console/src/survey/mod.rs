@@ -239,7 +239,9 @@ impl Survey {
             // The servers of a group do not know their Sentinels.
             let knows_all =
                 |facts: &&Facts| self.topology.form != Form::Sentinel || facts.form == Form::Sentinel;
-            if let Some(facts) = node.facts().filter(knows_all).filter(|_| is_fresh) {
+            if let Some(facts) = node.facts().filter(knows_all)
+                && is_fresh
+            {
                 // Equal nodes keep their places, so that the view does not change back and forth.
                 let place = self.witnesses.iter().position(|witness| witness == address).unwrap_or(WITNESSES);
                 ranked.push((std::cmp::Reverse((facts.form, facts.rank)), place, address));
@@ -255,7 +257,10 @@ impl Survey {
         let lead = self.lead().and_then(facts_of);
         let is_cluster =
             self.topology.form == Form::Cluster || lead.is_some_and(|lead| lead.form == Form::Cluster);
-        let Some(pool) = self.pool().filter(|_| !is_cluster) else { return false };
+        if is_cluster {
+            return false;
+        }
+        let Some(pool) = self.pool() else { return false };
         let mut view = Topology::of_pool(pool, facts_of);
         view.members.truncate(MEMBERS_MAX);
         self.topology = view;

@@ -95,7 +95,8 @@ impl<'a> Picture<'a> {
     pub fn verdict(&self, layout: &Layout) -> Verdict {
         let seed = self.seed;
         let problem = self.seed_problem;
-        let Some(pool) = self.pool.filter(|_| problem.is_none()) else {
+        let answering_pool = if problem.is_none() { self.pool } else { None };
+        let Some(pool) = answering_pool else {
             let needs_seed = self.rows.is_empty() || self.pool.is_some();
             return if needs_seed { Verdict::of_seed(seed, problem) } else { Verdict::of(layout) };
         };
@@ -118,7 +119,9 @@ impl<'a> Picture<'a> {
 
     /// The servers that hold data. Among independent servers, only their proxy knows the place of a key.
     pub fn peers(&self) -> Vec<Peer> {
-        if let Some(pool) = self.pool.filter(|_| self.form != Form::Cluster) {
+        if let Some(pool) = self.pool
+            && self.form != Form::Cluster
+        {
             let problem = self.seed_problem.map(Silence::to_string);
             return vec![Peer {
                 address: self.seed.to_owned(),
@@ -246,7 +249,9 @@ impl<'a> Row<'a> {
         if let Some(facts) = facts {
             add(json!({"software": facts.software, "uptime_s": facts.uptime_s, "clients": facts.clients}));
         }
-        if let Some(facts) = facts.filter(|_| self.role != Role::Sentinel) {
+        if let Some(facts) = facts
+            && self.role != Role::Sentinel
+        {
             let durability = facts.durability.as_ref();
             add(json!({
                 "keys": facts.keys(), "databases": facts.databases,

@@ -76,7 +76,9 @@ impl<'a> Console<'a> {
         if let Some(password) = &self.password {
             command.env("REDISCLI_AUTH", OsStr::from_bytes(password));
         }
-        if let Some(user) = std::env::var_os(USER_VARIABLE).filter(|_| connection::password().is_some()) {
+        if let Some(user) = std::env::var_os(USER_VARIABLE)
+            && connection::password().is_some()
+        {
             command.arg("--user").arg(user);
         }
         if self.options.cert.is_some() {

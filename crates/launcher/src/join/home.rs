@@ -82,7 +82,10 @@ fn lock(directory: &DataDirectory) -> Outcome<Lock> {
 pub(super) fn holder(directory: &DataDirectory) -> Option<i32> {
     let path = directory.path(SUPERVISOR_FILE);
     let is_locked = matches!(File::open(&path).ok()?.try_lock_shared(), Err(TryLockError::WouldBlock));
-    let process = process::saved(&path).filter(|_| is_locked)?;
+    if !is_locked {
+        return None;
+    }
+    let process = process::saved(&path)?;
     // A copy with hard links shares the lock of its original.
     let is_hidden = shoal_system::working_directory(process).is_none();
     (is_hidden || process::works_in(process, directory.root())).then_some(process)

@@ -91,7 +91,7 @@ pub(super) fn outdated(directory: &DataDirectory, port: u16) -> BTreeSet<String>
     let mut words = text.split_whitespace();
     let process = words.next().and_then(|word| word.parse().ok());
     let is_current = process.is_some() && process == directory.process(port);
-    words.filter(|_| is_current).map(str::to_owned).collect()
+    if is_current { words.map(str::to_owned).collect() } else { BTreeSet::new() }
 }
 
 /// Changes a directive for later starts of nodes.
@@ -163,7 +163,10 @@ pub(super) fn log_end(directory: &DataDirectory, port: u16) -> String {
 /// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these
 /// directives.
 fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String>) -> Outcome {
-    let Some(process) = directory.process(port).filter(|_| !changed.is_empty()) else { return Ok(()) };
+    let Some(process) = directory.process(port) else { return Ok(()) };
+    if changed.is_empty() {
+        return Ok(());
+    }
     let names = Vec::from_iter(changed | &outdated(directory, port)).join(" ");
     directory
         .write(&format!("{port}/{OUTDATED_FILE}"), |path| fs::write(path, format!("{process} {names}\n")))
@@ -172,7 +175,10 @@ fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String
 /// The first port, as the mark of the directory has it.
 fn saved_port() -> Option<u16> {
     let mark: Value = serde_json::from_slice(&fs::read(MARK_FILE).ok()?).ok()?;
-    mark["port"].as_u64().filter(|_| mark["version"] == MARK_VERSION)?.try_into().ok()
+    if mark["version"] != MARK_VERSION {
+        return None;
+    }
+    mark["port"].as_u64()?.try_into().ok()
 }
 
 /// The port of the node whose directory was copied to that of this port.

@@ -190,14 +190,14 @@ pub(super) fn text(directory: &DataDirectory, report: &Report) -> String {
     }
     let Report { nodes, layout, verdict, .. } = report;
     let remarks: String = verdict.remarks.iter().map(Remark::to_string).collect();
-    let last = match (&report.reason, layout.goal().filter(|_| verdict.is_all_well())) {
+    let last = match (&report.reason, layout.goal()) {
         _ if verdict.is_starting() => verdict.headline().to_owned(),
         (Some(reason), _) => format!("{} {reason}", verdict.headline()),
-        (None, Some(goal)) => format!(
+        (None, Some(goal)) if verdict.is_all_well() => format!(
             "All is well: the cluster has its goal (shards: {}, replicas of each: {}).",
             goal.shards, goal.replicas
         ),
-        (None, None) => verdict.headline().to_owned(),
+        (None, _) => verdict.headline().to_owned(),
     };
     let console =
         console::address(directory).map_or_else(String::new, |address| format!("Console:  {address}\n"));

@@ -127,12 +127,12 @@ fn first_problem(plan: &Plan, reports: &[NodeReport]) -> Option<(Stage, String)>
 /// The differences from the plan, which the planner does not know.
 fn unfinished<'a>(plan: &'a Plan, reports: &'a [NodeReport]) -> impl Iterator<Item = (Stage, String)> + 'a {
     let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
-    let of_cluster =
-        reports.iter().enumerate().filter(|_| plan.is_cluster()).filter_map(|(index, report)| {
-            let known = report.answer.as_ref().ok()?.facts.known_nodes;
-            let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
-            (known < reports.len()).then_some((Stage::Node(index, 0), text))
-        });
+    let cluster_reports = if plan.is_cluster() { reports } else { &[] };
+    let of_cluster = cluster_reports.iter().enumerate().filter_map(|(index, report)| {
+        let known = report.answer.as_ref().ok()?.facts.known_nodes;
+        let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
+        (known < reports.len()).then_some((Stage::Node(index, 0), text))
+    });
     of_cluster.chain(of_group.map(|text| (Stage::Whole, text)))
 }
 

@@ -131,7 +131,10 @@ fn entry(plan: &Plan) -> Outcome<Entry> {
 }
 
 fn context(plan: &Plan, operator: Operator) -> Context {
-    let password = password().filter(|_| needs_password(plan.port));
+    let password = match password() {
+        Some(password) if needs_password(plan.port) => Some(password),
+        _ => None,
+    };
     Context::new(Access::new(Login { user: None, password }), operator)
 }
 

@@ -42,7 +42,10 @@ pub(super) fn repair(
     let mut done = replace_lost(plan, interrupt)?;
     let all = ask_all(plan);
     let strangers = strangers(&all);
-    let Some(hub) = hub(&all).filter(|_| !strangers.is_empty()) else { return Ok(done) };
+    if strangers.is_empty() {
+        return Ok(done);
+    }
+    let Some(hub) = hub(&all) else { return Ok(done) };
     progress.show("Bringing the nodes together", &format!("{} are apart", strangers.len()));
     for stranger in &strangers {
         if !(is_changing && is_bare(stranger)) {

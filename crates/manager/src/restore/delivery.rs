@@ -373,7 +373,11 @@ impl<'a> Delivery<'a> {
                 is_empty: info.split_once("# Keyspace").is_some_and(|(_, rest)| !rest.contains(":keys=")),
                 has_loaded_snapshot: info_count(&info, "aof_enabled") == 0
                     && info_count(&info, "rdb_last_load_keys_loaded") > 0,
-                run_id: info_field(&info, "run_id").filter(|_| is_primary).unwrap_or_default().to_owned(),
+                run_id: if is_primary {
+                    info_field(&info, "run_id").unwrap_or_default().to_owned()
+                } else {
+                    String::new()
+                },
                 in_flight: Vec::new(),
                 in_flight_bytes: 0,
                 is_broken: false,

@@ -49,7 +49,7 @@ pub(super) fn read_growing<E: From<Error>>(
     let mut is_growing = grows();
     let unreadable = format!("[ERR] Cannot read {}", path.display());
     let mut file = File::open(path).or_fail(&unreadable)?;
-    let length = file.metadata().ok().map(|metadata| metadata.len()).filter(|_| !is_growing);
+    let length = if is_growing { None } else { file.metadata().ok().map(|metadata| metadata.len()) };
     let progress = bar.map(|(title, operator)| Progress::alone(title, Unit::Bytes, length, operator));
     let mut reader = RdbReader::new(true).with_foreign_modules();
     let mut piece = vec![0; PIECE_BYTES];

@@ -84,7 +84,10 @@ pub(super) fn refuse_other_libraries(
                 "{address}: {conflict} FUNCTION DELETE removes the present one, and --keep-existing leaves it."
             );
         }
-        for (name, present) in present.into_iter().filter(|_| existing == Existing::Refuse) {
+        if existing != Existing::Refuse {
+            continue;
+        }
+        for (name, present) in present {
             if libraries.iter().any(|code| library_name(code) == name && *code != present) {
                 fail!(
                     "{address} has another function library {name}. --replace overwrites it, and --keep-existing leaves it."

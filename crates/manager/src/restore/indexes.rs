@@ -122,8 +122,10 @@ fn plan(member: &mut LinkedNode, saved: &Catalogue, existing: Existing) -> Outco
     wanted.0.retain(|name, _| taken.contains(&title_of(name)));
     wanted.0.extend(present.0.clone().into_iter().filter(|(name, _)| !taken.contains(&title_of(name))));
     let mut commands = present.commands_for(&wanted);
-    for (_, words) in commands.iter_mut().filter(|_| is_foreign) {
-        words.retain(|word| word != KEEP.as_bytes());
+    if is_foreign {
+        for (_, words) in &mut commands {
+            words.retain(|word| word != KEEP.as_bytes());
+        }
     }
     Ok(commands)
 }

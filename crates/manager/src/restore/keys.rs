@@ -213,8 +213,9 @@ impl<'a, 'b> Restoration<'a, 'b> {
         let link = self.delivery.link_of(key);
         let clock_ms = link.and_then(|link| link.clock_ms).unwrap_or(0).max(self.now_ms);
         if end_ms <= clock_ms && self.route.is_none() {
-            if let Some(link) =
-                link.filter(|_| end_ms > self.now_ms && clock_ms - self.now_ms > CLOCKS_APART_MAX_MS)
+            if let Some(link) = link
+                && end_ms > self.now_ms
+                && clock_ms - self.now_ms > CLOCKS_APART_MAX_MS
             {
                 fail!(
                     "[ERR] The clock of {} is {} s ahead of that of another primary, so keys would expire there at once. Set the clocks.",
@@ -253,14 +254,12 @@ impl<'a, 'b> Restoration<'a, 'b> {
                 self.delivery.send(restore_request(database, key, notes, &payload, existing))?;
             }
             (pass, large) => {
-                match large.filter(|_| pass == Pass::Check) {
-                    Some(large) => large.require_divisible()?,
-                    None if pass == Pass::Check
-                        && self.tried.insert((Rc::clone(&address), type_of(&payload).to_vec())) =>
-                    {
+                if pass == Pass::Check {
+                    if let Some(large) = large {
+                        large.require_divisible()?;
+                    } else if self.tried.insert((Rc::clone(&address), type_of(&payload).to_vec())) {
                         self.try_value(key, &payload)?;
                     }
-                    None => {}
                 }
                 let seen = self.seen.entry(address).or_default();
                 seen.bytes += payload.len() as u64;

@@ -264,7 +264,9 @@ impl Destination {
                 let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
                 let warnings = indexes::restore(delivery.cluster, &definitions, self.existing.1)?;
                 warnings.iter().for_each(|text| self.context.operator.warn(text));
-                if let Some(address) = rewound.filter(|_| existing == Existing::Keep) {
+                if let Some(address) = rewound
+                    && existing == Existing::Keep
+                {
                     fail!(
                         Node: "[ERR] {address} has restarted with the keys of its last snapshot. Keys that were missing before can \
                          have old values there, and were kept as existing ones."

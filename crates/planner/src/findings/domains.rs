@@ -170,7 +170,10 @@ pub fn losses<'a>(layout: &'a Layout) -> Vec<(Domain<'a>, Option<Harm<'a>>)> {
 /// The harm of an orderly stop of some nodes, in which their primaries hand over to other members.
 pub fn harm_of_stop<'a>(layout: &'a Layout, stops: Leaves<'_>) -> Option<Harm<'a>> {
     let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
-    harm(&shards, stops, true).filter(|_| !shards.is_empty())
+    if shards.is_empty() {
+        return None;
+    }
+    harm(&shards, stops, true)
 }
 
 /// Whether a node could serve its shard now. One that was not asked counts as working.

@@ -43,11 +43,8 @@ pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
     let surplus = |held: &[f64], index: usize| held[index] - expected[index];
     loop {
         let by_surplus = |one: &usize, other: &usize| surplus(&held, *one).total_cmp(&surplus(&held, *other));
-        let (Some(rich), Some(poor)) =
-            ((0..shares.len()).max_by(by_surplus), (0..shares.len()).min_by(by_surplus))
-        else {
-            break;
-        };
+        let Some(rich) = (0..shares.len()).max_by(by_surplus) else { break };
+        let Some(poor) = (0..shares.len()).min_by(by_surplus) else { break };
         let most = surplus(&held, rich).min(-surplus(&held, poor)).max(0.0);
         // Take the most expensive slot that leaves no deficit at the source and no surplus at the target.
         // Otherwise take the cheapest slot if it still brings both nodes closer to their shares.

@@ -95,8 +95,10 @@ pub(super) fn release<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
 /// Makes a spare of the worst placed member of a shard that has too many.
 pub(super) fn trim<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let needs_spare = shards.wanted.len() < shards.goal.shards && shards.spares.is_empty();
-    let mut full = shards.wanted.iter().filter(|shard| has_extra_member(shards, shard));
-    let shard = full.next().filter(|_| !shards.goal.uses_all_nodes || needs_spare)?;
+    if shards.goal.uses_all_nodes && !needs_spare {
+        return None;
+    }
+    let shard = shards.wanted.iter().find(|shard| has_extra_member(shards, shard))?;
     let is_unsuited = |replica: &Node| shard.unfitness(replica).is_some_and(Unfitness::is_grave);
     let replica = staying_replicas(shards, shard)
         .filter(|replica| !lacks_disk(replica))
@@ -157,8 +159,10 @@ pub(super) fn spread<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
 /// Makes a spare the replica of the smallest shard, if the goal wants no spares.
 pub(super) fn use_extra_node<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let goal = shards.goal;
-    let replica =
-        *shards.spares.first().filter(|_| goal.uses_all_nodes && shards.wanted.len() == goal.shards)?;
+    if !goal.uses_all_nodes || shards.wanted.len() != goal.shards {
+        return None;
+    }
+    let replica = *shards.spares.first()?;
     let shard = shards.wanted.iter().min_by_key(|shard| shards.staying(shard).count())?;
     Some(Next::Step(Step::Replicate { replica, primary: shard.primary }, Cause::ExtraNode))
 }

@@ -291,8 +291,12 @@ fn random_changes_reach_their_goals() {
             if let Some(replica) = replicas.get(below(8)).filter(|replica| !replica.is_lost()) {
                 node(&mut layout, &replica.id).lost_for_ms = Some([REPLACE_MS, FORGET_MS][below(2)]);
             }
-            let ids = layout.nodes.iter().map(|node| node.id.clone());
-            goal.leaving = ids.filter(|_| round > 0 && below(4) == 0).collect();
+            goal.leaving.clear();
+            for node in &layout.nodes {
+                if round > 0 && below(4) == 0 {
+                    goal.leaving.insert(node.id.clone());
+                }
+            }
             let wanted = goal.nodes() + below(2);
             let usable = |node: &&Node| !node.is_lost() && !goal.leaving.contains(&node.id);
             while layout.nodes.iter().filter(usable).count() < wanted {
@@ -370,7 +374,7 @@ fn spares_replace_faulty_members_when_the_fault_has_lasted() {
         assert_eq!(walk(&goal(3, 2), &mut layout), [""; 0]);
         for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
             node.progress.condition = Some(fault);
-            node.progress.busy_for_ms = Some(0).filter(|_| !fault.has_disk);
+            node.progress.busy_for_ms = if fault.has_disk { None } else { Some(0) };
         }
         assert_eq!(walk(&goal(3, 2), &mut layout).len(), steps);
         assert_eq!(next(&goal(3, 2), &layout), Next::Reached);

@@ -39,7 +39,7 @@ impl Readiness {
         let fault = of_node_alone(&node).find(|finding| ends_readiness(&facts, finding)).and_then(words);
         let reason = (fault.map(|remark| remark.to_string().trim_end().to_owned()))
             .or_else(|| own_lack(&facts, info))
-            .or_else(|| missing_contact(&facts).filter(|_| !self.has_caught_up));
+            .or_else(|| if self.has_caught_up { None } else { missing_contact(&facts) });
         self.has_caught_up = reason.is_none();
         reason.map_or_else(|| Ok(of_node_alone(&node).filter_map(words).collect()), Err)
     }
@@ -64,8 +64,10 @@ fn own_lack(facts: &Facts, info: &str) -> Option<String> {
         Some(format!("The node has no role yet. {}", facts.goal.as_ref().map_or("", |goal| &goal.detail)))
     } else if facts.link.as_ref().is_some_and(|link| link.is_copying) {
         Some("The replica copies the data of its primary.".to_owned())
+    } else if info_field(info, "durability_is_member") == Some("0") {
+        reason_in(facts, &["joining"])
     } else {
-        reason_in(facts, &["joining"]).filter(|_| info_field(info, "durability_is_member") == Some("0"))
+        None
     }
 }
 

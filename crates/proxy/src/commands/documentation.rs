@@ -42,7 +42,8 @@ fn table() -> String {
             _ => true,
         };
         let of_old = old.each_ref().map(|rules| {
-            shown(rules.rules[first as usize].as_ref().filter(|_| is_old).map(|rule| rule.route))
+            let rule = if is_old { rules.rules[first as usize].as_ref() } else { None };
+            shown(rule.map(|rule| rule.route))
         });
         let usual = Route::of(command).or(route_of_survey(command));
         let cells = [shown(usual), shown(route_to_only_server(command).or(usual)), of_old[0], of_old[1]];

@@ -19,12 +19,14 @@ impl FullRules {
             routes.set(command, Some(route));
         }
         // Each node of a cluster asks the other shards itself.
-        for command in COMMANDS.iter().filter(|_| is_cluster) {
-            if command.has(Properties::LABELLED) || command.id == CommandId::FtList {
-                routes.set(command.id, Some(Route::Any));
-            } else if command.has(Properties::INDEXED) {
-                // The name of the index chooses the node, so a cursor is read where it was made.
-                routes.set(command.id, Some(Route::Key(1 + usize::from(command.parent.is_some()))));
+        if is_cluster {
+            for command in COMMANDS.iter() {
+                if command.has(Properties::LABELLED) || command.id == CommandId::FtList {
+                    routes.set(command.id, Some(Route::Any));
+                } else if command.has(Properties::INDEXED) {
+                    // The name of the index chooses the node, so a cursor is read where it was made.
+                    routes.set(command.id, Some(Route::Key(1 + usize::from(command.parent.is_some()))));
+                }
             }
         }
         Self(routes)

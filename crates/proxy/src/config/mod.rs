@@ -63,10 +63,11 @@ pub fn parse(
     } else {
         nutcracker::parse(text)?
     };
-    let unused = overrides.iter().filter(|_| !is_predixy);
-    config
-        .warnings
-        .extend(unused.map(|line| format!("--{} has an effect only on a file of predixy", line.key)));
+    if !is_predixy {
+        for line in overrides {
+            config.warnings.push(format!("--{} has an effect only on a file of predixy", line.key));
+        }
+    }
     config.warnings.extend(config.pools.iter().flat_map(warnings::of_pool));
     Ok(config)
 }

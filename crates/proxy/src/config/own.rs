@@ -310,9 +310,10 @@ fn check_addresses(keys: &Keys, servers: &ServersConfig) -> Result<(), ConfigErr
     let addresses = warnings::addresses(servers);
     let faults: Vec<String> = addresses.iter().copied().filter_map(address_fault).collect();
     let needs_all = matches!(servers, ServersConfig::Ring(ring) if !ring.ejects);
-    let Some(fault) = faults.first().filter(|_| needs_all || faults.len() == addresses.len()) else {
+    if !needs_all && faults.len() != addresses.len() {
         return Ok(());
-    };
+    }
+    let Some(fault) = faults.first() else { return Ok(()) };
     let key = ["cluster", "sentinels", "groups"].into_iter().find(|key| keys.lines.keys.contains_key(*key));
     Err(keys.wrong(key.unwrap_or("servers"), &format!("is wrong: {fault}")))
 }

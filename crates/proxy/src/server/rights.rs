@@ -60,7 +60,9 @@ impl ProxyServer {
             _ => None,
         };
         let mut is_permitted = self.permits(call, access, first_key);
-        if let Some(command) = call.command.filter(|_| first_key.is_some()) {
+        if let Some(command) = call.command
+            && first_key.is_some()
+        {
             keys::for_each(command, &call.request, |key| {
                 is_permitted &= self.permits(call, access, Some(key));
             });
@@ -95,12 +97,13 @@ impl ProxyServer {
             {
                 return Err(ErrorReply::new("NOPERM Through a proxy, search needs rights on all keys"));
             }
-            let option = option_with_other_keys(command, request);
-            let option = option.filter(|_| !self.core.allows_every_key(&session, command, request));
-            option.map_or(Ok(()), |option| {
+            if let Some(option) = option_with_other_keys(command, request)
+                && !self.core.allows_every_key(&session, command, request)
+            {
                 let text = format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
-                Err(text.into())
-            })
+                return Err(text.into());
+            }
+            Ok(())
         });
         self.core.clients.put_back(client, session);
         result

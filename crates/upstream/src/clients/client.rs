@@ -73,7 +73,10 @@ impl Client {
 
     /// The state of the open request that waits for data, if there is one.
     pub fn look(&mut self) -> Option<&mut Look> {
-        self.wait.as_mut().filter(|_| !self.replies.is_empty()).map(|wait| &mut wait.look)
+        if self.replies.is_empty() {
+            return None;
+        }
+        self.wait.as_mut().map(|wait| &mut wait.look)
     }
 
     /// [`crate::Upstream::follow_session`] must follow.
@@ -159,7 +162,9 @@ impl Client {
     /// Announces the next command, after [`Client::must_wait`] has returned false.
     #[inline]
     pub(crate) fn adapt_lane(&mut self, lanes: Lanes, command: Option<&Command>) {
-        if let Some(command) = command.filter(|_| self.replies.is_empty()) {
+        if let Some(command) = command
+            && self.replies.is_empty()
+        {
             self.lane = lanes.adapt(self.lane, command);
         }
     }
@@ -192,7 +197,9 @@ impl Client {
 
     #[inline]
     fn record_request(&mut self, server: Option<usize>, expected: &Expected) {
-        if let Some(to) = expected.to.as_ref().filter(|_| expected.may_write()) {
+        if let Some(to) = expected.to.as_ref()
+            && expected.may_write()
+        {
             self.writes_until = self.writes_until.max(to.number + 1);
             server.into_iter().for_each(|server| self.written.record(expected.since, server));
         }

@@ -69,7 +69,8 @@ impl Wait {
 
     /// The limits of an attempt that begins now. `limit_ms` is the pool's limit for other requests.
     pub fn attempt(&self, now: Monotonic, expected: Expected, limit_ms: u32) -> Expected {
-        let left_ms = self.timeout.filter(|_| limit_ms > 0).map(|timeout| timeout.ends_at.ms_since(now));
+        let timeout = if limit_ms > 0 { self.timeout } else { None };
+        let left_ms = timeout.map(|timeout| timeout.ends_at.ms_since(now));
         let limit_ms = left_ms.and_then(|ms| u32::try_from(ms + SLACK_MS + u64::from(limit_ms)).ok());
         Expected { since: now, limit_ms: limit_ms.unwrap_or(0), ..expected }
     }

@@ -338,7 +338,9 @@ impl Link {
     /// Sends the requests that have waited, if the connection is prepared.
     pub fn send_waiting(&mut self, core: &mut ClientCore) {
         let State::Open(handle) = self.state else { return };
-        if let Some(session) = core.clients.session_mut(handle).filter(|_| self.setup_missing == 0) {
+        if let Some(session) = core.clients.session_mut(handle)
+            && self.setup_missing == 0
+        {
             session.output.append(&mut self.waiting);
         }
         core.clients.mark_pending(handle);

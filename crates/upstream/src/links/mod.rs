@@ -121,7 +121,8 @@ impl Links {
             unanswered: VecDeque::new(),
         };
         let was_clogged = link.is_clogged();
-        closed.unanswered = link.reset(closed.server.filter(|_| closed.purpose == Purpose::Shared));
+        let kept_server = if closed.purpose == Purpose::Shared { closed.server } else { None };
+        closed.unanswered = link.reset(kept_server);
         if was_clogged {
             self.review_lanes();
         }

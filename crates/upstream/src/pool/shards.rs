@@ -165,7 +165,7 @@ impl ShardPool {
             let is_present = |index: &usize| present.contains(index) && centres.centres[*index].priority > 0;
             let candidates: Vec<usize> = (0..centres.centres.len()).filter(is_present).collect();
             let Some(highest) = candidates.iter().map(|&index| centres.centres[index].priority).max() else {
-                return shard.primary.filter(|_| has_others);
+                return if has_others { shard.primary } else { None };
             };
             let best = candidates.iter().filter(|&&index| centres.centres[index].priority == highest);
             let total: u64 = best.clone().map(|&index| u64::from(centres.centres[index].weight)).sum();

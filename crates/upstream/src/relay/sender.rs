@@ -146,7 +146,8 @@ impl Sender<'_> {
     #[inline]
     pub fn home_of_keys(&mut self, call: Call<'_>) -> Result<Option<Option<usize>>, ErrorReply> {
         let Call { request, .. } = call;
-        let Some(command) = call.command.filter(|_| self.dialect.finds_all_keys) else {
+        let command = if self.dialect.finds_all_keys { call.command } else { None };
+        let Some(command) = command else {
             // The old programs look only at the first key.
             return Ok(Some(self.state.pool_mut().home_of(request.argument(1))));
         };

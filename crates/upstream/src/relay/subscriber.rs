@@ -148,7 +148,7 @@ impl Subscriber {
             confirm(self, Some(&topic.name));
             is_changed
         });
-        let added: BTreeSet<Topic> = topics.iter().filter(|_| !ends).cloned().collect();
+        let added: BTreeSet<Topic> = if ends { BTreeSet::new() } else { topics.iter().cloned().collect() };
         self.change = Some(Change { since: now, unconfirmed: added.clone(), added, output });
         topics
     }
@@ -281,7 +281,7 @@ impl Subscriber {
             return if is_lost { Heard::Elsewhere(Redirection::Later) } else { Heard::Nothing };
         }
         feed.asked.pop_front();
-        if let Some(change) = self.change.as_mut().filter(|_| !ends) {
+        if !ends && let Some(change) = &mut self.change {
             change.unconfirmed.remove(&answered.0);
         }
         Heard::Nothing

@@ -204,10 +204,8 @@ impl Subscriptions {
     /// After its last topic, the client frees its connections.
     fn finish(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let state = &mut self.clients[client.0 as usize];
-        let (Some(subscriber), Some(session)) = (state.as_mut(), sender.core.clients.session_mut(client))
-        else {
-            return;
-        };
+        let Some(session) = sender.core.clients.session_mut(client) else { return };
+        let Some(subscriber) = state.as_mut() else { return };
         subscriber.finish(now.monotonic, &mut session.output);
         if !session.output.is_empty() {
             sender.core.clients.mark_pending(client);
@@ -225,10 +223,10 @@ impl Subscriptions {
 }
 
 fn servers_of(sender: &mut Sender<'_>, topic: &Topic, main: Option<usize>) -> Vec<usize> {
-    let server = match topic.shard_channel().filter(|_| sender.state.pool().is_cluster()) {
-        Some(channel) => sender.state.pool_mut().primary_of(channel),
-        None if topic.has_key_events() => return sender.state.pool().primaries(),
-        None => main,
+    let server = match topic.shard_channel() {
+        Some(channel) if sender.state.pool().is_cluster() => sender.state.pool_mut().primary_of(channel),
+        _ if topic.has_key_events() => return sender.state.pool().primaries(),
+        _ => main,
     };
     server.into_iter().collect()
 }

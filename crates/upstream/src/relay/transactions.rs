@@ -120,9 +120,9 @@ impl Transactions {
             (_, true) => outcome = self.queue(sender, call),
             (Some(CommandId::Multi), false) => {
                 self.transaction(client).is_collecting = true;
-                match binding.link().filter(|_| !binding.is_movable()) {
-                    Some(link) => sender.forward(call, link, Task::Bound),
-                    None => sender.reply(client, OK),
+                match binding.link() {
+                    Some(link) if !binding.is_movable() => sender.forward(call, link, Task::Bound),
+                    _ => sender.reply(client, OK),
                 }
             }
             (Some(CommandId::Watch), false) => outcome = self.watch(sender, call),
@@ -224,7 +224,9 @@ impl Transactions {
             }
             transaction.is_for_owner = true;
         }
-        if let Some(command) = call.command.filter(|_| binding.is_asking()) {
+        if let Some(command) = call.command
+            && binding.is_asking()
+        {
             keys::for_each(command, &call.request, |key| {
                 if !transaction.watched.contains(key) {
                     sender.state.transaction(call.client).fail(Fault::Unwatched);
@@ -296,7 +298,9 @@ impl Transactions {
             transaction.messages.0.extend(encoded(&call.request));
             transaction.messages.1 += 1;
         }
-        if let Some(home) = transaction.home.filter(|_| !binding.is_movable()) {
+        if let Some(home) = transaction.home
+            && !binding.is_movable()
+        {
             return self.forward(sender, call, home);
         }
         call.request.write_to(&mut transaction.queued);
@@ -411,9 +415,10 @@ impl Transactions {
 /// Sends a request of the owner on the connection of WATCH, during a [`Handover`].
 pub(super) fn check_watch(sender: &mut Sender<'_>, now: Now, client: Handle, request: &[u8]) -> WatchCheck {
     let binding = sender.state.transaction(client);
-    let (Some(link), None) = (binding.link(), binding.fault()) else {
+    let Some(link) = binding.link() else { return WatchCheck::Lost };
+    if binding.fault().is_some() {
         return WatchCheck::Lost;
-    };
+    }
     ask(sender.state, sender.core, now, link, Task::WatchCheck, request);
     WatchCheck::Asked
 }

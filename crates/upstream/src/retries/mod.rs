@@ -156,12 +156,13 @@ impl Retries {
         let (home, is_read) = read_again(state, core, to.client, request);
         let home = home.or_else(|| state.pool().home_with(server?));
         let target = home.map(|home| Target { home, is_read });
-        let redirection = Redirection::read(reply).filter(|_| {
-            reply == STOPPED
-                || !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply))
-        });
-        let Some(redirection) = redirection else {
-            return target.is_some_and(|target| self.take_overtaker(state, core, now, exchange, target));
+        let is_error_of_script = || {
+            reply != STOPPED
+                && expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply))
+        };
+        let redirection = match Redirection::read(reply) {
+            Some(redirection) if !is_error_of_script() => redirection,
+            _ => return target.is_some_and(|target| self.take_overtaker(state, core, now, exchange, target)),
         };
         let replica = server.filter(|&server| {
             is_read && redirection == Redirection::Later && state.server(server).is_replica()
@@ -304,9 +305,11 @@ impl Retries {
             Task::FirstWatch => _ = lose_watch(state, core, to.client, Some(CommandId::Watch)),
             _ => {}
         }
-        let way = way.filter(|_| expected.redirections < REDIRECTIONS_MAX);
+        let way = if expected.redirections < REDIRECTIONS_MAX { way } else { None };
         let expected = Expected { redirections: way.map_or(0, |_| expected.redirections + 1), ..*expected };
-        if let Some(Way { server, is_asking }) = way.filter(|_| !self.has_requests_out(state, to.client)) {
+        if let Some(Way { server, is_asking }) = way
+            && !self.has_requests_out(state, to.client)
+        {
             state.client_mut(to.client).wait_for_replies();
             send_encoded(state, core, now, server, expected, request, is_asking);
             return true;
@@ -468,7 +471,11 @@ fn next_target(
 ) -> Option<Target> {
     let is_replica = server.is_some_and(|server| state.server(server).is_replica());
     let is_bound = matches!(expected.task, Task::Bound | Task::Watched);
-    let to = expected.to.filter(|_| !is_bound && (state.settings().has_views || is_replica))?;
+    let can_go_elsewhere = !is_bound && (state.settings().has_views || is_replica);
+    if !can_go_elsewhere {
+        return None;
+    }
+    let to = expected.to?;
     let (home, is_read) = read_again(state, core, to.client, request);
     Some(Target { home: home.or_else(|| state.pool().home_with(server?))?, is_read })
 }

@@ -185,13 +185,13 @@ impl Nodes {
                 let mut errors = replies.iter().filter_map(Value::as_error);
                 let obstacle =
                     errors.find(|error| is_repeated(ErrorCode::of(error.as_bytes()))).map(String::from);
-                match obstacle.filter(|_| !is_last) {
-                    Some(error) => {
+                match obstacle {
+                    Some(error) if !is_last => {
                         let redirection = redirection_in(error.as_bytes(), &self.map.node(place).host);
                         unit.asked = redirection.filter(|redirection| redirection.is_ask);
                         again.push(unit);
                     }
-                    None => totals.count(&replies),
+                    _ => totals.count(&replies),
                 }
             }
             units = again;

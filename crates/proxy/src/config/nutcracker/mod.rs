@@ -148,7 +148,7 @@ fn wrong(key: &Text, reason: &str) -> ConfigError {
 
 fn number(key: &Text, value: &Text) -> Result<u32, ConfigError> {
     let is_number = !value.text.is_empty() && value.text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = value.text.parse().ok().filter(|_| is_number);
+    let number = if is_number { value.text.parse().ok() } else { None };
     number.ok_or_else(|| {
         wrong(key, &format!("has the value '{}', which is not a number from 0 to {}", value.text, u32::MAX))
     })

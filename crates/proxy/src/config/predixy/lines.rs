@@ -91,7 +91,7 @@ pub fn read(file: &Path, text: &str, read_file: ReadFile<'_>) -> Result<Vec<Entr
 
 impl Reader<'_> {
     fn lines(&mut self, file: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> {
-        let name = self.open.last().filter(|_| self.open.len() > 1).cloned();
+        let name = if self.open.len() > 1 { self.open.last().cloned() } else { None };
         // The entries of the file, and of the sections that are open.
         let mut levels = vec![Vec::new()];
         // A line that seems to begin a section, but does not.
@@ -101,15 +101,15 @@ impl Reader<'_> {
             let (key, value, begins_section) = match split(line).map_err(|reason| place.error(reason))? {
                 Parts::Nothing => continue,
                 Parts::End => {
-                    let closed = levels.pop().filter(|_| !levels.is_empty());
+                    let closed = levels.pop();
                     let section = levels.last_mut().and_then(|level: &mut Vec<Entry>| level.last_mut());
-                    let (Some(closed), Some(section)) = (closed, section) else {
+                    let Some(section) = section else {
                         return Err(match suspect {
                             Some(place) => place.error("a blank is missing before '{'"),
                             None => place.error("no section is open that '}' could end"),
                         });
                     };
-                    section.section = Some(closed);
+                    section.section = closed;
                     continue;
                 }
                 Parts::Entry { key, value, begins_section } => (key, value, begins_section),

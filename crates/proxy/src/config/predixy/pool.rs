@@ -139,7 +139,9 @@ impl Rest<'_> {
             return Err(section.error(reason));
         }
         let empty = self.groups.iter().find(|group| group.servers.is_empty());
-        if let Some(group) = empty.filter(|_| self.has_sentinels == Some(false)) {
+        if let Some(group) = empty
+            && self.has_sentinels == Some(false)
+        {
             return Err(section.error(format!("needs servers in its group '{}'", group.name)));
         }
         let spread = Spread {
@@ -157,7 +159,7 @@ fn addresses(lines: &[Entry], password: Option<&String>) -> Result<Vec<ServerAdd
         let text = line.text()?;
         let (own, address) =
             text.rsplit_once('@').map_or((None, text), |(own, address)| (Some(own), address));
-        let address = parse_address(address).filter(|_| line.key == "+");
+        let address = if line.key == "+" { parse_address(address) } else { None };
         let address =
             address.ok_or_else(|| line.error(format!("{text} is not an address like + 127.0.0.1:6379")))?;
         let password = own.filter(|own| !own.is_empty()).map(str::to_owned).or_else(|| password.cloned());

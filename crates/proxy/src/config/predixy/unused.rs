@@ -27,7 +27,9 @@ pub fn warnings(entries: &[Entry]) -> Vec<String> {
         } else if is_one_of(entry, &WITHOUT_UNIT) && !matches!(unit, "" | "s") {
             format!("is in seconds, so '{unit}' has no effect")
         } else {
-            found.extend(entry.section.iter().filter(|_| is_pool).flat_map(|lines| warnings(lines)));
+            if is_pool && let Some(lines) = &entry.section {
+                found.extend(warnings(lines));
+            }
             continue;
         };
         found.push(entry.error(reason).to_string());

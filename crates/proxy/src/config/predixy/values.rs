@@ -41,7 +41,7 @@ pub fn duration_ms(entry: &Entry) -> Result<u64, ConfigError> {
 
 /// A number without anything behind it.
 pub fn plain_number(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
 /// A size in bytes.
