@@ -57,7 +57,8 @@ pub(crate) fn owner_without(cluster: &mut Cluster, database: u64) -> Outcome<Opt
 /// are none.
 pub(crate) fn find_missing(
     cluster: &mut Cluster,
-    (source, target): (usize, usize),
+    source: usize,
+    target: usize,
     slots: &[u16],
 ) -> Outcome<Option<String>> {
     for database in used(&mut cluster.members[source])? {

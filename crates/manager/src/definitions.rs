@@ -67,7 +67,8 @@ pub fn title_of(name: &Name) -> Title {
 }
 
 /// Such as `index books of database 1`.
-pub fn describe(database: u64, (kind, name): &Title) -> String {
+pub fn describe(database: u64, title: &Title) -> String {
+    let (kind, name) = title;
     let place = if database == 0 { String::new() } else { format!(" of database {database}") };
     format!("{} {}{place}", noun(*kind), name.escape_ascii())
 }

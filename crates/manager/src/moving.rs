@@ -40,6 +40,14 @@ pub(crate) struct MoveOptions<'a> {
     pub fix: bool,
 }
 
+/// A slot that moves between two members of the cluster, which are given by their indexes.
+#[derive(Clone, Copy)]
+struct SlotMove {
+    slot: u16,
+    source: usize,
+    target: usize,
+}
+
 impl Default for KeyMoves {
     fn default() -> Self {
         Self { batch_keys: 10, replaces: false, save_directory: PathBuf::from(".") }
@@ -92,7 +100,7 @@ impl Cluster {
         for transfer in transfers {
             value_types::require_search(self, transfer.source, transfer.target)?;
             if let Some(text) =
-                databases::find_missing(self, (transfer.source, transfer.target), &transfer.slots)?
+                databases::find_missing(self, transfer.source, transfer.target, &transfer.slots)?
             {
                 fail!("[ERR] {text} Nothing was moved.");
             }
@@ -108,14 +116,9 @@ impl Cluster {
 
     /// Ends the command if the target cannot hold a key of an open slot.
     /// The source gets the other keys back, and keeps the slot.
-    fn undo_if_unheld(
-        &mut self,
-        slot: u16,
-        (source, target): (usize, usize),
-        moving: MoveOptions<'_>,
-        context: &Context,
-    ) -> Outcome {
-        let mut unheld = databases::find_missing(self, (source, target), &[slot])?;
+    fn undo_if_unheld(&mut self, slot_move: SlotMove, moving: MoveOptions<'_>, context: &Context) -> Outcome {
+        let SlotMove { slot, source, target } = slot_move;
+        let mut unheld = databases::find_missing(self, source, target, &[slot])?;
         if unheld.is_none() && value_types::has_shoal(self, target) {
             self.members[source].load()?;
             unheld = value_types::find_unheld(&mut self.members[source], &[slot].into())?;
@@ -140,7 +143,7 @@ impl Cluster {
         context: &Context,
     ) -> Outcome {
         if moving.fix {
-            self.undo_if_unheld(slot, (source, target), moving, context)?;
+            self.undo_if_unheld(SlotMove { slot, source, target }, moving, context)?;
             self.copy_libraries(source, target);
         }
         if moving.verbose {
@@ -160,7 +163,7 @@ impl Cluster {
         }
         if moved.is_err() {
             // A client may have written such a key after the check.
-            self.undo_if_unheld(slot, (source, target), moving, context)?;
+            self.undo_if_unheld(SlotMove { slot, source, target }, moving, context)?;
         }
         moved?;
         if !moving.cold {
@@ -230,7 +233,7 @@ impl Cluster {
             self.members[target].select(database)?;
             let request = migrate_request(&self.members[target], &keys, false, context);
             if let Err(error) = self.members[source].call(&request) {
-                self.try_again(slot, (source, target), &keys, &error, moving, context)?;
+                self.try_again(SlotMove { slot, source, target }, &keys, &error, moving, context)?;
             }
             if moving.verbose {
                 out!(context.operator, "{}", ".".repeat(keys.len()));
@@ -241,13 +244,13 @@ impl Cluster {
     /// Handles a failed MIGRATE. Finds the reason and retries if that is safe.
     fn try_again(
         &mut self,
-        slot: u16,
-        (source, target): (usize, usize),
+        slot_move: SlotMove,
         keys: &[Vec<u8>],
         error: &CallError,
         moving: MoveOptions<'_>,
         context: &Context,
     ) -> Outcome {
+        let SlotMove { slot, source, target } = slot_move;
         let exists = error.inner_code() == Some(ErrorCode::BusyKey);
         let is_served = exists || self.members[source].knows_owner_of(slot)?;
         if !exists && is_served {

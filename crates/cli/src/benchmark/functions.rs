@@ -41,7 +41,7 @@ impl Benchmark {
     fn run_words(&self, title: &str, words: &[String]) -> Outcome {
         let mut request = Vec::new();
         encode_request(words, &mut request);
-        self.run_test(title, (&request, 1), self.options.data_length)
+        self.run_test(title, &request, 1, self.options.data_length)
     }
 }
 

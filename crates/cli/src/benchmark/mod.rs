@@ -76,7 +76,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome {
             "Creating {} idle connections and waiting forever (Ctrl+C when done)\n",
             benchmark.options.clients
         );
-        return benchmark.run_test("", (b"", 1), 0);
+        return benchmark.run_test("", b"", 1, 0);
     }
     if benchmark.options.output == Output::Csv {
         out!("{}", report::CSV_HEADING);
@@ -103,7 +103,7 @@ impl Benchmark {
         loop {
             for test in SUITE.iter().filter(|test| test.is_selected(options.tests.as_deref())) {
                 let request = test.request(&data, options.cluster, options.key_count.is_some());
-                self.run_test(test.title, (&request, 1), options.data_length)?;
+                self.run_test(test.title, &request, 1, options.data_length)?;
             }
             self.run_function_tests()?;
             if !matches!(options.output, Output::Csv | Output::Json) {
@@ -120,7 +120,7 @@ impl Benchmark {
         let last = self.options.standard_input.then(read_standard_input).transpose()?;
         let (request, count) = sequence::encode(words, &self.data(), last)?;
         loop {
-            self.run_test(&title, (&request, count), request.len())?;
+            self.run_test(&title, &request, count, request.len())?;
             if !self.options.repeat {
                 return Ok(());
             }
@@ -166,7 +166,7 @@ impl Benchmark {
     }
 
     /// Measures a request, which consists of `count` commands.
-    fn run_test(&self, title: &str, (request, count): (&[u8], u32), data_length: usize) -> Outcome {
+    fn run_test(&self, title: &str, request: &[u8], count: u32, data_length: usize) -> Outcome {
         let options = &self.options;
         let template = self.template(request);
         let targets = self.targets()?;

@@ -9,20 +9,21 @@ use crate::text::lossy;
 use shoal_manager::operator::ManagerStyle;
 use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::out;
+use std::ops::RangeInclusive;
 
 /// A command with its arguments for the help text. `count` has the minimum and maximum number of arguments.
 /// An option with a value has `<arg>` after its name.
 struct Command {
     name: &'static str,
     arguments: &'static str,
-    count: (usize, usize),
+    count: RangeInclusive<usize>,
     options: &'static [&'static str],
 }
 
 const fn command(
     name: &'static str,
     arguments: &'static str,
-    count: (usize, usize),
+    count: RangeInclusive<usize>,
     options: &'static [&'static str],
 ) -> Command {
     Command { name, arguments, count, options }
@@ -31,20 +32,20 @@ const fn command(
 const MANY: usize = usize::MAX;
 
 const COMMANDS: &[Command] = &[
-    command("create", "host1:port1 ... hostN:portN", (1, MANY), &["replicas <arg>", "yes"]),
-    command("check", "host:port", (1, 1), &[]),
-    command("info", "host:port", (1, 1), &[]),
-    command("fix", "host:port", (1, 1), &["timeout <arg>"]),
+    command("create", "host1:port1 ... hostN:portN", 1..=MANY, &["replicas <arg>", "yes"]),
+    command("check", "host:port", 1..=1, &[]),
+    command("info", "host:port", 1..=1, &[]),
+    command("fix", "host:port", 1..=1, &["timeout <arg>"]),
     command(
         "reshard",
         "host:port",
-        (1, 1),
+        1..=1,
         &["from <arg>", "to <arg>", "slots <arg>", "yes", "timeout <arg>", "pipeline <arg>"],
     ),
     command(
         "rebalance",
         "host:port",
-        (1, 1),
+        1..=1,
         &[
             "weight <arg>",
             "auto-weights",
@@ -58,14 +59,14 @@ const COMMANDS: &[Command] = &[
     command(
         "add-node",
         "new_host:new_port existing_host:existing_port",
-        (2, 2),
+        2..=2,
         &["slave", "master-id <arg>"],
     ),
-    command("del-node", "host:port node_id", (2, 2), &[]),
-    command("set-timeout", "host:port milliseconds", (2, 2), &[]),
-    command("call", "host:port command arg arg .. arg", (2, MANY), &[]),
-    command("import", "host:port", (1, 1), &["from <arg>", "copy", "replace"]),
-    command("help", "(show this help)", (0, MANY), &[]),
+    command("del-node", "host:port node_id", 2..=2, &[]),
+    command("set-timeout", "host:port milliseconds", 2..=2, &[]),
+    command("call", "host:port command arg arg .. arg", 2..=MANY, &[]),
+    command("import", "host:port", 1..=1, &["from <arg>", "copy", "replace"]),
+    command("help", "(show this help)", 0..=MANY, &[]),
 ];
 
 /// The column of arguments and options in the help.
@@ -121,7 +122,7 @@ fn parse(command: &Command, rest: &[Vec<u8>]) -> Outcome<Options> {
         }
     }
     let arguments = &rest[index..];
-    if arguments.len() < command.count.0 || arguments.len() > command.count.1 {
+    if !command.count.contains(&arguments.len()) {
         fail!("[ERR] Wrong number of arguments for specified sub command");
     }
     let mut words = login;

@@ -76,7 +76,8 @@ impl Memory {
         &self,
         core: &ClientCore,
         upstream: &Upstream,
-        (client, load): (Handle, &Load),
+        client: Handle,
+        load: &Load,
         limit_divisor: usize,
     ) -> bool {
         let output_bytes = core.clients.session(client).map_or(0, |session| session.output.len());
@@ -91,12 +92,7 @@ impl ProxyServer {
     /// Whether the cause of a pause has ended for some client.
     pub(super) fn can_resume(&self) -> bool {
         self.relay.can_resume(&self.core, &self.upstream, |client| {
-            self.memory.is_busy(
-                &self.core,
-                &self.upstream,
-                (client, &self.clients[client.0 as usize].load),
-                2,
-            )
+            self.memory.is_busy(&self.core, &self.upstream, client, &self.clients[client.0 as usize].load, 2)
         })
     }
 
@@ -104,7 +100,7 @@ impl ProxyServer {
     pub(super) fn resume_clients(&mut self) {
         let Self { relay, core, upstream, memory, clients, actions, .. } = self;
         let is_busy = |core: &ClientCore, client: Handle| {
-            memory.is_busy(core, upstream, (client, &clients[client.0 as usize].load), 2)
+            memory.is_busy(core, upstream, client, &clients[client.0 as usize].load, 2)
         };
         relay.resume(core, upstream, is_busy, |client| actions.push(Action::Resume(client)));
     }

@@ -20,7 +20,7 @@ impl ProxyServer {
             self.clients.resize_with(index + 1, Default::default);
             self.relay().admit_client(client);
         }
-        if self.memory.is_busy(&self.core, &self.upstream, (client, &self.clients[index].load), 1) {
+        if self.memory.is_busy(&self.core, &self.upstream, client, &self.clients[index].load, 1) {
             return self.relay().pause(client, PauseCause::Client);
         }
         if let Some(status) = self.relay().await_confirmation(client) {

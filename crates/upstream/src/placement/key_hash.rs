@@ -38,9 +38,15 @@ const NAMES: [(&str, KeyHash); 12] = [
     ("jenkins", KeyHash::Jenkins),
 ];
 
-/// The start and the prime of the two widths of FNV. Only the lower 32 bits matter for the result.
-const FNV_64: (u32, u32) = (0x8422_2325, 0x1b3);
-const FNV_32: (u32, u32) = (0x811c_9dc5, 0x0100_0193);
+/// The parameters of one width of FNV. Only the lower 32 bits matter for the result.
+#[derive(Clone, Copy)]
+struct Fnv {
+    start: u32,
+    prime: u32,
+}
+
+const FNV_64: Fnv = Fnv { start: 0x8422_2325, prime: 0x1b3 };
+const FNV_32: Fnv = Fnv { start: 0x811c_9dc5, prime: 0x0100_0193 };
 
 impl KeyHash {
     pub fn from_name(name: &str) -> Option<Self> {
@@ -112,12 +118,12 @@ fn crc32(key: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, key) as u32
 }
 
-fn fnv1(key: &[u8], (start, prime): (u32, u32)) -> u32 {
-    key.iter().fold(start, |hash, &byte| hash.wrapping_mul(prime) ^ signed(byte))
+fn fnv1(key: &[u8], fnv: Fnv) -> u32 {
+    key.iter().fold(fnv.start, |hash, &byte| hash.wrapping_mul(fnv.prime) ^ signed(byte))
 }
 
-fn fnv1a(key: &[u8], (start, prime): (u32, u32)) -> u32 {
-    key.iter().fold(start, |hash, &byte| (hash ^ signed(byte)).wrapping_mul(prime))
+fn fnv1a(key: &[u8], fnv: Fnv) -> u32 {
+    key.iter().fold(fnv.start, |hash, &byte| (hash ^ signed(byte)).wrapping_mul(fnv.prime))
 }
 
 /// `SuperFastHash` of Paul Hsieh, with 0 instead of the length as the start.

@@ -27,6 +27,15 @@ struct Part {
     is_denied: bool,
 }
 
+/// The positions of the keys in a request. The first key is word 1.
+#[derive(Clone, Copy)]
+struct KeyWords {
+    /// The number of words from one key to the next.
+    step: usize,
+    /// The index of the first word that follows all keys.
+    end: usize,
+}
+
 /// Sends a whole request to one server of each home. The home is the number of the part.
 pub(super) fn send_to_all(sender: &mut Sender<'_>, call: Call<'_>, kind: JoinKind) -> Attempt {
     let Call { client, request, .. } = call;
@@ -41,7 +50,7 @@ pub(super) fn send_to_all(sender: &mut Sender<'_>, call: Call<'_>, kind: JoinKin
     let request = changed.as_ref().map_or(request, OwnedRequest::as_request);
     let expected = sender.expect(&call, Shape::Parts(join));
     for (home, way) in homes.into_iter().zip(&links) {
-        send_or_delay(sender, &call, expected.part(home), (home, way), |output| request.write_to(output));
+        send_or_delay(sender, &call, expected.part(home), home, way, |output| request.write_to(output));
     }
     // A part that is held, or a second round, would run after later requests for its keys.
     if sender.state.pool().is_cluster() || kind == JoinKind::Ranked {
@@ -111,7 +120,7 @@ pub(super) fn scan(sender: &mut Sender<'_>, call: Call<'_>) -> Attempt {
     };
     let kind = JoinKind::Page { server: place as u32, servers: homes.len() as u32 };
     let expected = sender.expect(&call, Shape::Parts(Join::of_whole(kind, 1, PartErrors::Shown)));
-    send_or_delay(sender, &call, expected, (homes[place], &links[0]), write);
+    send_or_delay(sender, &call, expected, homes[place], &links[0], write);
     Ok(())
 }
 
@@ -121,7 +130,8 @@ fn send_or_delay(
     sender: &mut Sender<'_>,
     call: &Call<'_>,
     expected: Expected,
-    (home, link): (usize, &Way),
+    home: usize,
+    link: &Way,
     write: impl Fn(&mut OutputBuffer),
 ) {
     match link {
@@ -139,9 +149,10 @@ fn parts(
     sender: &mut Sender<'_>,
     call: &Call<'_>,
     kind: JoinKind,
-    (step, end): (usize, usize),
+    keys: KeyWords,
     denied: &[bool],
 ) -> Option<Vec<Part>> {
+    let KeyWords { step, end } = keys;
     let mut parts: Vec<Part> = Vec::new();
     // A cluster has up to 16384 homes, so a search through the parts would take long.
     let mut known = sender.state.pool().is_cluster().then(BTreeMap::new);
@@ -184,13 +195,14 @@ pub(super) fn send_parts(
         sender.refuse(client, &errors::wrong_arity(&call.name()));
         return Ok(());
     }
+    let keys = KeyWords { step, end };
     let errors = sender.dialect.split_errors;
     let is_one =
         errors != PartErrors::OneText && sender.state.pool().has_one_home() && !denied.contains(&true);
     let parts = if is_one {
         Some(vec![Part { home: 0, places: Vec::new(), is_denied: false }])
     } else {
-        parts(sender, &call, kind, (step, end), denied)
+        parts(sender, &call, kind, keys, denied)
     };
     let Some(parts) = parts else {
         sender.reply_for_empty_pool(client);
@@ -201,7 +213,7 @@ pub(super) fn send_parts(
         let hides_errors = errors == PartErrors::OneText && parts[0].places.len() > 1;
         let expected =
             sender.expect(&call, if hides_errors { Shape::WholeWithOneError } else { Shape::Whole });
-        send_or_delay(sender, &call, expected, (parts[0].home, &links[0]), |output| {
+        send_or_delay(sender, &call, expected, parts[0].home, &links[0], |output| {
             request.write_to(output);
         });
         return Ok(());
@@ -213,16 +225,16 @@ pub(super) fn send_parts(
             let error = format!("-{DENIED}\r\n");
             sender.state.answer(sender.core, &expected.part(index), Answer::Error(error.as_bytes()));
         } else {
-            let write = |output: &mut OutputBuffer| write_part(&request, &part.places, (step, end), output);
-            send_or_delay(sender, &call, expected.part(index), (part.home, link), write);
+            let write = |output: &mut OutputBuffer| write_part(&request, &part.places, keys, output);
+            send_or_delay(sender, &call, expected.part(index), part.home, link, write);
         }
     }
     Ok(())
 }
 
 /// Writes the request with only these keys and the words that follow each of them.
-/// The words from `end` on follow all keys.
-fn write_part(request: &Request<'_>, places: &[u32], (step, end): (usize, usize), output: &mut OutputBuffer) {
+fn write_part(request: &Request<'_>, places: &[u32], keys: KeyWords, output: &mut OutputBuffer) {
+    let KeyWords { step, end } = keys;
     Reply::new(output, false).array(1 + places.len() * step + request.len() - end);
     request.write_word_to(0, output);
     for &place in places {
