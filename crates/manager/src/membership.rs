@@ -63,8 +63,8 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     let id = member.node.id.clone();
     context.operator.record("node", json!(id));
     require_own_id(&mut cluster, &mut member)?;
-    let place = place_of(&cluster, &mut member, &known, primary, command)?;
-    if place == JoinProgress::Done {
+    let progress = progress_of(&cluster, &mut member, &known, primary, command)?;
+    if progress == JoinProgress::Done {
         let index = cluster.members.iter().position(|known| known.node.id == id);
         if let Some(replica) = index
             && command.as_replica
@@ -74,7 +74,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
         log!(context.operator, Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
     }
-    if place == JoinProgress::Outside {
+    if progress == JoinProgress::Outside {
         crate::secret::give(&mut cluster.members[0], &mut member)?;
         if primary.is_none() && cluster.operator.manner.style == ManagerStyle::Cli {
             copy_functions(&mut cluster.members[0], &mut member)?;
@@ -92,7 +92,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     if let Some(primary) = primary {
         let node = cluster.members[primary].node.clone();
         wait_until_known(&mut member, &node, context)?;
-        if place == JoinProgress::Outside {
+        if progress == JoinProgress::Outside {
             cluster.members.push(member);
         }
         wait_for_join(&mut cluster.members, context)?;
@@ -149,7 +149,7 @@ pub(crate) enum JoinProgress {
 ///
 /// # Errors
 /// The node is not empty and cannot get the requested role.
-pub(crate) fn place_of(
+pub(crate) fn progress_of(
     cluster: &Cluster,
     member: &mut LinkedNode,
     known: &[Node],

@@ -251,16 +251,16 @@ fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Outc
     member.require_cluster_mode()?;
     let known = member.load()?;
     let primary = if command.as_replica { Some(membership::primary_for(cluster, command)?) } else { None };
-    let place = membership::place_of(cluster, &mut member, &known, primary, command)?;
+    let progress = membership::progress_of(cluster, &mut member, &known, primary, command)?;
     let mut steps = Vec::new();
-    if matches!(place, JoinProgress::Outside) {
+    if matches!(progress, JoinProgress::Outside) {
         let text = format!("introduce {new} to the cluster");
         steps.push(
             PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty and has no slots").to(&member.node),
         );
     }
     if let Some(primary) = primary
-        && place != JoinProgress::Done
+        && progress != JoinProgress::Done
     {
         steps.push(following(cluster, &member.node, primary)?);
     }

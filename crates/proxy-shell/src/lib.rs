@@ -1,8 +1,8 @@
 //! The proxy process around its pools.
 //!
 //! ```text
-//! main thread ── signals ──▶ orders ──▶ one thread per pool: event loop, ProxyServer
-//! statistics thread ── a connection ──▶ orders ──▶ reports ──▶ one line of JSON
+//! main thread ── signals ──▶ requests ──▶ one thread per pool: event loop, ProxyServer
+//! statistics thread ── a connection ──▶ requests ──▶ reports ──▶ one line of JSON
 //! ```
 
 mod encryption;
@@ -148,10 +148,10 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     let seeds = Seeds::draw().map_err(|error| format!("Cannot read random numbers: {error}"))?;
     let pools = Pools::start(config, process_identity("shoal", &supervisor, seeds.number(0)))?;
     if let Some((host, port)) = &ports.statistics {
-        log_line!(Notice, "{}", statistics::start(host, *port, pools.orders())?);
+        log_line!(Notice, "{}", statistics::start(host, *port, pools.mailboxes())?);
     }
     if let Some(address) = &ports.metrics {
-        metrics::start(address, pools.orders())?;
+        metrics::start(address, pools.mailboxes())?;
     }
     let pools = RefCell::new(pools);
     log_line!(Notice, "At most {files} files and connections can be open");

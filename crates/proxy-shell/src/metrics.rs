@@ -1,6 +1,6 @@
 //! The figures for Prometheus at `/metrics`, and `/health` for load balancers.
 
-use super::pools::SharedOrders;
+use super::pools::SharedMailboxes;
 use super::statistics::reports;
 use shoal_event_loop::error_text;
 use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
@@ -20,7 +20,7 @@ const STEPS_US: [u64; 12] =
     [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000];
 
 /// Answers at the address in a new thread.
-pub fn start(address: &Listen, pools: SharedOrders) -> Result<(), String> {
+pub fn start(address: &Listen, pools: SharedMailboxes) -> Result<(), String> {
     let failed = |error: &io::Error| format!("Cannot open {address} for the metrics: {}", error_text(error));
     let Listen::Tcp { host, port } = address else { return Ok(()) };
     let listener = port::listen(host, *port).map_err(|error| failed(&error))?;
@@ -31,7 +31,7 @@ pub fn start(address: &Listen, pools: SharedOrders) -> Result<(), String> {
 
 /// The pages of the proxy. Who may see them is a matter of the address.
 struct ProxyPages {
-    pools: SharedOrders,
+    pools: SharedMailboxes,
     started: Instant,
 }
 

@@ -1,7 +1,7 @@
 //! The running pools, and their changes when the configuration is read again.
 
 use super::encryption;
-use super::worker::{Orders, Worker, WorkerRequest};
+use super::worker::{Mailbox, Worker, WorkerRequest};
 use shoal_process::certificates::Certificates;
 use shoal_process::log_line;
 use shoal_proxy::config::{PoolConfig, ProxyConfig};
@@ -10,7 +10,7 @@ use shoal_state_machine::Now;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The way to the threads of each running pool. The statistics use it from another thread.
-pub type SharedOrders = Arc<Mutex<Vec<Vec<Orders>>>>;
+pub type SharedMailboxes = Arc<Mutex<Vec<Vec<Mailbox>>>>;
 
 /// A pool with the configuration that it uses.
 struct Pool {
@@ -53,7 +53,7 @@ impl Pool {
         }
         log_line!(Notice, "Pool {} has a new configuration", new.name);
         for worker in &self.workers {
-            worker.orders().send(WorkerRequest::Configure(Box::new(new.clone())));
+            worker.mailbox().send(WorkerRequest::Configure(Box::new(new.clone())));
         }
         self.config = new;
     }
@@ -61,7 +61,7 @@ impl Pool {
 
 pub struct Pools {
     pools: Vec<Pool>,
-    orders: SharedOrders,
+    mailboxes: SharedMailboxes,
     identity: ServerIdentity,
 }
 
@@ -70,13 +70,13 @@ impl Pools {
     pub fn start(config: ProxyConfig, identity: ServerIdentity) -> Result<Self, String> {
         let pools = config.pools.into_iter().map(|pool| Pool::start(pool, &identity));
         let pools = pools.collect::<Result<Vec<Pool>, String>>()?;
-        let running = Self { pools, orders: SharedOrders::default(), identity };
-        running.share_orders();
+        let running = Self { pools, mailboxes: SharedMailboxes::default(), identity };
+        running.share_mailboxes();
         Ok(running)
     }
 
-    pub fn orders(&self) -> SharedOrders {
-        Arc::clone(&self.orders)
+    pub fn mailboxes(&self) -> SharedMailboxes {
+        Arc::clone(&self.mailboxes)
     }
 
     /// Uses a new configuration. Clients of pools that keep their name, address and threads stay connected.
@@ -103,7 +103,7 @@ impl Pools {
                 },
             }
         }
-        self.share_orders();
+        self.share_mailboxes();
     }
 
     /// Warns of certificates that expire soon.
@@ -115,9 +115,9 @@ impl Pools {
         Worker::stop_all(self.pools.into_iter().flat_map(|pool| pool.workers).collect());
     }
 
-    fn share_orders(&self) {
-        let orders =
-            self.pools.iter().map(|pool| pool.workers.iter().map(Worker::orders).collect()).collect();
-        *self.orders.lock().unwrap_or_else(PoisonError::into_inner) = orders;
+    fn share_mailboxes(&self) {
+        let mailboxes =
+            self.pools.iter().map(|pool| pool.workers.iter().map(Worker::mailbox).collect()).collect();
+        *self.mailboxes.lock().unwrap_or_else(PoisonError::into_inner) = mailboxes;
     }
 }

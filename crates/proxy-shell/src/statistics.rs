@@ -1,8 +1,8 @@
 //! The statistics port of twemproxy. Each connection gets one line of JSON, whatever it sends.
 
 use super::options::VERSION;
-use super::pools::SharedOrders;
-use super::worker::{Orders, WorkerRequest};
+use super::pools::SharedMailboxes;
+use super::worker::{Mailbox, WorkerRequest};
 use serde_json::{Value, json};
 use shoal_event_loop::error_text;
 use shoal_metrics::port;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// Answers at the address in a new thread. Returns the line for the log.
-pub fn start(host: &str, port: u16, pools: SharedOrders) -> Result<String, String> {
+pub fn start(host: &str, port: u16, pools: SharedMailboxes) -> Result<String, String> {
     let failed = |error: &io::Error| {
         format!(
             "Cannot open the statistics port {host}:{port}: {}. Another proxy may use it; the option -s sets another port.",
@@ -33,7 +33,7 @@ pub fn start(host: &str, port: u16, pools: SharedOrders) -> Result<String, Strin
 }
 
 /// The counters of all pools.
-pub fn reports(pools: &SharedOrders) -> Vec<PoolReport> {
+pub fn reports(pools: &SharedMailboxes) -> Vec<PoolReport> {
     let pools = pools.lock().unwrap_or_else(PoisonError::into_inner).clone();
     pools.iter().filter_map(|pool| report(pool)).collect()
 }
@@ -60,7 +60,7 @@ fn line(reports: &[PoolReport], uptime: Duration) -> String {
 }
 
 /// The sums of all threads of a pool.
-fn report(pool: &[Orders]) -> Option<PoolReport> {
+fn report(pool: &[Mailbox]) -> Option<PoolReport> {
     let reports = pool.iter().filter_map(|thread| {
         let (answer, report) = sync_channel(1);
         thread.send(WorkerRequest::Report(answer));

@@ -26,7 +26,7 @@ pub enum WorkerRequest {
     /// Send the counters.
     Report(SyncSender<PoolReport>),
     /// Send the counters to another thread of the pool.
-    ReportTo(Orders),
+    ReportTo(Mailbox),
     /// The counters of another thread.
     Reported(Box<PoolReport>),
     ResetCounters,
@@ -34,27 +34,27 @@ pub enum WorkerRequest {
     Stop,
 }
 
-/// Sends orders to a pool, and wakes it.
+/// Sends requests to a pool, and wakes it.
 #[derive(Clone)]
-pub struct Orders {
-    orders: Sender<WorkerRequest>,
+pub struct Mailbox {
+    requests: Sender<WorkerRequest>,
     waker: Arc<mio::Waker>,
 }
 
-impl Orders {
-    pub fn send(&self, order: WorkerRequest) {
-        // A pool that has ended needs no orders.
-        let _ = self.orders.send(order);
+impl Mailbox {
+    pub fn send(&self, request: WorkerRequest) {
+        // A pool that has ended needs no requests.
+        let _ = self.requests.send(request);
         let _ = self.waker.wake();
     }
 }
 
 /// A running thread of a pool.
 pub struct Worker {
-    orders: Orders,
+    mailbox: Mailbox,
     /// Takes all threads of the pool. The thread serves clients when it has them.
-    /// Orders can arrive earlier, because the first threads already serve clients then.
-    begin: SyncSender<Vec<Orders>>,
+    /// Requests can arrive earlier, because the first threads already serve clients then.
+    begin: SyncSender<Vec<Mailbox>>,
     thread: JoinHandle<()>,
 }
 
@@ -79,7 +79,7 @@ impl Worker {
                 }
             }
         }
-        let threads: Vec<Orders> = workers.iter().map(Self::orders).collect();
+        let threads: Vec<Mailbox> = workers.iter().map(Self::mailbox).collect();
         workers.iter().for_each(|worker| worker.begin(threads.clone()));
         log_line!(Notice, "Pool {} listens on {}, {}", pool.name, pool.listen, described(&pool.servers));
         Ok(workers)
@@ -89,7 +89,7 @@ impl Worker {
         let name = pool.name.clone();
         let failed = |error: io::Error| format!("Cannot start pool {name}: {}", error_text(&error));
         let seed = Seeds::draw().map_err(failed)?.number(0);
-        let (orders, received) = channel();
+        let (requests, received) = channel();
         let (started, start) = sync_channel(1);
         let (begin, begun) = sync_channel(1);
         // The name of a thread has at most 15 bytes.
@@ -109,25 +109,25 @@ impl Worker {
             .map_err(failed)?;
         let waker = start.recv().unwrap_or_else(|_| Err("its thread has ended".to_owned()));
         let waker = waker.map_err(|error| format!("Cannot start pool {name}: {error}"))?;
-        Ok(Self { orders: Orders { orders, waker }, begin, thread })
+        Ok(Self { mailbox: Mailbox { requests, waker }, begin, thread })
     }
 
-    fn begin(&self, threads: Vec<Orders>) {
+    fn begin(&self, threads: Vec<Mailbox>) {
         // A thread that has crashed needs none.
         let _ = self.begin.try_send(threads);
     }
 
-    pub fn orders(&self) -> Orders {
-        self.orders.clone()
+    pub fn mailbox(&self) -> Mailbox {
+        self.mailbox.clone()
     }
 
     /// Lets the clients of these threads get their replies, and waits for the end.
     pub fn stop_all(workers: Vec<Self>) {
         let stop = |worker: Self| {
-            worker.orders.send(WorkerRequest::Stop);
+            worker.mailbox.send(WorkerRequest::Stop);
             worker.thread
         };
-        // All get the order before the first wait.
+        // All get the request before the first wait.
         let threads: Vec<JoinHandle<()>> = workers.into_iter().map(stop).collect();
         for thread in threads {
             // The hook for panics has already reported a crash.
@@ -142,7 +142,7 @@ fn build(
     identity: ServerIdentity,
     listeners: Listeners,
     seed: u64,
-    orders: Receiver<WorkerRequest>,
+    requests: Receiver<WorkerRequest>,
 ) -> Result<(ProxyServer, PoolIo), String> {
     let clock = Clock::new();
     let unix_path = match &pool.listen {
@@ -154,7 +154,7 @@ fn build(
     let io = PoolIo {
         sockets,
         host: PoolHost { clock },
-        orders,
+        requests,
         threads: Vec::new(),
         gathering: None,
         started_unix_s: clock.now().unix_s(),
@@ -227,13 +227,13 @@ impl CoreHost for PoolHost {
 struct PoolIo {
     sockets: Sockets<LinkId>,
     host: PoolHost,
-    orders: Receiver<WorkerRequest>,
+    requests: Receiver<WorkerRequest>,
     /// All threads of the pool.
-    threads: Vec<Orders>,
+    threads: Vec<Mailbox>,
     /// The sum of the counters that have arrived, and the number of threads whose counters are missing.
     gathering: Option<(PoolReport, usize)>,
     started_unix_s: u64,
-    /// The latest time for the end, after an order to stop.
+    /// The latest time for the end, after a request to stop.
     stops_at: Option<Monotonic>,
 }
 
@@ -242,8 +242,8 @@ impl PoolIo {
         self.stops_at.is_some_and(|end| !server.has_clients() || end <= self.host.clock.monotonic())
     }
 
-    fn obey(&mut self, server: &mut ProxyServer, order: WorkerRequest) {
-        match order {
+    fn obey(&mut self, server: &mut ProxyServer, request: WorkerRequest) {
+        match request {
             WorkerRequest::Stop => {
                 self.stops_at = Some(self.host.clock.monotonic().plus_ms(STOP_LIMIT_MS));
                 self.sockets.listeners().close();
@@ -289,8 +289,8 @@ impl PoolIo {
         }
     }
 
-    fn tell_all(&self, order: impl Fn() -> WorkerRequest) {
-        self.threads.iter().for_each(|thread| thread.send(order()));
+    fn tell_all(&self, request: impl Fn() -> WorkerRequest) {
+        self.threads.iter().for_each(|thread| thread.send(request()));
     }
 }
 
@@ -326,8 +326,8 @@ impl Io<ProxyServer> for PoolIo {
         if !tokens.contains(WAKER) {
             return;
         }
-        while let Ok(order) = self.orders.try_recv() {
-            self.obey(server, order);
+        while let Ok(request) = self.requests.try_recv() {
+            self.obey(server, request);
         }
     }
 
@@ -364,17 +364,17 @@ mod tests {
     use std::path::Path;
     use std::time::Duration;
 
-    /// The first thread of a pool can send orders to the second one before that has begun.
+    /// The first thread of a pool can send requests to the second one before that has begun.
     #[test]
-    fn early_orders_are_obeyed() {
+    fn early_requests_are_obeyed() {
         let text = "[pools.alpha]\nlisten = \"127.0.0.1:1\"\nservers = [\"127.0.0.1:2\"]\n";
         let read = |path: &Path| Err(format!("{} is not included", path.display()));
         let mut config = shoal_proxy::config::parse(Path::new("proxy.toml"), text, &[], &read).unwrap();
         let worker =
             Worker::start(config.pools.remove(0), ServerIdentity::default(), Listeners::default()).unwrap();
         let (answer, report) = sync_channel(1);
-        worker.orders.send(WorkerRequest::Report(answer));
-        worker.begin(vec![worker.orders()]);
+        worker.mailbox.send(WorkerRequest::Report(answer));
+        worker.begin(vec![worker.mailbox()]);
         assert_eq!(report.recv_timeout(Duration::from_secs(10)).unwrap().name, "alpha");
         Worker::stop_all(vec![worker]);
     }
