@@ -2,7 +2,7 @@
 //! Both show a cluster, a Sentinel group or one server.
 //!
 //! ```text
-//!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        one thread asks each node every second
+//!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        threads ask the nodes every second
 //!                    │                      ├──▶ diagnosis, keys, command ask the nodes when the page asks
 //!                    ▼                      └──▶ actions ──▶ `shoal-manager`
 //!                  files

@@ -4,7 +4,7 @@
 //!
 //! | modules | concern |
 //! |---|---|
-//! | `local` | a cluster on 127.0.0.1. It does not heal, so the user can change roles and add nodes of Redis |
+//! | `local` | a cluster on 127.0.0.1. It does not heal, so users can change roles and add Redis nodes |
 //! | `join` | the nodes of this machine in a cluster that heals itself |
 //! | `options` | the options of both modes |
 //! | `supervisor`, `stopping`, `process`, `console` | the start, the watch and the stop of processes |

@@ -1,8 +1,9 @@
 //! Receives a snapshot on a blocking connection. The machines of `shoal-replication` read all bytes.
 //!
 //! ```text
-//!   Receiver::psync ─▶ answer ─▶ snapshot ─▶ Snapshot::next_piece …      backups with their streams
-//!   Snapshot::sync ────────────────────────▶ Snapshot::next_piece …      `--rdb`, `--replica`, `--cluster backup`
+//!   Receiver::psync ─▶ answer ─▶ snapshot ─▶ Snapshot::next_piece …   backups with their streams
+//!   Snapshot::sync ────────────────────────▶ Snapshot::next_piece …   `--rdb`, `--replica` and
+//!                                                                     `--cluster backup`
 //! ```
 //! The caller logs in and sends REPLCONF before. The stream that follows the snapshot stays in the
 //! connection.

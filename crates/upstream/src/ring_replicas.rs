@@ -5,7 +5,7 @@
 //!
 //! | the server is | the pool may move keys | otherwise |
 //! |---|---|---|
-//! | a replica that has keys, but no link to its primary | it gets keys only if no server is better | it answers |
+//! | a replica with keys, but no link to its primary | it gets keys only if none is better | it answers |
 //! | a replica without keys, or one that loads | the same | its replies to reads become `LOADING` |
 
 use crate::expected::{Expected, Task};

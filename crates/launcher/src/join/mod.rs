@@ -6,7 +6,8 @@
 //! shoal-data/shoal.pid    the supervisor, which also locks this file
 //! shoal-data/shoal.log    its output after --detach
 //! shoal-data/shoal.console/  the process id and the address of the web console
-//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated, shoal.trusted and its data
+//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated,
+//!                         shoal.trusted and its data
 //! ```
 //! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes
 //! running. All its commands work inside the directory, because the path of a socket must be short.

@@ -2,8 +2,8 @@
 //! directory.
 //!
 //! ```text
-//!   what each node says ──► replicas take over from lost nodes ──► lost nodes are forgotten ──► strangers meet
-//!                                                         new empty nodes become replicas ◄──┘
+//!   what each node says ──► replicas take over from lost nodes ──► lost nodes are forgotten
+//!                       ──► strangers meet ──► new empty nodes become replicas
 //! ```
 //! Nothing here needs a guess about data. What is left then is for the user, and the launcher names it.
 

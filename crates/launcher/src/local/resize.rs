@@ -1,7 +1,7 @@
 //! Changes the number of nodes of an existing cluster.
 //!
 //! ```text
-//!   save the goal ──► wait until all nodes are healthy and agree ──► one step ──► no step is left: delete the goal
+//!   save the goal ──► wait until all nodes are healthy and agree ──► one step ──► done: delete the goal
 //!                                        ▲                              │
 //!                                        └──────────────────────────────┘
 //! ```

@@ -1,8 +1,9 @@
 //! The server or group of each key.
 //!
 //! ```text
-//! key ──▶ hash_part: the text in the tag, or the whole key ──▶ KeyHash ──▶ Ring: one of the live servers (twemproxy)
-//!                                                          └▶ GroupHash ──▶ remainder: one of the groups (predixy)
+//! key ──▶ hash_part: the text in the tag, or the whole key
+//!             ├──▶ KeyHash ──▶ Ring: one of the live servers (twemproxy)
+//!             └──▶ GroupHash ──▶ remainder: one of the groups (predixy)
 //! ```
 //!
 //! Keys that twemproxy or predixy has stored must be found again. So all results are equal to those of these

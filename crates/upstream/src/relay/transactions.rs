@@ -1,9 +1,10 @@
 //! Transactions. The first key chooses the server.
 //!
 //! ```text
-//! fixed servers:       MULTI ─▶ first key ─▶ own connection ─▶ each command ─▶ EXEC ─▶ the connection is free
+//! fixed servers:       MULTI ─▶ first key ─▶ own connection ─▶ each command ─▶ EXEC frees the connection
 //! servers that change: MULTI ─▶ the proxy queues ─▶ EXEC ─▶ one request, which can be redirected or wait
-//! WATCH:               own connection until EXEC. If the keys move meanwhile, EXEC fails as after a change of a key.
+//! WATCH:               own connection until EXEC. If the keys move meanwhile, EXEC fails as after a change
+//!                      of a key.
 //! ```
 //!
 //! Two connections can overtake each other. So a client that changes between its own connection and the
