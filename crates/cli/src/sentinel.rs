@@ -1,6 +1,6 @@
 //! Finds the primary of a group through its Sentinels.
 
-use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, wait_for};
+use shoal_client::{Address, Client, Timeouts, io_error_text, wait_for};
 use shoal_manager::Login;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::address::host_and_port;

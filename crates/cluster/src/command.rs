@@ -206,6 +206,12 @@ impl From<String> for CommandError {
     }
 }
 
+impl From<CommandError> for String {
+    fn from(error: CommandError) -> Self {
+        error.to_string()
+    }
+}
+
 impl From<CommandError> for ErrorReply {
     fn from(error: CommandError) -> Self {
         error.to_string().into()

@@ -1,7 +1,7 @@
 //! The command `--cluster info`. It shows the keys, slots and replicas of each primary.
 
 use crate::check::node_json;
-use crate::client::{CallError, Cluster, LinkedNode};
+use crate::client::{Cluster, LinkedNode};
 use crate::error::Outcome;
 use crate::operator::{log, out};
 use serde_json::{Value as Json, json};

@@ -1,6 +1,6 @@
 //! The commands `--cluster check` and `--cluster info`. They change nothing.
 
-use crate::client::{self, Cluster};
+use crate::client::Cluster;
 use crate::context::{Context, Entry};
 use crate::error::{Cause, Outcome};
 use crate::health::Health;

@@ -174,7 +174,7 @@ impl<'a> GroupCheck<'a> {
         log_in(&mut client, &settings.user, &settings.password)
             .map_err(|error| format!("it does not accept `sentinel auth-pass {} …`: {error}", self.name))?;
         match client.run(&[self.command("PING")]) {
-            Err(ClientError::Refused(error)) if ErrorCode::of(&error) == ErrorCode::NoAuth => Err(format!(
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => Err(format!(
                 "it needs a password, but the file has none: `sentinel auth-pass {} …`",
                 self.name
             )),

@@ -47,7 +47,7 @@ fn is_checked(path: &str) -> bool {
 }
 
 fn compares_error_text(line: &str) -> bool {
-    // To show a message without its general code is no decision.
+    // This only removes the general code from a message, and does not decide anything.
     if line.trim_start().starts_with("//") || line.contains(r#"strip_prefix(b"ERR ")"#) {
         return false;
     }

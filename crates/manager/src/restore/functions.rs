@@ -2,7 +2,7 @@
 //! cluster gets them.
 
 use super::Existing;
-use crate::client::{CallError, Cluster, LinkedNode};
+use crate::client::{Cluster, LinkedNode};
 use crate::error::{Outcome, fail};
 use crate::node_settings::{Library, libraries};
 use crate::operator::log;

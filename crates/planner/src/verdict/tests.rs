@@ -3,6 +3,7 @@
 use super::*;
 use crate::facts::Facts;
 use crate::findings::tests::{DURABLE, facts_of, layout};
+use crate::silence::{Silence, SilenceKind};
 
 const SPREAD: &str = "abc bca cab";
 
