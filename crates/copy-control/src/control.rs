@@ -172,7 +172,7 @@ impl Control {
         if matches!(ruling, Ruling::Keep(_)) || self.settings.scans || !admission.takes_snapshots {
             carry_out(ruling, Way::Scan)
         } else if left_ms > 0 {
-            (Phase::Idle, Action::Wait { duration_ms: left_ms.min(PAUSE_MIN_MS) })
+            (Phase::Idle, Action::Wait { duration_ms: left_ms.min(PAUSES.first_ms()) })
         } else {
             let is_checked = matches!(admission.held, Held::Data(_));
             (Phase::Beginning(admission, ruling), Action::BeginSnapshots { is_checked })
