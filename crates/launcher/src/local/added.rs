@@ -2,6 +2,7 @@
 //! The launcher shows them, but neither starts nor stops them.
 
 use shoal_client::{Address, Client, ClientError};
+use shoal_manager::layout::silence_of;
 use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
 use std::{fmt, fs};
@@ -61,7 +62,7 @@ pub(super) fn complete(
     for node in find(directory, plan) {
         let answer =
             node.connect().and_then(|client| survey::ask(client, node.port, plan.form(node.is_sentinel)));
-        let answer = answer.map_err(String::from);
+        let answer = answer.map_err(|error| silence_of(&error));
         // An own node can announce another address.
         if !answer.as_ref().is_ok_and(|answer| survey::answers(&reports).any(|other| other.id == answer.id)) {
             reports.push(NodeReport { port: node.port, added_host: Some(node.host), process: None, answer });
