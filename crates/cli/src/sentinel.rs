@@ -1,7 +1,8 @@
 //! Finds the primary of a group through its Sentinels.
 
-use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, wait_for};
+use shoal_client::{Address, Client, Timeouts, io_error_text, wait_for};
 use shoal_manager::Login;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::address::host_and_port;
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ impl Group {
         !self.sentinels.is_empty()
     }
 
-    /// The address of the primary, from the first Sentinel that knows it. Sentinels with a password have that of the servers.
+    /// The address of the primary, from the first Sentinel that knows it.
+    /// Sentinels with a password have that of the servers.
     ///
     /// # Errors
     /// The answer of each Sentinel.
@@ -61,8 +63,8 @@ impl Group {
         let mut client = client.map_err(|error| io_error_text(&error))?;
         let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name];
         let mut reply = client.run(&words);
-        if let (Err(ClientError::Refused(error)), Some(words)) = (&reply, login.words())
-            && error.starts_with("NOAUTH")
+        if let (Err(error), Some(words)) = (&reply, login.words())
+            && error.code() == Some(ErrorCode::NoAuth)
         {
             client.run(&words).map_err(|error| error.to_string())?;
             reply = client.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name]);

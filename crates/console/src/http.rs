@@ -31,7 +31,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failure to accept, which usually means that the process has too many files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The headers of all responses. The policy allows only the console's own files, and forbids turning text into markup.
+/// The headers of all responses. The policy allows only the console's own files, and forbids turning text
+/// into markup.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -130,8 +131,8 @@ async fn route(site: Arc<Site>, request: Request<Incoming>) -> Result<Response, 
     }
     let Some(name) = request.uri().path().strip_prefix("/api/").map(str::to_owned) else {
         // The files hold no data, and the browser must load them before the page can read its token.
-        let file = files::find(request.uri().path())
-            .filter(|_| matches!(*request.method(), Method::GET | Method::HEAD));
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        let file = if is_read { files::find(request.uri().path()) } else { None };
         let (media_type, text) =
             file.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "This file does not exist."))?;
         return Ok(with_body(media_type, text.into()));

@@ -1,12 +1,14 @@
-//! The programs `shoal console` and `shoal status ADDRESS`. Both show a cluster, a Sentinel group or one server.
+//! The programs `shoal console` and `shoal status ADDRESS`.
+//! Both show a cluster, a Sentinel group or one server.
 //!
 //! ```text
-//!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        one thread asks each node every second
+//!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        threads ask the nodes every second
 //!                    │                      ├──▶ diagnosis, keys, command ask the nodes when the page asks
 //!                    ▼                      └──▶ actions ──▶ `shoal-manager`
 //!                  files
 //! ```
-//! The console is an ordinary client of the servers. It keeps its charts and events in memory, and writes no file.
+//! The console is an ordinary client of the servers.
+//! It keeps its charts and events in memory, and writes no file.
 
 mod actions;
 mod api;
@@ -40,7 +42,8 @@ use std::time::Duration;
 /// The interval at which the console asks each node.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs `shoal console` until SIGINT or SIGTERM. `arguments` follow the name of the program. Returns the exit code.
+/// Runs `shoal console` until SIGINT or SIGTERM. `arguments` follow the name of the program.
+/// Returns the exit code.
 pub fn console_main(arguments: Vec<OsString>) -> i32 {
     options::console(arguments).map_or_else(|code| code, |options| exit_code("console", serve(options)))
 }
@@ -67,7 +70,8 @@ fn serve(options: ConsoleOptions) -> Result<i32, String> {
     })?;
     let start = || -> io::Result<()> {
         let guard = Guard::new(listener.local_addr()?.port())?;
-        let (url, mut signals) = (guard.url(), signals()?);
+        let url = guard.url();
+        let mut signals = signals()?;
         let access = Arc::new(target.access);
         let watch = Watch::start(Arc::clone(&access), target.address, INTERVAL)?;
         let actions = Arc::new(Actions::new(Arc::clone(&access), Arc::clone(&watch), allows_changes));

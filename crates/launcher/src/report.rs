@@ -108,7 +108,7 @@ fn cell(mode: Mode, node: &NodeReport, column: &str) -> Option<String> {
         ("ID", Ok(answer)) => answer.id.get(..SHORT_ID_LENGTH).map(str::to_owned),
         ("PRIMARY", Ok(Answer { watched: Some(watched), .. })) => Some(watched.primary.clone()),
         ("PRIMARY" | "REPLICA OF", Ok(answer)) => {
-            let id = answer.primary_id().filter(|_| mode == Mode::Local);
+            let id = if mode == Mode::Local { answer.primary_id() } else { None };
             // The nodes of a fork have forgotten the hosts of the original cluster.
             let shown = |address: String| if address.starts_with(':') { "unknown".into() } else { address };
             replica_of(mode, answer).map(shown).or(id.map(str::to_owned))
@@ -124,7 +124,7 @@ fn node_json(mode: Mode, report: &NodeReport) -> Value {
     };
     node["pid"] = json!(report.process);
     let Ok(answer) = &report.answer else {
-        node["error"] = json!(report.answer.as_ref().err());
+        node["error"] = json!(report.answer.as_ref().err().map(|silence| &silence.text));
         return node;
     };
     node["role"] = json!(role_name(mode, answer));
@@ -158,7 +158,12 @@ mod tests {
         [
             NodeReport { port: 30001, added_host: None, process: Some(12), answer: Ok(primary) },
             NodeReport { port: 30004, added_host: None, process: Some(345), answer: Ok(replica) },
-            NodeReport { port: 30005, added_host: None, process: None, answer: Err("not running".into()) },
+            NodeReport {
+                port: 30005,
+                added_host: None,
+                process: None,
+                answer: Err(shoal_planner::Silence::not_running()),
+            },
         ]
     }
 

@@ -7,11 +7,13 @@ use std::time::Duration;
 use shoal_client::{Client, ClientError};
 use shoal_planner::NodeFault;
 use shoal_planner::facts::Facts;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_field, info_number};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const NEWS_INTERVAL: Duration = Duration::from_secs(5);
-/// A node that answers for this time without a shutdown has cancelled it. It begins one within a second, even with `hz 1`.
+/// A node that answers for this time without a shutdown has cancelled it.
+/// It begins one within a second, even with `hz 1`.
 const REFUSAL_TIME: Duration = Duration::from_secs(2);
 /// A script gets this time to end. The signal itself ends one that has not written.
 const SCRIPT_TIME: Duration = Duration::from_secs(10);
@@ -90,7 +92,7 @@ pub(crate) fn advice(option: &str) -> String {
 }
 
 fn is_busy(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused(text) if text.starts_with("BUSY "))
+    error.code() == Some(ErrorCode::Busy)
 }
 
 fn refusal(info: &str) -> String {

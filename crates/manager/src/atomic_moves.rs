@@ -1,12 +1,13 @@
-//! Moves many slots. If both nodes know CLUSTER MIGRATESLOTS, their slots move at once, and several pairs of nodes work in
-//! parallel. Otherwise the slots move one by one with MIGRATE.
+//! Moves many slots. If both nodes know CLUSTER MIGRATESLOTS, their slots move at once, and several pairs of
+//! nodes work in parallel. Otherwise the slots move one by one with MIGRATE.
 //!
 //! ```text
 //!  waiting ── both can, and there is room ──▶ running ── success ──▶ done
 //!     └────── one cannot, or refuses ───────▶ slot by slot ────────▶ done
 //! ```
 //!
-//! Just after a join or a restart, a node can refuse because it has not heard from another one yet. The batch then waits.
+//! Just after a join or a restart, a node can refuse because it has not heard from another one yet.
+//! The batch then waits.
 
 use crate::client::{CallError, Cluster};
 use crate::context::Context;
@@ -20,17 +21,14 @@ use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use shoal_client::Waiting;
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step;
+use shoal_protocol::ErrorCode;
+use shoal_protocol::error_code::{is_refused_handshake, lacks_contact};
 use shoal_protocol::value::Value;
 use std::time::{Duration, Instant};
 
 /// The interval at which nodes are asked for their progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The error of a node that accepts no more migrations.
-const NO_ROOM: &str = "Too many slot migrations";
-/// The beginning of the error when the target refuses before any data is sent. The slots can then move one by one.
-const REFUSED: &str = "Received error during handshake to target";
-/// The errors of a node that needs a message from another node first, and the time that it gets for that.
-const NO_CONTACT: [&str; 2] = ["has not heard from", "Unknown node name"];
+/// The time for a node that needs a message from another node first.
 const CONTACT_TIME: Duration = Duration::from_secs(10);
 
 fn sorted_ranges(slots: &[u16]) -> Vec<(u16, u16)> {
@@ -44,8 +42,8 @@ fn shown(ranges: &[(u16, u16)]) -> String {
     ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Called for each finished transfer. The flag is true if the slots moved at once. Slots that moved one by one have already
-/// been printed.
+/// Called for each finished transfer. The flag is true if the slots moved at once.
+/// Slots that moved one by one have already been printed.
 pub(crate) type Done<'a> = &'a mut dyn FnMut(&Cluster, &Transfer, bool);
 
 /// The state of a batch.
@@ -145,7 +143,8 @@ pub(crate) fn carry_out(
     wait_for_agreement(cluster, batches, context)
 }
 
-/// The time for which no move has ended. A bar shows the progress only on a terminal, and never names a cause.
+/// The time for which no move has ended. A bar shows the progress only on a terminal, and never names a
+/// cause.
 struct Standstill {
     done: usize,
     waiting: Waiting,
@@ -186,12 +185,9 @@ fn can_move_at_once(cluster: &mut Cluster, index: usize) -> bool {
     rows.is_some_and(|words| words > 0)
 }
 
-fn lacks_contact(reason: &str) -> bool {
-    NO_CONTACT.iter().any(|text| reason.contains(text))
-}
-
 fn warn(cluster: &Cluster, batch: &Transfer, reason: &str) {
-    let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
+    let from = cluster.address(batch.source);
+    let to = cluster.address(batch.target);
     log!(
         cluster.operator,
         Warning,
@@ -200,13 +196,14 @@ fn warn(cluster: &Cluster, batch: &Transfer, reason: &str) {
 }
 
 fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Advance> {
-    let (ranges, target) = (sorted_ranges(&batch.slots), cluster.members[batch.target].node.id.clone());
+    let ranges = sorted_ranges(&batch.slots);
+    let target = cluster.members[batch.target].node.id.clone();
     let mut words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(str::to_owned).to_vec();
     words.extend(ranges.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
     words.extend(["NODE".to_owned(), target.clone()]);
     match cluster.members[batch.source].call(&words) {
         Ok(_) => {}
-        Err(CallError::Refused(text)) if text.contains(NO_ROOM) => return Ok(Advance::Goes),
+        Err(error) if error.code() == Some(ErrorCode::TooManyMigrations) => return Ok(Advance::Goes),
         Err(CallError::Refused(text)) => return Ok(Advance::Refused(Some(text))),
         Err(error) => return complain(cluster, batch.source, &error.to_string()),
     }
@@ -248,7 +245,8 @@ fn look(cluster: &mut Cluster, batch: &Transfer, job: &mut Job, context: &Contex
     let message = text(job, "message");
     match text(job, "state").as_str() {
         "success" => return Ok(Advance::Moved),
-        "failed" if message.starts_with(REFUSED) => return Ok(Advance::Refused(Some(message))),
+        // No data were sent, so the slots can move one by one.
+        "failed" if is_refused_handshake(&message) => return Ok(Advance::Refused(Some(message))),
         "failed" | "cancelled" => {
             let reason = if message.is_empty() { "the migration was cancelled" } else { &message };
             return complain(cluster, batch.source, reason);
@@ -294,7 +292,9 @@ fn one_by_one(
 
 /// Shows the total progress of all batches. Slots that move one by one are counted separately.
 fn show_reached(progress: &Progress, batches: &[Transfer], stages: &[Stage]) {
-    let (mut slots, mut keys, mut bytes) = (0, 0, 0);
+    let mut slots = 0;
+    let mut keys = 0;
+    let mut bytes = 0;
     for (batch, stage) in batches.iter().zip(stages) {
         let count = batch.slots.len() as u64;
         match stage {
@@ -367,7 +367,8 @@ pub(crate) fn move_all(
 ) -> Outcome {
     carry_out(cluster, batches, moving, context, &mut |cluster, batch, is_at_once| {
         if is_at_once && moving.verbose {
-            let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
+            let from = cluster.address(batch.source);
+            let to = cluster.address(batch.target);
             batch
                 .slots
                 .iter()

@@ -1,7 +1,7 @@
 //! The cost of slots, measured as keys, bytes or load.
 //!
-//! Keys are counted with CLUSTER COUNTKEYSINSLOT. Bytes and load come from CLUSTER SLOT-STATS. For a node without these
-//! statistics, the bytes are estimated from the size of its dataset.
+//! Keys are counted with CLUSTER COUNTKEYSINSLOT. Bytes and load come from CLUSTER SLOT-STATS.
+//! For a node without these statistics, the bytes are estimated from the size of its dataset.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::error::{Outcome, fail};
@@ -101,7 +101,8 @@ pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcom
 
 /// The number of keys that a member holds of each slot, in all databases.
 pub(crate) fn count_keys(member: &mut LinkedNode, slots: &[u16]) -> Outcome<Vec<u64>> {
-    let (mut counts, used) = (vec![0; slots.len()], databases::used(member)?);
+    let mut counts = vec![0; slots.len()];
+    let used = databases::used(member)?;
     databases::in_each(member, &used, |member| {
         counts
             .iter_mut()

@@ -1,5 +1,5 @@
-//! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes the plan and
-//! checks the cluster.
+//! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes
+//! the plan and checks the cluster.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
@@ -55,7 +55,8 @@ pub fn run(command: &Create, context: &Context) -> Outcome<i32> {
     }
     print_plan(&members, &plan, &context.operator);
     if !context.operator.confirm("Can I set the above configuration?") {
-        // If a person answers no, the exit code is 0. With JSON output, a missing `--cluster-yes` is an error.
+        // If a person answers no, the exit code is 0.
+        // With JSON output, a missing `--cluster-yes` is an error.
         return Ok(i32::from(context.operator.manner.is_json));
     }
     let followers = form(&mut members, &plan, context)?;
@@ -82,7 +83,8 @@ fn form(members: &mut [LinkedNode], plan: &CreatePlan, context: &Context) -> Out
     log!(context.operator, Information, ">>> Nodes configuration updated\n");
     log!(context.operator, Information, ">>> Assign a different config epoch to each node\n");
     for (index, member) in members.iter_mut().enumerate() {
-        // A node that already has an epoch refuses the command. The nodes then resolve equal epochs among themselves.
+        // A node that already has an epoch refuses the command.
+        // The nodes then resolve equal epochs among themselves.
         let _ = member.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
     }
     log!(context.operator, Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
@@ -107,7 +109,8 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<Planne
     for primary in &plan.primaries {
         let node = &members[primary.node].node;
         let slots = missing_slots(node, primary);
-        let (first, last) = (primary.first_slot, primary.last_slot);
+        let first = primary.first_slot;
+        let last = primary.last_slot;
         let text = format!("give slots {first} to {last} to {}", node.address());
         let why = "they have no owner and no keys";
         let cost = Cost { slots: slots.len(), ..Cost::default() };
@@ -119,7 +122,8 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<Planne
         steps.push(PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty").to(&member.node));
     }
     for (replica, primary) in followers(&members, &plan) {
-        let (replica, primary) = (&members[replica].node, &members[primary].node);
+        let replica = &members[replica].node;
+        let primary = &members[primary].node;
         let text = format!("let {} follow {}", replica.address(), primary.address());
         let (risk, why) = if replica.host == primary.host {
             (Risk::Medium, "both are on one host, and are lost with it")
@@ -156,7 +160,8 @@ fn plan(members: &mut [LinkedNode], standing: Standing, replicas: usize) -> Outc
     Ok(plan)
 }
 
-/// Adapts a plan to the results of an earlier run. That run had the same plan, except for the placement of replicas.
+/// Adapts a plan to the results of an earlier run.
+/// That run had the same plan, except for the placement of replicas.
 fn keep_what_is_done(plan: &mut CreatePlan, nodes: &[&Node]) -> Outcome {
     let refused = |node: &Node, what: &str| {
         abort!(
@@ -206,8 +211,8 @@ fn too_few_nodes(nodes: usize, replicas: usize, needed: usize) -> String {
     )
 }
 
-/// Connects to all nodes and checks that they can form a new cluster. `--cluster-if-needed` also allows nodes from an
-/// earlier run.
+/// Connects to all nodes and checks that they can form a new cluster.
+/// `--cluster-if-needed` also allows nodes from an earlier run.
 fn gather(addresses: &[String], if_needed: bool, context: &Context) -> Outcome<(Vec<LinkedNode>, Standing)> {
     let mut members: Vec<LinkedNode> = Vec::with_capacity(addresses.len());
     let mut known = Vec::new();
@@ -305,7 +310,8 @@ fn print_plan(members: &[LinkedNode], plan: &CreatePlan, operator: &Operator) {
         }
     }
     for (index, member) in members.iter().enumerate() {
-        let (id, address) = (&member.node.id, member.node.address());
+        let id = &member.node.id;
+        let address = member.node.address();
         if let Some(primary) = plan.primary_of[index] {
             out!(operator, "S: {id} {address}\n   replicates {}\n", members[primary].node.id);
         } else if let Some(primary) = plan.primaries.iter().find(|primary| primary.node == index) {

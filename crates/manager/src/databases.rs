@@ -57,7 +57,8 @@ pub(crate) fn owner_without(cluster: &mut Cluster, database: u64) -> Outcome<Opt
 /// are none.
 pub(crate) fn find_missing(
     cluster: &mut Cluster,
-    (source, target): (usize, usize),
+    source: usize,
+    target: usize,
     slots: &[u16],
 ) -> Outcome<Option<String>> {
     for database in used(&mut cluster.members[source])? {
@@ -69,7 +70,8 @@ pub(crate) fn find_missing(
             })?;
         }
         if count > 0 {
-            let (from, to) = (cluster.address(source), cluster.address(target));
+            let from = cluster.address(source);
+            let to = cluster.address(target);
             return Ok(Some(format!(
                 "Node {from} has {count} keys to move in database {database}, which {to} lacks. Raise its cluster-databases. Redis has no such directive."
             )));

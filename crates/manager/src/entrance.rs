@@ -1,13 +1,12 @@
-//! Finds the servers behind a forwarding port or a proxy. Both look like one server, and hide the faults of the others.
+//! Finds the servers behind a forwarding port or a proxy.
+//! Both look like one server, and hide the faults of the others.
 
 use crate::access::Access;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::{Facts, Form};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::{Node, parse_address};
 use shoal_protocol::info::{info_field, info_fields, info_number, numbered_fields, property};
-
-/// The refusal of a pool in the format of twemproxy.
-pub(crate) const NO_INFO: &str = "unsupported command 'info'";
 
 /// A server of a proxy's pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,15 +24,15 @@ pub struct PoolServer {
 /// The connection has failed, or the command is refused.
 pub fn ask_for_info(client: &mut Client) -> Result<String, ClientError> {
     match client.text(&["INFO"]) {
-        Err(ClientError::Refused(text)) if text.contains(NO_INFO) => {
-            client.text(&["INFO", "proxy", "server"]).map_err(|_| ClientError::Refused(text))
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+            client.text(&["INFO", "proxy", "server"]).map_err(|_| error)
         }
         outcome => outcome,
     }
 }
 
-/// Whether the nodes can be reached only by their host names, as behind NAT. `myself` is the line of the node that has answered
-/// at `asked`.
+/// Whether the nodes can be reached only by their host names, as behind NAT.
+/// `myself` is the line of the node that has answered at `asked`.
 pub fn needs_host_names(myself: &Node, asked: &Address, timeouts: Timeouts) -> bool {
     let announced = Address::Tcp { host: myself.host.clone(), port: myself.port };
     !myself.hostname.is_empty()
@@ -49,7 +48,8 @@ pub fn use_host_names(nodes: &mut [Node]) {
     }
 }
 
-/// Reads the servers from the INFO of a proxy. `None` for other programs. Earlier releases of the proxy list none.
+/// Reads the servers from the INFO of a proxy. `None` for other programs.
+/// Earlier releases of the proxy list none.
 pub fn pool_of(info: &str) -> Option<Vec<PoolServer>> {
     let mut pool = Vec::new();
     if info_field(info, "RedisMode") == Some("proxy") {
@@ -66,7 +66,8 @@ pub fn pool_of(info: &str) -> Option<Vec<PoolServer>> {
     }
     for (_, list) in numbered_fields(info, "proxy_server") {
         let value = |name| property(list, ',', name).unwrap_or_default();
-        let (is_replica, is_away) = (value("role") == "replica", value("away") == "1");
+        let is_replica = value("role") == "replica";
+        let is_away = value("away") == "1";
         pool.push(PoolServer { is_replica, is_away, ..PoolServer::at(value("address")) });
     }
     let has = |name| info_field(info, name).is_some();
@@ -90,7 +91,8 @@ impl PoolServer {
 }
 
 impl Access {
-    /// Finds the ordinary port of a node whose forwarding port at `address` has sent this INFO. `None` for other ports.
+    /// Finds the ordinary port of a node whose forwarding port at `address` has sent this INFO.
+    /// `None` for other ports.
     ///
     /// # Errors
     /// The ordinary port of that same process cannot be reached.

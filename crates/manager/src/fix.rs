@@ -1,4 +1,5 @@
-//! The command `--cluster fix`. It closes open slots, covers uncovered slots and leaves one owner for every slot.
+//! The command `--cluster fix`. It closes open slots, covers uncovered slots and leaves one owner for every
+//! slot.
 //!
 //! If a repair needs a guess, the command asks the user or refuses.
 
@@ -37,7 +38,8 @@ struct Repair<'a> {
 }
 
 impl Repair<'_> {
-    /// Moves a slot, with a line for it. A cold move only carries keys, and neither opens nor closes the slot.
+    /// Moves a slot, with a line for it. A cold move only carries keys, and neither opens nor closes the
+    /// slot.
     fn move_slot(
         &self,
         cluster: &mut Cluster,
@@ -99,7 +101,8 @@ pub fn run(command: &Fix, context: &Context) -> Outcome<i32> {
     Ok(i32::from(!is_sound))
 }
 
-/// Refuses a repair while primaries are unreachable, unless the options allow it. Their slots and keys would look lost.
+/// Refuses a repair while primaries are unreachable, unless the options allow it.
+/// Their slots and keys would look lost.
 fn require_reachable(cluster: &Cluster, what: &str, repair: &Repair<'_>) -> Outcome {
     let count = cluster.unreachable_primaries;
     if count == 0 || repair.command.gives_up_unreachable {
@@ -147,7 +150,8 @@ fn fix_open_slot(cluster: &mut Cluster, slot: u16, repair: &Repair<'_>) -> Outco
     }
     match (&parties.migrating[..], &parties.importing[..]) {
         (&[source], &[target]) => {
-            let (from, to) = (cluster.address(source), cluster.address(target));
+            let from = cluster.address(source);
+            let to = cluster.address(target);
             log!(cluster.operator, Information, ">>> Case 1: Moving slot {slot} from {from} to {to}\n");
             repair.move_slot(cluster, slot, source, target, WARM)?;
         }
@@ -205,7 +209,8 @@ fn find_parties(cluster: &mut Cluster, slot: u16) -> Outcome<Parties> {
     Ok(parties)
 }
 
-/// Finds the nodes that are migrating or importing the slot. A node that only has keys of the slot counts as importing.
+/// Finds the nodes that are migrating or importing the slot.
+/// A node that only has keys of the slot counts as importing.
 fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: &mut Parties) -> Outcome {
     for index in cluster.primaries() {
         let node = &cluster.members[index].node;
@@ -226,8 +231,8 @@ fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: 
     Ok(())
 }
 
-/// Chooses the owner of a slot. If the choice is ambiguous, `--cluster-fix-owner` decides. Otherwise the primary with the
-/// most keys becomes the owner.
+/// Chooses the owner of a slot. If the choice is ambiguous, `--cluster-fix-owner` decides.
+/// Otherwise the primary with the most keys becomes the owner.
 fn choose_owner(
     cluster: &mut Cluster,
     slot: u16,
@@ -261,7 +266,8 @@ fn choose_owner(
     Ok(Some(owner))
 }
 
-/// Removes the slot from all nodes except its owner. These nodes then count as importing, because their keys move next.
+/// Removes the slot from all nodes except its owner.
+/// These nodes then count as importing, because their keys move next.
 fn depose_others(cluster: &mut Cluster, slot: u16, owner: usize, parties: &mut Parties) -> Outcome {
     for index in parties.owners.clone().into_iter().filter(|index| *index != owner) {
         delete_slot(cluster, index, slot)?;
@@ -299,8 +305,8 @@ fn bring_keys_home(
     Ok(())
 }
 
-/// Repairs a slot that one node is migrating and several nodes are importing. The slot moves to the target of the migration
-/// if that node is importing it. Otherwise the slot stays.
+/// Repairs a slot that one node is migrating and several nodes are importing.
+/// The slot moves to the target of the migration if that node is importing it. Otherwise the slot stays.
 fn finish_or_close(
     cluster: &mut Cluster,
     slot: u16,
@@ -346,8 +352,9 @@ fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Outco
     let with = |wanted: fn(usize) -> bool| -> Vec<u16> {
         holders.iter().filter(|(_, nodes)| wanted(nodes.len())).map(|(slot, _)| *slot).collect()
     };
-    let (none, single, several) =
-        (with(|count| count == 0), with(|count| count == 1), with(|count| count > 1));
+    let none = with(|count| count == 0);
+    let single = with(|count| count == 1);
+    let several = with(|count| count > 1);
     let mut fixed = 0;
     let no_keys = (
         "The following uncovered slots have no keys across the cluster:",
@@ -372,8 +379,8 @@ fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Outco
     Ok(fixed + gather_in_one_place(cluster, several, &holders, repair)?)
 }
 
-/// Covers uncovered slots of which several nodes have keys. Needs a chosen owner for the slot and the consent of the user.
-/// Returns the number of covered slots.
+/// Covers uncovered slots of which several nodes have keys.
+/// Needs a chosen owner for the slot and the consent of the user. Returns the number of covered slots.
 fn gather_in_one_place(
     cluster: &mut Cluster,
     slots: Vec<u16>,

@@ -45,7 +45,8 @@ pub fn run(command: &Import, context: &Context) -> Outcome<i32> {
     for (database, keys) in &imported {
         log!(context.operator, Warning, "*** Importing {keys} keys from DB {database}\n");
     }
-    let (size, used): (i64, Vec<u64>) = (imported.values().sum(), imported.into_keys().collect());
+    let size: i64 = imported.values().sum();
+    let used: Vec<u64> = imported.into_keys().collect();
     if !left_out.is_empty() {
         let list = left_out.join(" and database ");
         log!(context.operator, Warning, "*** The keys in database {list} of the source are left out\n");
@@ -76,7 +77,8 @@ pub fn run(command: &Import, context: &Context) -> Outcome<i32> {
     Ok(0)
 }
 
-/// Whether a server has had writes between two replies to INFO. A snapshot resets the counter, and can hide some of them.
+/// Whether a server has had writes between two replies to INFO.
+/// A snapshot resets the counter, and can hide some of them.
 fn has_changed(before: &str, after: &str) -> bool {
     let has_saved = info_number(before, "rdb_last_save_time") != info_number(after, "rdb_last_save_time");
     let changes = |info| info_number(info, "rdb_changes_since_last_save");
@@ -128,8 +130,8 @@ fn info_of(source: &mut LinkedNode) -> Outcome<String> {
     source.text(&["INFO"])
 }
 
-/// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
-/// already.
+/// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of
+/// them exist already.
 pub(crate) fn planned(
     cluster: &mut Cluster,
     command: &Import,
@@ -217,7 +219,8 @@ fn migrate(
     context: &Context,
 ) -> Outcome {
     let database = source.database().to_string();
-    let (port, timeout) = (owner.port.to_string(), context.access.limits.migrate_ms.to_string());
+    let port = owner.port.to_string();
+    let timeout = context.access.limits.migrate_ms.to_string();
     let mut words: Vec<&[u8]> = vec![
         b"MIGRATE",
         owner.host.as_bytes(),
@@ -235,7 +238,8 @@ fn migrate(
     }
     source.call(&words).map(drop).map_err(|error| {
         let text = format!("Source {} replied with error:\n{error}", source.node.address());
-        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), Side::Cluster))
+        let hint = error.inner_code().and_then(|code| hint_on(code, Side::Cluster));
+        Error::in_output(ErrorKind::Node, text).with_hint(hint)
     })
 }
 

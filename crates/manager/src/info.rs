@@ -1,10 +1,11 @@
 //! The command `--cluster info`. It shows the keys, slots and replicas of each primary.
 
 use crate::check::node_json;
-use crate::client::{CallError, Cluster, LinkedNode};
+use crate::client::{Cluster, LinkedNode};
 use crate::error::Outcome;
 use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// Length of the beginning of an id that is shown.
@@ -58,12 +59,13 @@ impl KeyCounts {
     }
 }
 
-/// DBSIZE shows whether the node serves its keys. A durable primary without a majority refuses it. INFO has the numbers, so the check can continue and name the fault.
+/// DBSIZE shows whether the node serves its keys. A durable primary without a majority refuses it.
+/// INFO has the numbers, so the check can continue and name the fault.
 fn key_count(primary: &mut LinkedNode) -> Outcome<i64> {
     match primary.call(&["DBSIZE"]) {
         Ok(_) => primary.size_in_info(),
-        Err(CallError::Refused(text)) if text.starts_with("NOREPLICAS") => primary.size_in_info(),
-        Err(CallError::Refused(text)) if text.starts_with("LOADING ") => primary.size(),
+        Err(error) if error.code() == Some(ErrorCode::NoReplicas) => primary.size_in_info(),
+        Err(error) if error.code() == Some(ErrorCode::Loading) => primary.size(),
         Err(error) => Err(primary.complain(&error)),
     }
 }

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two dots.
 const DOT_INTERVAL: Duration = Duration::from_secs(1);
-/// The time in seconds after which nodes that may be unreachable are printed, and the interval until this repeats.
+/// The time in seconds after which nodes that may be unreachable are printed, and the interval until this
+/// repeats.
 const JOIN_COMPLAINT_S: u64 = 20;
 /// The additional time for each node, in seconds.
 const JOIN_COMPLAINT_PER_NODE_S: f64 = 0.15;
@@ -58,7 +59,8 @@ fn wait(members: &mut [LinkedNode], context: &Context, deadline: &Deadline) -> O
     out!(context.operator, "Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
     let limit_s = JOIN_COMPLAINT_S + (members.len() as f64 * JOIN_COMPLAINT_PER_NODE_S) as u64;
     let limit = Duration::from_secs(limit_s);
-    let (mut last_dot, mut last_complaint) = (Instant::now(), Instant::now());
+    let mut last_dot = Instant::now();
+    let mut last_complaint = Instant::now();
     loop {
         let views = check::views(members);
         if have_joined(&views) {

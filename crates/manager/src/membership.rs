@@ -1,5 +1,5 @@
-//! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`. They change the members of a cluster, their
-//! roles and their node timeout.
+//! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`.
+//! They change the members of a cluster, their roles and their node timeout.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
@@ -11,6 +11,7 @@ use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use crate::{check, links};
 use serde_json::json;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 
@@ -62,16 +63,18 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     let id = member.node.id.clone();
     context.operator.record("node", json!(id));
     require_own_id(&mut cluster, &mut member)?;
-    let place = place_of(&cluster, &mut member, &known, primary, command)?;
-    if place == Place::Done {
+    let progress = progress_of(&cluster, &mut member, &known, primary, command)?;
+    if progress == JoinProgress::Done {
         let index = cluster.members.iter().position(|known| known.node.id == id);
-        if let Some(replica) = index.filter(|_| command.as_replica) {
+        if let Some(replica) = index
+            && command.as_replica
+        {
             wait_for_replica(&mut cluster.members, replica, context)?;
         }
         log!(context.operator, Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
     }
-    if place == Place::Outside {
+    if progress == JoinProgress::Outside {
         crate::secret::give(&mut cluster.members[0], &mut member)?;
         if primary.is_none() && cluster.operator.manner.style == ManagerStyle::Cli {
             copy_functions(&mut cluster.members[0], &mut member)?;
@@ -89,7 +92,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     if let Some(primary) = primary {
         let node = cluster.members[primary].node.clone();
         wait_until_known(&mut member, &node, context)?;
-        if place == Place::Outside {
+        if progress == JoinProgress::Outside {
             cluster.members.push(member);
         }
         wait_for_join(&mut cluster.members, context)?;
@@ -123,7 +126,8 @@ fn require_own_id(cluster: &mut Cluster, new: &mut LinkedNode) -> Outcome {
     if run_ids[0] == run_ids[1] {
         return Ok(());
     }
-    let (address, twin) = (new.node.address(), twin.node.address());
+    let address = new.node.address();
+    let twin = twin.node.address();
     fail!(
         "[ERR] Node {address} has the same id as {twin}. CLUSTER RESET HARD at {address} gives it an id of its own."
     )
@@ -131,7 +135,7 @@ fn require_own_id(cluster: &mut Cluster, new: &mut LinkedNode) -> Outcome {
 
 /// The progress of adding a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum JoinProgress {
     /// The node does not belong to the cluster yet.
     Outside,
     /// The node belongs to the cluster as an empty primary. It must still become a replica.
@@ -140,21 +144,21 @@ pub(crate) enum Place {
     Done,
 }
 
-/// Finds out how far a node has been added. `known` has the other nodes that it knows. With `--cluster-if-needed`, an
-/// earlier run may have added the node fully or partly.
+/// Finds out how far a node has been added. `known` has the other nodes that it knows.
+/// With `--cluster-if-needed`, an earlier run may have added the node fully or partly.
 ///
 /// # Errors
 /// The node is not empty and cannot get the requested role.
-pub(crate) fn place_of(
+pub(crate) fn progress_of(
     cluster: &Cluster,
     member: &mut LinkedNode,
     known: &[Node],
     primary: Option<usize>,
     command: &AddNode,
-) -> Outcome<Place> {
+) -> Outcome<JoinProgress> {
     if !command.if_needed {
         let remark = "With --cluster-if-needed, a node that already belongs to this cluster is not an error.";
-        return member.require_empty(remark).map(|()| Place::Outside);
+        return member.require_empty(remark).map(|()| JoinProgress::Outside);
     }
     let node = &member.node;
     let is_member = cluster.members.iter().any(|member| member.node.id == node.id);
@@ -165,7 +169,7 @@ pub(crate) fn place_of(
         Some(primary) => node.is_replica() && (!is_named || follows(primary)),
     };
     if is_member && is_done {
-        return Ok(Place::Done);
+        return Ok(JoinProgress::Done);
     }
     let is_of_cluster = |node: &Node| {
         let same = |other: &Node| other.id == node.id || (other.host == node.host && other.port == node.port);
@@ -174,10 +178,10 @@ pub(crate) fn place_of(
     let is_bare = node.slots.is_empty() && !node.is_replica();
     if !known.is_empty() && is_bare && known.iter().all(is_of_cluster) && !member.has_keys()? {
         // An earlier run introduced the node, but did not finish.
-        return Ok(if is_member { Place::Inside } else { Place::Outside });
+        return Ok(if is_member { JoinProgress::Inside } else { JoinProgress::Outside });
     }
     let remark = "It has not the place in this cluster that it is to get: CLUSTER REPLICATE, or reshard, changes that.";
-    member.require_empty(remark).map(|()| Place::Outside)
+    member.require_empty(remark).map(|()| JoinProgress::Outside)
 }
 
 /// The primary for a new replica. This is the one named by the command, or one with the fewest replicas.
@@ -197,7 +201,8 @@ fn with_fewest_replicas(cluster: &Cluster, but: Option<usize>) -> Option<usize> 
     primaries.min_by_key(|index| cluster.node(*index).replica_count)
 }
 
-/// Copies the functions of the cluster to a new primary. Skips this step if the cluster does not support functions.
+/// Copies the functions of the cluster to a new primary.
+/// Skips this step if the cluster does not support functions.
 fn copy_functions(existing: &mut LinkedNode, new: &mut LinkedNode) -> Outcome {
     log!(existing.operator, Information, ">>> Getting functions from cluster\n");
     let dump = match existing.call(&["FUNCTION", "DUMP"]) {
@@ -238,7 +243,8 @@ fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) 
     let subject =
         format!("{} to learn about its primary {}. {SLOW_GOSSIP}", member.node.address(), primary.address());
     if !deadline.wait(&subject, || Ok(member.known_nodes()?.iter().any(is_known)))? {
-        let (address, primary) = (member.node.address(), primary.address());
+        let address = member.node.address();
+        let primary = primary.address();
         let missing = format!("node {address} does not know its master {primary}.");
         let advice =
             "Let it reach the bus ports of all nodes, and give the command again with --cluster-if-needed.";
@@ -247,7 +253,8 @@ fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) 
     Ok(())
 }
 
-/// Waits until a replica gets data, and until all members know its primary. Before that, they would not vote for it.
+/// Waits until a replica gets data, and until all members know its primary.
+/// Before that, they would not vote for it.
 fn wait_for_replica(members: &mut [LinkedNode], replica: usize, context: &Context) -> Outcome {
     links::require(&mut members[replica], context)?;
     let id = members[replica].node.id.clone();
@@ -276,7 +283,8 @@ fn wait_for_replica(members: &mut [LinkedNode], replica: usize, context: &Contex
 pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let (replica, primary) = pair(&cluster, &command.replica, &command.primary)?;
-    let (id, node) = (cluster.members[replica].node.id.clone(), cluster.members[primary].node.clone());
+    let id = cluster.members[replica].node.id.clone();
+    let node = cluster.members[primary].node.clone();
     context.operator.record("node", json!(id));
     context.operator.record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
@@ -308,8 +316,10 @@ pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Outcome<(
         Some(index) => Ok(index),
         None => fail!("[ERR] No such node ID {name}. {ADVICE}"),
     };
-    let (at, to) = (find(replica)?, find(primary)?);
-    let (node, wanted) = (&cluster.members[at].node, &cluster.members[to].node);
+    let at = find(replica)?;
+    let to = find(primary)?;
+    let node = &cluster.members[at].node;
+    let wanted = &cluster.members[to].node;
     if at == to || wanted.is_replica() {
         fail!("[ERR] Node {} is not a master that {} could follow.", wanted.address(), node.address());
     }
@@ -369,8 +379,8 @@ fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Outcome<i32> {
     Ok(0)
 }
 
-/// Makes all members forget a node, except the member with the index `but`. The replicas of the node get other primaries.
-/// `listener` gets the steps.
+/// Makes all members forget a node, except the member with the index `but`.
+/// The replicas of the node get other primaries. `listener` gets the steps.
 fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operator) -> Outcome {
     log!(listener, Information, ">>> Sending CLUSTER FORGET messages to the cluster...\n");
     for index in (0..cluster.members.len()).filter(|index| Some(*index) != but) {
@@ -379,7 +389,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operat
         }
         match cluster.members[index].call(&["CLUSTER", "FORGET", id]) {
             // The nodes tell each other about this command, so a node may have forgotten already.
-            Err(CallError::Refused(error)) if error.contains("Unknown node") => {}
+            Err(error) if error.code() == Some(ErrorCode::UnknownNode) => {}
             Err(error) => return Err(cluster.members[index].complain(&error)),
             Ok(_) => {}
         }
@@ -405,7 +415,8 @@ pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> O
         }
         ManagerStyle::Trib => {
             log!(listener, Information, ">>> SHUTDOWN the node.\n");
-            // A successful SHUTDOWN closes the connection without a reply. An error reply means that the node refused.
+            // A successful SHUTDOWN closes the connection without a reply.
+            // An error reply means that the node refused.
             if let Err(CallError::Refused(error)) = cluster.members[removed].call(&["SHUTDOWN"]) {
                 abort!(Node: "[ERR] The node does not shut down: {error}");
             }
@@ -425,7 +436,8 @@ fn find_other_primary(
         fail!("[ERR] Node {} has no other master to follow.", cluster.address(replica));
     };
     let node = cluster.members[primary].node.clone();
-    let (address, new) = (cluster.address(replica), node.address());
+    let address = cluster.address(replica);
+    let new = node.address();
     log!(listener, Information, ">>> {address} as replica of {new}\n");
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
     cluster.members[primary].node.replica_count += 1;
@@ -439,7 +451,8 @@ pub fn set_timeout(entry: &Entry, timeout_ms: i64, context: &Context) -> Outcome
     }
     let mut cluster = Cluster::load(entry, context)?;
     log!(context.operator, Information, ">>> Reconfiguring node timeout in every cluster node...\n");
-    let (mut done, mut failed) = (0, cluster.unreachable.len());
+    let mut done = 0;
+    let mut failed = cluster.unreachable.len();
     for node in &cluster.unreachable {
         log!(
             context.operator,

@@ -1,4 +1,5 @@
-//! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close it.
+//! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close
+//! it.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::Context;
@@ -6,12 +7,11 @@ use crate::error::{Outcome, abort, fail};
 use crate::operator::{log, out};
 use crate::{databases, node_settings, saved_keys, value_types};
 use shoal_planner::plans::slots::Transfer;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The error of a source that became a replica when it lost its last slot.
-const SOURCE_IS_A_REPLICA: &str = "ERR Please use SETSLOT only with masters.";
 const NO_KEY_DIGEST: &[u8] = b"0000000000000000000000000000000000000000";
 
 /// Bytes that are equal for equal values. `None` for a missing key.
@@ -40,6 +40,14 @@ pub(crate) struct MoveOptions<'a> {
     pub fix: bool,
 }
 
+/// A slot that moves between two members of the cluster, which are given by their indexes.
+#[derive(Clone, Copy)]
+struct SlotMove {
+    slot: u16,
+    source: usize,
+    target: usize,
+}
+
 impl Default for KeyMoves {
     fn default() -> Self {
         Self { batch_keys: 10, replaces: false, save_directory: PathBuf::from(".") }
@@ -54,7 +62,8 @@ impl KeyMoves {
 }
 
 impl Cluster {
-    /// Sets the state of a slot at a node. `state` is `importing`, `migrating` or `node`, and `node` is the other node.
+    /// Sets the state of a slot at a node. `state` is `importing`, `migrating` or `node`, and `node` is the
+    /// other node.
     pub(crate) fn set_slot(&mut self, at: usize, slot: u16, state: &str, node: usize) -> Outcome {
         let id = self.members[node].node.id.clone();
         self.members[at].call_or_complain(&["CLUSTER", "SETSLOT", &slot.to_string(), state, &id])?;
@@ -69,7 +78,8 @@ impl Cluster {
 
     /// The number of keys that a node holds of a slot.
     pub(crate) fn count_keys(&mut self, at: usize, slot: u16) -> Outcome<i64> {
-        let (mut count, used) = (0, databases::used(&mut self.members[at])?);
+        let mut count = 0;
+        let used = databases::used(&mut self.members[at])?;
         databases::in_each(&mut self.members[at], &used, |member| {
             let reply = member.call_or_complain(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
             count += reply.as_integer().unwrap_or(0);
@@ -90,7 +100,7 @@ impl Cluster {
         for transfer in transfers {
             value_types::require_search(self, transfer.source, transfer.target)?;
             if let Some(text) =
-                databases::find_missing(self, (transfer.source, transfer.target), &transfer.slots)?
+                databases::find_missing(self, transfer.source, transfer.target, &transfer.slots)?
             {
                 fail!("[ERR] {text} Nothing was moved.");
             }
@@ -104,15 +114,11 @@ impl Cluster {
         node_settings::give_libraries(&libraries, &mut self.members[target]);
     }
 
-    /// Ends the command if the target cannot hold a key of an open slot. The source gets the other keys back, and keeps the slot.
-    fn undo_if_unheld(
-        &mut self,
-        slot: u16,
-        (source, target): (usize, usize),
-        moving: MoveOptions<'_>,
-        context: &Context,
-    ) -> Outcome {
-        let mut unheld = databases::find_missing(self, (source, target), &[slot])?;
+    /// Ends the command if the target cannot hold a key of an open slot.
+    /// The source gets the other keys back, and keeps the slot.
+    fn undo_if_unheld(&mut self, slot_move: SlotMove, moving: MoveOptions<'_>, context: &Context) -> Outcome {
+        let SlotMove { slot, source, target } = slot_move;
+        let mut unheld = databases::find_missing(self, source, target, &[slot])?;
         if unheld.is_none() && value_types::has_shoal(self, target) {
             self.members[source].load()?;
             unheld = value_types::find_unheld(&mut self.members[source], &[slot].into())?;
@@ -137,11 +143,12 @@ impl Cluster {
         context: &Context,
     ) -> Outcome {
         if moving.fix {
-            self.undo_if_unheld(slot, (source, target), moving, context)?;
+            self.undo_if_unheld(SlotMove { slot, source, target }, moving, context)?;
             self.copy_libraries(source, target);
         }
         if moving.verbose {
-            let (from, to) = (self.address(source), self.address(target));
+            let from = self.address(source);
+            let to = self.address(target);
             out!(context.operator, "Moving slot {slot} from {from} to {to}: ");
         }
         if !moving.cold {
@@ -156,7 +163,7 @@ impl Cluster {
         }
         if moved.is_err() {
             // A client may have written such a key after the check.
-            self.undo_if_unheld(slot, (source, target), moving, context)?;
+            self.undo_if_unheld(SlotMove { slot, source, target }, moving, context)?;
         }
         moved?;
         if !moving.cold {
@@ -167,14 +174,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes the target the owner of the slot in the view of all primaries. The target comes first. If its command failed after
-    /// the others, no node would own the slot.
+    /// Makes the target the owner of the slot in the view of all primaries. The target comes first.
+    /// If its command failed after the others, no node would own the slot.
     fn close_slot(&mut self, slot: u16, source: usize, target: usize) -> Outcome {
         self.set_slot(target, slot, "node", target)?;
         let id = self.members[target].node.id.clone();
         let words = ["CLUSTER", "SETSLOT", &slot.to_string(), "node", &id];
+        // The source may have become a replica when it lost its last slot.
         if let Err(error) = self.members[source].call(&words)
-            && !error.to_string().starts_with(SOURCE_IS_A_REPLICA)
+            && error.code() != Some(ErrorCode::SetSlotOnReplica)
         {
             abort!(Node: "Node {} replied with error:\n{error}", self.address(source));
         }
@@ -184,7 +192,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Moves the keys of all databases. An open slot gets no new keys at its source, so no further database can get any.
+    /// Moves the keys of all databases. An open slot gets no new keys at its source, so no further database
+    /// can get any.
     fn migrate_keys(
         &mut self,
         slot: u16,
@@ -210,7 +219,8 @@ impl Cluster {
         moving: MoveOptions<'_>,
         context: &Context,
     ) -> Outcome {
-        let (number, count) = (slot.to_string(), moving.keys.batch_keys.to_string());
+        let number = slot.to_string();
+        let count = moving.keys.batch_keys.to_string();
         loop {
             let reply =
                 self.members[source].call_or_complain(&["CLUSTER", "GETKEYSINSLOT", &number, &count])?;
@@ -223,7 +233,7 @@ impl Cluster {
             self.members[target].select(database)?;
             let request = migrate_request(&self.members[target], &keys, false, context);
             if let Err(error) = self.members[source].call(&request) {
-                self.try_again(slot, (source, target), &keys, &error, moving, context)?;
+                self.try_again(SlotMove { slot, source, target }, &keys, &error, moving, context)?;
             }
             if moving.verbose {
                 out!(context.operator, "{}", ".".repeat(keys.len()));
@@ -234,14 +244,14 @@ impl Cluster {
     /// Handles a failed MIGRATE. Finds the reason and retries if that is safe.
     fn try_again(
         &mut self,
-        slot: u16,
-        (source, target): (usize, usize),
+        slot_move: SlotMove,
         keys: &[Vec<u8>],
         error: &CallError,
         moving: MoveOptions<'_>,
         context: &Context,
     ) -> Outcome {
-        let exists = error.to_string().contains("BUSYKEY");
+        let SlotMove { slot, source, target } = slot_move;
+        let exists = error.inner_code() == Some(ErrorCode::BusyKey);
         let is_served = exists || self.members[source].knows_owner_of(slot)?;
         if !exists && is_served {
             return Err(self.members[source].complain(error));
@@ -284,7 +294,8 @@ impl Cluster {
         if different.is_empty() {
             return Ok(());
         }
-        let (from, to) = (self.address(source), self.address(target));
+        let from = self.address(source);
+        let to = self.address(target);
         let mut text = format!(
             "*** Found {} key(s) in both source node and target node having different values.\n    Source node: {from}\n    \
              Target node: {to}\n    Keys(s):\n",
@@ -324,8 +335,10 @@ impl LinkedNode {
 
 /// The request that moves keys into the selected database of the target.
 fn migrate_request(target: &LinkedNode, keys: &[Vec<u8>], replace: bool, context: &Context) -> Vec<Vec<u8>> {
-    let (node, database) = (&target.node, target.database().to_string());
-    let (port, timeout) = (node.port.to_string(), context.access.limits.migrate_ms.to_string());
+    let node = &target.node;
+    let database = target.database().to_string();
+    let port = node.port.to_string();
+    let timeout = context.access.limits.migrate_ms.to_string();
     let mut words: Vec<&[u8]> =
         vec![b"MIGRATE", node.host.as_bytes(), port.as_bytes(), b"", database.as_bytes(), timeout.as_bytes()];
     if replace {

@@ -1,5 +1,5 @@
-//! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and changes
-//! nothing.
+//! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and
+//! changes nothing.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
@@ -9,7 +9,7 @@ use crate::drain::{self, Drain};
 use crate::error::{Outcome, fail};
 use crate::fix_ambiguous::look_at;
 use crate::import::{self, Import};
-use crate::membership::{self, AddNode, DelNode, Place, Replicate};
+use crate::membership::{self, AddNode, DelNode, JoinProgress, Replicate};
 use crate::names::ADVICE;
 use crate::node::{Node, parse_address, ranges};
 use crate::operator::{Operator, log, out};
@@ -203,7 +203,8 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Outcome<Vec<PlannedSt
         let mut slots = transfer.slots.clone();
         slots.sort_unstable();
         let cost = Cost { slots: slots.len(), ..data_of(cluster, transfer.source, &slots)? };
-        let (from, to) = (&cluster.members[transfer.source].node, &cluster.members[transfer.target].node);
+        let from = &cluster.members[transfer.source].node;
+        let to = &cluster.members[transfer.target].node;
         let (risk, why) = if cost.bytes > LARGE_BYTES {
             (Risk::Medium, "much data moves: it takes long, and the target needs the memory")
         } else {
@@ -250,15 +251,17 @@ fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Outc
     member.require_cluster_mode()?;
     let known = member.load()?;
     let primary = if command.as_replica { Some(membership::primary_for(cluster, command)?) } else { None };
-    let place = membership::place_of(cluster, &mut member, &known, primary, command)?;
+    let progress = membership::progress_of(cluster, &mut member, &known, primary, command)?;
     let mut steps = Vec::new();
-    if matches!(place, Place::Outside) {
+    if matches!(progress, JoinProgress::Outside) {
         let text = format!("introduce {new} to the cluster");
         steps.push(
             PlannedStep::new(Action::Meet, text, Risk::Low, "it is empty and has no slots").to(&member.node),
         );
     }
-    if let Some(primary) = primary.filter(|_| !matches!(place, Place::Done)) {
+    if let Some(primary) = primary
+        && progress != JoinProgress::Done
+    {
         steps.push(following(cluster, &member.node, primary)?);
     }
     Ok(steps)

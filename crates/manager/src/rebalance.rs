@@ -111,7 +111,8 @@ fn move_slots(
         }
     }
     let show = |cluster: &Cluster, transfer: &Transfer| {
-        let (from, to) = (cluster.address(transfer.source), cluster.address(transfer.target));
+        let from = cluster.address(transfer.source);
+        let to = cluster.address(transfer.target);
         let count = transfer.slots.len();
         out!(context.operator, "Moving {count} slots from {from} to {to}\n{}\n", "#".repeat(count));
     };
@@ -172,7 +173,8 @@ fn shares(cluster: &Cluster, command: &Rebalance) -> Outcome<Vec<Share>> {
     Ok(shares)
 }
 
-/// Plans by the number of slots, or by the cost that `--cluster-by` names. Returns `None` if all nodes have their shares.
+/// Plans by the number of slots, or by the cost that `--cluster-by` names.
+/// Returns `None` if all nodes have their shares.
 fn planned(cluster: &mut Cluster, shares: Vec<Share>, command: &Rebalance) -> Outcome<Option<Balance>> {
     let by = command.by.as_str();
     if by == "slots" {
@@ -200,7 +202,8 @@ fn shown(number: f32, is_whole: bool, context: &Context) -> String {
     }
 }
 
-/// The weight of every node. The default is 1. The options name a node by its address, or by any beginning of its id.
+/// The weight of every node. The default is 1. The options name a node by its address, or by any beginning of
+/// its id.
 fn weights(cluster: &Cluster, given: &[String]) -> Outcome<Vec<f32>> {
     let mut weights = vec![None; cluster.members.len()];
     for word in given {

@@ -5,6 +5,7 @@ use crate::databases;
 use crate::definitions::RECORDS;
 use crate::error::{Outcome, fail};
 use crate::operator::log;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_field, info_number};
 use shoal_protocol::quoting::quote;
 use shoal_protocol::slot::key_slot;
@@ -47,7 +48,8 @@ pub(crate) fn find_unheld_in(
     if slots.is_empty() || !may_have || source.call(&["SCAN", "0"]).is_err() {
         return Ok(None);
     }
-    let (mut count, mut named) = (0, String::new());
+    let mut count = 0;
+    let mut named = String::new();
     databases::scan(source, used, |source, keys| {
         let keys: Vec<&[u8]> = keys.iter().copied().filter(|key| slots.contains(&key_slot(key))).collect();
         for (key, kind) in unheld_among(source, &keys)? {
@@ -62,7 +64,8 @@ pub(crate) fn find_unheld_in(
     Ok((count > 0).then(|| format!("Node {address} has {count} keys that Shoal cannot hold, such as:\n{named}*** Delete or convert them first.")))
 }
 
-/// The owner for a slot whose keys are at several nodes. It is the chosen one, unless that cannot hold the keys of another.
+/// The owner for a slot whose keys are at several nodes.
+/// It is the chosen one, unless that cannot hold the keys of another.
 pub(crate) fn able_owner(
     cluster: &mut Cluster,
     slot: u16,
@@ -92,7 +95,7 @@ pub(crate) fn require_held(source: &mut LinkedNode, slots: &BTreeSet<u16>) -> Ou
 pub(crate) fn require_search(cluster: &mut Cluster, source: usize, target: usize) -> Outcome {
     let reply = cluster.members[source].call(&["INFO", "server", "search"]).ok();
     let info = reply.as_ref().and_then(Value::as_text).unwrap_or_default();
-    let is_unknown = |error| matches!(error, CallError::Refused(text) if text.contains("unknown command"));
+    let is_unknown = |error: CallError| error.code() == Some(ErrorCode::UnknownCommand);
     if info_field(&info, "shoal_version").is_some()
         && info_number(&info, "search_number_of_indexes") > 0
         && cluster.members[target].call(&RECORDS).is_err_and(is_unknown)

@@ -1,6 +1,7 @@
 //! The judge of health. It turns a [`Layout`] into findings.
 //!
-//! The manager, the launcher and the console collect the facts. [`crate::Verdict`] puts the findings into words.
+//! The manager, the launcher and the console collect the facts.
+//! [`crate::Verdict`] puts the findings into words.
 
 mod differences;
 pub mod domains;
@@ -61,7 +62,8 @@ pub enum Problem<'a> {
     Unlinked(&'a Node, &'a Link),
     /// The replica has loaded its snapshot, but its primary does not send it changes yet.
     Unfed(&'a Node),
-    /// The synchronisation of the replica at this address has broken off. Only its primary knows that replica.
+    /// The synchronisation of the replica at this address has broken off.
+    /// Only its primary knows that replica.
     BrokenSync(&'a Node, &'a str),
     /// The node is a replica although it is listed as a primary, or the reverse.
     OtherRole(&'a Node),
@@ -112,7 +114,8 @@ pub enum Problem<'a> {
     MixedLevels(BTreeMap<&'a str, Vec<&'a Node>>),
     /// This number of slots has no owner.
     Unowned(usize),
-    /// The first node cannot reach the second on the bus, although neither is lost. It appears once for two machines.
+    /// The first node cannot reach the second on the bus, although neither is lost.
+    /// It appears once for two machines.
     NoBusLink(&'a Node, &'a Node),
     /// These nodes say `cluster_state:fail`.
     Down(Vec<&'a Node>),
@@ -301,7 +304,7 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     };
     let faults = facts.faults.iter().map(move |fault| Problem::Fault(node, *fault).at(Level::Critical));
     let can_fill_up = !facts.evicts && !facts.faults.contains(&NodeFault::Full);
-    let memory = percent(facts.counted_memory_bytes, facts.memory_max_bytes).filter(|_| can_fill_up);
+    let memory = if can_fill_up { percent(facts.counted_memory_bytes, facts.memory_max_bytes) } else { None };
     let memory = memory.map(|share| Problem::MemoryNear(node, share).at(Level::critical_if(share >= 100)));
     let clients = percent(facts.clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
@@ -313,7 +316,10 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
 
 fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {
     let has_failed = facts.faults.iter().any(|fault| matches!(fault, NodeFault::Disk { .. }));
-    let free_bytes = facts.disk_free_bytes.filter(|_| !has_failed)?;
+    if has_failed {
+        return None;
+    }
+    let free_bytes = facts.disk_free_bytes?;
     if facts.has_full_disk() {
         return Some(Problem::DiskFull(node).at(Level::Warning));
     }
@@ -372,11 +378,13 @@ fn usual_digests(layout: &Layout) -> Vec<(&str, &str)> {
 
 fn bus_links(layout: &Layout) -> Vec<Finding<'_>> {
     let works = |node: &&Node| node.facts().is_some() && !node.is_lost();
-    let (mut found, mut named) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut named = BTreeSet::new();
     for node in layout.nodes.iter().filter(works) {
         let suspects = node.facts().into_iter().flat_map(|facts| &facts.suspects);
         for other in suspects.filter_map(|id| layout.node(id)).filter(works) {
-            let (own, its) = (&node.place.machine, &other.place.machine);
+            let own = &node.place.machine;
+            let its = &other.place.machine;
             if named.insert((own.min(its), own.max(its))) {
                 found.push(Problem::NoBusLink(node, other).at(Level::Warning));
             }

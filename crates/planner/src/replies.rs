@@ -1,9 +1,10 @@
-//! Builds a [`Layout`] from the replies of nodes at one instant. With [`crate::Verdict::of`], simulations get the verdict
-//! of `shoal status` without sockets.
+//! Builds a [`Layout`] from the replies of nodes at one instant.
+//! With [`crate::Verdict::of`], simulations get the verdict of `shoal status` without sockets.
 
 use crate::facts::{Facts, Form};
-use crate::layout::{Layout, Node, OTHER_ID, Observation, Role};
-use shoal_protocol::cluster_nodes::{Node as Line, parse_nodes};
+use crate::layout::{Layout, Node, Observation, Role};
+use crate::silence::Silence;
+use shoal_protocol::cluster_nodes::{Node as ListedNode, parse_nodes};
 
 /// The replies of one node. Those of CLUSTER are empty outside a cluster.
 #[derive(Clone, Debug, Default)]
@@ -14,11 +15,11 @@ pub struct Replies {
 }
 
 /// Returns the replies of the node at a `host:port`, or the reason why there are none.
-pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, String>;
+pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, Silence>;
 
 impl Replies {
     /// The facts of the node, and the members that it knows.
-    pub fn read(&self) -> (Facts, Vec<Line>) {
+    pub fn read(&self) -> (Facts, Vec<ListedNode>) {
         let mut facts = Facts::read(&self.info, &self.cluster_info);
         let lines = parse_nodes(&self.cluster_nodes).unwrap_or_default();
         facts.add_view(&lines);
@@ -26,14 +27,15 @@ impl Replies {
     }
 }
 
-/// The cluster as the best informed of the nodes at these addresses lists it. `None` if none of them lists a member.
+/// The cluster as the best informed of the nodes at these addresses lists it.
+/// `None` if none of them lists a member.
 pub fn cluster(addresses: &[String], ask: Ask<'_>) -> Option<Layout> {
     let answers =
         Vec::from_iter(addresses.iter().map(|address| (address, ask(address).map(|replies| replies.read()))));
     let views = answers.iter().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)));
     let (lead, (_, lines)) =
         views.filter(|(_, (_, lines))| !lines.is_empty()).max_by_key(|(_, (facts, _))| facts.rank)?;
-    let member = |line: &Line| {
+    let member = |line: &ListedNode| {
         // A node that has met no other does not know its address.
         let address = if line.has_flag("myself") { (*lead).clone() } else { line.address() };
         let answer = match answers.iter().find(|(asked, _)| **asked == address) {
@@ -41,7 +43,7 @@ pub fn cluster(addresses: &[String], ask: Ask<'_>) -> Option<Layout> {
             None => ask(&address).map(|replies| replies.read().0),
         };
         let answer = answer.and_then(|facts| match &facts.id {
-            Some(id) if *id != line.id => Err(OTHER_ID.to_owned()),
+            Some(id) if *id != line.id => Err(Silence::other_id()),
             _ => Ok(facts),
         });
         Node { address, ..Node::of_line(line, Some(answer)) }

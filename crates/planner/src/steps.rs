@@ -1,16 +1,18 @@
 //! Chooses the next step towards a goal.
 //!
-//! A step depends only on the present layout, so another node can continue after any interruption. The rules, in the
-//! order in which they are tried:
+//! A step depends only on the present layout, so another node can continue after any interruption.
+//! The rules, in the order in which they are tried:
 //!
 //! 1. Nothing happens without a majority of the primaries.
 //! 2. A primary that is not [fit](crate::fitness) hands over to a replica that is.
 //! 3. While a running node is silent, only repairs of other nodes happen.
 //! 4. A lost node is forgotten after its grace time, if all shards are whole without it. A durable pair
 //!    does not wait that long.
-//! 5. A step waits for the end of the previous one. Only a repair overtakes open slots, and work that lasts long.
+//! 5. A step waits for the end of the previous one.
+//!    Only a repair overtakes open slots, and work that lasts long.
 //! 6. A shard gets its new member before the old one leaves.
-//! 7. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
+//! 7. A new shard gets its replicas before its slots.
+//!    The first one takes all slots, and so founds the cluster.
 //! 8. Primaries and members spread over zones and machines.
 //!
 //! No step touches a lost shard, or a node with keys that no shard owns.
@@ -188,13 +190,14 @@ fn beside_silent_nodes<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let mut silent = shards.layout.nodes.iter().filter(is_awaited);
     let first = silent.clone().next()?;
     let may_repair = silent.all(|node| node.progress.stays_silent) && is_all_work_stuck(shards);
-    Some(members::repair(shards).filter(|_| may_repair).unwrap_or(Next::Wait(Obstacle::Silent(first))))
+    let repair = if may_repair { members::repair(shards) } else { None };
+    Some(repair.unwrap_or(Next::Wait(Obstacle::Silent(first))))
 }
 
 /// Returns `None` if no node is busy.
 fn beside_busy_nodes<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let busy = shards.busy_nodes().next()?;
-    let repair = members::repair(shards).filter(|_| is_all_work_stuck(shards));
+    let repair = if is_all_work_stuck(shards) { members::repair(shards) } else { None };
     let needy = shards.busy_nodes().find(|node| node.progress.needs_lost_members);
     Some(repair.unwrap_or(Next::Wait(needy.map_or(Obstacle::Busy(busy), Obstacle::NeedsMembers))))
 }
@@ -251,7 +254,8 @@ fn replaced_partner<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
     replicas.find(|node| !shards.has_place(node))
 }
 
-/// Returns the promotion that spreads the primaries among the nodes that `may_lead` accepts, or the wait for its node.
+/// Returns the promotion that spreads the primaries among the nodes that `may_lead` accepts, or the wait for
+/// its node.
 fn spread_primaries<'a>(
     shards: &Shards<'_, 'a>,
     may_lead: fn(Option<Unfitness>) -> bool,
@@ -289,7 +293,9 @@ fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
     let running = || layout.nodes.iter().filter(|node| !node.is_lost());
     let staying = running().filter(|node| shards.stays(node)).count();
     let has_no_disk = |node: &&Node| node.progress.condition.is_some_and(|condition| !condition.has_disk);
-    if let Some(node) = running().find(has_no_disk).filter(|_| staying >= goal.nodes()) {
+    if let Some(node) = running().find(has_no_disk)
+        && staying >= goal.nodes()
+    {
         return Some(Obstacle::Unfit(node, Unfitness::NoDisk));
     }
     let too_few = match running().count() - staying {

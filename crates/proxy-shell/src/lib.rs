@@ -1,8 +1,8 @@
 //! The proxy process around its pools.
 //!
 //! ```text
-//! main thread ── signals ──▶ orders ──▶ one thread per pool: event loop, ProxyServer
-//! statistics thread ── a connection ──▶ orders ──▶ reports ──▶ one line of JSON
+//! main thread ── signals ──▶ requests ──▶ one thread per pool: event loop, ProxyServer
+//! statistics thread ── a connection ──▶ requests ──▶ reports ──▶ one line of JSON
 //! ```
 
 mod encryption;
@@ -35,7 +35,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The configuration files that are tried if the command line names none: that of twemproxy, and that of its Debian package.
+/// The configuration files that are tried if the command line names none: that of twemproxy, and that of its
+/// Debian package.
 const DEFAULT_FILES: [&str; 2] = ["conf/nutcracker.yml", "/etc/nutcracker/nutcracker.yml"];
 
 /// Runs the proxy as `shoal proxy` or as `nutcracker`, and returns the exit code.
@@ -121,7 +122,8 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     let log_file = options.log_file.clone().or_else(|| log.file.as_ref().map(PathBuf::from));
     // The process may change its directory.
     let absolute = |file: &Path| std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    let (file, log_file) = (absolute(file), log_file.as_deref().map(absolute));
+    let file = absolute(file);
+    let log_file = log_file.as_deref().map(absolute);
     let mut rotation = LogRotation::new(log_file.as_deref(), log.rotation);
     let mut rotate = move || rotation.as_mut().map_or(Ok(()), LogRotation::check);
     let no_log = |error: io::Error| format!("Can't open the log file: {}", error_text(&error));
@@ -146,10 +148,10 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     let seeds = Seeds::draw().map_err(|error| format!("Cannot read random numbers: {error}"))?;
     let pools = Pools::start(config, process_identity("shoal", &supervisor, seeds.number(0)))?;
     if let Some((host, port)) = &ports.statistics {
-        log_line!(Notice, "{}", statistics::start(host, *port, pools.orders())?);
+        log_line!(Notice, "{}", statistics::start(host, *port, pools.mailboxes())?);
     }
     if let Some(address) = &ports.metrics {
-        metrics::start(address, pools.orders())?;
+        metrics::start(address, pools.mailboxes())?;
     }
     let pools = RefCell::new(pools);
     log_line!(Notice, "At most {files} files and connections can be open");

@@ -1,6 +1,7 @@
 //! Begins new log files, as the line `LogRotate` of predixy's files says.
 //!
-//! The configured name is a link to the present file: `x.log` to `x.20261219.log`. The log follows its name by itself.
+//! The configured name is a link to the present file: `x.log` to `x.20261219.log`.
+//! The log follows its name by itself.
 
 use shoal_proxy::config::predixy::Rotation;
 use shoal_system::{LocalTime, local_time};
@@ -25,8 +26,10 @@ pub struct LogRotation {
 impl LogRotation {
     /// `None` if the log has no file or stays in one.
     pub fn new(name: Option<&Path>, rotation: Rotation) -> Option<Self> {
-        let is_rotated = rotation != Rotation::default();
-        name.filter(|_| is_rotated).map(|name| Self { name: name.to_owned(), rotation, period: u64::MAX })
+        if rotation == Rotation::default() {
+            return None;
+        }
+        name.map(|name| Self { name: name.to_owned(), rotation, period: u64::MAX })
     }
 
     /// Begins a new file if it is time, or if the present one is too large.

@@ -1,6 +1,6 @@
 //! The figures for Prometheus at `/metrics`, and `/health` for load balancers.
 
-use super::pools::SharedOrders;
+use super::pools::SharedMailboxes;
 use super::statistics::reports;
 use shoal_event_loop::error_text;
 use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
@@ -20,7 +20,7 @@ const STEPS_US: [u64; 12] =
     [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000];
 
 /// Answers at the address in a new thread.
-pub fn start(address: &Listen, pools: SharedOrders) -> Result<(), String> {
+pub fn start(address: &Listen, pools: SharedMailboxes) -> Result<(), String> {
     let failed = |error: &io::Error| format!("Cannot open {address} for the metrics: {}", error_text(error));
     let Listen::Tcp { host, port } = address else { return Ok(()) };
     let listener = port::listen(host, *port).map_err(|error| failed(&error))?;
@@ -31,7 +31,7 @@ pub fn start(address: &Listen, pools: SharedOrders) -> Result<(), String> {
 
 /// The pages of the proxy. Who may see them is a matter of the address.
 struct ProxyPages {
-    pools: SharedOrders,
+    pools: SharedMailboxes,
     started: Instant,
 }
 
@@ -103,10 +103,12 @@ impl<'a> Family<'a> {
     fn histogram(&mut self, labels: &str, latencies: &Histogram, sum_us: u64) {
         let name = self.name;
         for step_us in STEPS_US {
-            let (step, count) = (step_us as f64 / 1e6, latencies.count_up_to_us(step_us));
+            let step = step_us as f64 / 1e6;
+            let count = latencies.count_up_to_us(step_us);
             let _ = writeln!(self.text, "shoal_proxy_{name}_bucket{{{labels},le=\"{step}\"}} {count}");
         }
-        let (sum, count) = (sum_us as f64 / 1e6, latencies.total());
+        let sum = sum_us as f64 / 1e6;
+        let count = latencies.total();
         let _ = write!(
             self.text,
             "shoal_proxy_{name}_bucket{{{labels},le=\"+Inf\"}} {count}\nshoal_proxy_{name}_sum{{{labels}}} {sum}\n\

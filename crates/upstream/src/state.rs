@@ -305,8 +305,8 @@ impl State {
         self.answer(core, expected, Answer::Error(error));
     }
 
-    /// Closes the connection of a worker whose command has an unknown outcome, as the end of a single server would. Celery and RQ
-    /// then connect again, but they exit after an error reply.
+    /// Closes the connection of a worker whose command has an unknown outcome, as the end of a single server
+    /// would. Celery and RQ then connect again, but they exit after an error reply.
     pub fn hang_up(&mut self, core: &mut ClientCore, expected: &Expected) {
         if let Some(to) = expected.recipient(core) {
             self.counters.record_refusal();
@@ -337,7 +337,10 @@ impl State {
     /// Begins to connect, unless the connection exists or is retired.
     pub fn connect(&mut self, index: usize) {
         let link = &mut self.links[index];
-        let Some(server) = link.server().filter(|_| link.is_closed()) else { return };
+        let Some(server) = link.server() else { return };
+        if !link.is_closed() {
+            return;
+        }
         let link = link.begin_attempt(index);
         self.server_mut(server).record_attempt();
         self.emit(Event::Connect { link, address: self.server(server).address().clone() });
@@ -365,7 +368,8 @@ impl State {
         }
     }
 
-    /// Sends requests on a connection whose replies are not counted: that of a subscriber, a tunnel or the owner.
+    /// Sends requests on a connection whose replies are not counted: that of a subscriber, a tunnel or the
+    /// owner.
     pub fn send_stream(
         &mut self,
         core: &mut ClientCore,

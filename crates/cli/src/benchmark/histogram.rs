@@ -1,6 +1,8 @@
-//! The distribution of latencies, with the buckets and rounding of `redis-benchmark`, so that the results are comparable.
+//! The distribution of latencies, with the buckets and rounding of `redis-benchmark`, so that the results are
+//! comparable.
 
-/// The largest latency that the histogram distinguishes, in microseconds. Longer latencies count as this value.
+/// The largest latency that the histogram distinguishes, in microseconds.
+/// Longer latencies count as this value.
 pub(super) const LATENCY_US_MAX: u64 = 3_000_000;
 /// The smallest latency that the histogram must distinguish from zero, in microseconds.
 const LATENCY_US_MIN: u64 = 10;
@@ -10,7 +12,7 @@ const LATENCY_US_MIN: u64 = 10;
 pub(super) struct Histogram(hdrhistogram::Histogram<u64>);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Line {
+pub(super) struct Percentile {
     pub percentile: f64,
     /// The largest latency that falls below it.
     pub value_us: u64,
@@ -65,8 +67,8 @@ impl Histogram {
         }
     }
 
-    /// The latency that this share of the counted ones, in percent, does not exceed. The library rounds the number of latencies
-    /// up, and `redis-benchmark` rounds it to the nearest.
+    /// The latency that this share of the counted ones, in percent, does not exceed.
+    /// The library rounds the number of latencies up, and `redis-benchmark` rounds it to the nearest.
     pub(super) fn at_percentile(&self, percentile: f64) -> u64 {
         let wanted = ((percentile / 100.0 * self.total() as f64 + 0.5) as u64).max(1);
         let mut cumulative_count = 0;
@@ -78,15 +80,16 @@ impl Histogram {
     }
 
     /// The distribution at 0 %, 50 %, 75 %, 87.5 % and so on. Each step halves the rest.
-    pub(super) fn percentiles(&self) -> Vec<Line> {
-        let mut lines: Vec<Line> = Vec::new();
-        let (mut percentile, mut cumulative_count) = (0.0f64, 0);
+    pub(super) fn percentiles(&self) -> Vec<Percentile> {
+        let mut lines: Vec<Percentile> = Vec::new();
+        let mut percentile = 0.0f64;
+        let mut cumulative_count = 0;
         for step in self.0.iter_recorded() {
             cumulative_count += step.count_at_value();
             let reached = 100.0 * cumulative_count as f64 / self.total() as f64;
             let value_us = self.0.highest_equivalent(step.value_iterated_to());
             if percentile <= reached {
-                lines.push(Line { percentile, value_us, cumulative_count });
+                lines.push(Percentile { percentile, value_us, cumulative_count });
             }
             while percentile <= reached && cumulative_count != self.total() {
                 let halvings = (100.0 / (100.0 - percentile)).log2().floor() as i32 + 1;
@@ -94,18 +97,21 @@ impl Histogram {
             }
         }
         if let Some(last) = lines.last().copied() {
-            lines.push(Line { percentile: 100.0, ..last });
+            lines.push(Percentile { percentile: 100.0, ..last });
         }
         lines
     }
 
-    /// The distribution in steps of 0.1 ms up to 2 ms, then in steps of 1 ms. Steps without new latencies are left out.
-    pub(super) fn cumulative(&self) -> Vec<Line> {
+    /// The distribution in steps of 0.1 ms up to 2 ms, then in steps of 1 ms.
+    /// Steps without new latencies are left out.
+    pub(super) fn cumulative(&self) -> Vec<Percentile> {
         const FINE_STEP_US: u64 = 100;
         const FINE_MAX_US: u64 = 2000;
         const COARSE_STEP_US: u64 = 1000;
-        let mut lines: Vec<Line> = Vec::new();
-        let (mut level, mut step, mut cumulative_count) = (FINE_STEP_US, FINE_STEP_US, 0);
+        let mut lines: Vec<Percentile> = Vec::new();
+        let mut level = FINE_STEP_US;
+        let mut step = FINE_STEP_US;
+        let mut cumulative_count = 0;
         for bucket in self.0.iter_all() {
             cumulative_count += bucket.count_at_value();
             let lowest = self.0.lowest_equivalent(bucket.value_iterated_to());
@@ -114,7 +120,7 @@ impl Histogram {
                 let changed = lines.last().is_none_or(|line| line.cumulative_count != cumulative_count);
                 if changed {
                     let percentile = 100.0 * cumulative_count as f64 / self.total() as f64;
-                    lines.push(Line { percentile, value_us, cumulative_count });
+                    lines.push(Percentile { percentile, value_us, cumulative_count });
                 }
                 level += step;
                 if value_us > FINE_MAX_US {
@@ -157,19 +163,20 @@ mod tests {
             histogram.record(30 + value, 1);
         }
         let lines = histogram.percentiles();
-        assert_eq!(lines[0], Line { percentile: 0.0, value_us: 31, cumulative_count: 2 });
+        assert_eq!(lines[0], Percentile { percentile: 0.0, value_us: 31, cumulative_count: 2 });
         assert_eq!(lines[1].percentile, 50.0);
         assert_eq!(lines[2].percentile, 75.0);
         assert_eq!(lines.last().map(|line| (line.percentile, line.cumulative_count)), Some((100.0, 1000)));
         let lines = histogram.cumulative();
-        assert_eq!(lines[0], Line { percentile: 7.4, value_us: 103, cumulative_count: 74 });
+        assert_eq!(lines[0], Percentile { percentile: 7.4, value_us: 103, cumulative_count: 74 });
         assert_eq!(lines[1].value_us, 207);
         assert_eq!(lines.last().map(|line| line.cumulative_count), Some(1000));
     }
 
     #[test]
     fn threads_are_merged() {
-        let (mut left, mut right) = (Histogram::new(3), Histogram::new(3));
+        let mut left = Histogram::new(3);
+        let mut right = Histogram::new(3);
         left.record(100, 2);
         right.record(500, 3);
         left.merge(&right);

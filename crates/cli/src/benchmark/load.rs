@@ -1,11 +1,13 @@
-//! One thread of the load generator. It polls many connections, and each connection has one batch of requests in flight.
+//! One thread of the load generator. It polls many connections, and each connection has one batch of requests
+//! in flight.
 //!
 //! ```text
 //!   start ──► write ──► read replies ──► all there? ──► start
 //!     |                                       └──► without keep-alive: connect again
 //!     └──► enough requests issued: the connection rests
 //! ```
-//! Sockets are registered once, for both directions and edge-triggered. So a batch costs one poll, one read and one write.
+//! Sockets are registered once, for both directions and edge-triggered.
+//! So a batch costs one poll, one read and one write.
 
 use super::cluster::LoadedNode;
 use super::follower::Follower;
@@ -18,6 +20,7 @@ use mio::event::{Event, Source};
 use mio::net::{TcpStream, UnixStream};
 use mio::{Events, Interest, Poll, Token};
 use shoal_client::{Address, io_error_text};
+use shoal_protocol::{ErrorCode, Prospect};
 use shoal_tls::TlsStream;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -31,12 +34,10 @@ const READ_LENGTH: usize = 64 * 1024;
 const EVENTS_PER_POLL: usize = 1024;
 /// The interval at which a waiting thread checks the stop flag.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The number of connections opened between two pauses. The pauses are needed because the listen queue of a server is short.
+/// The number of connections opened between two pauses.
+/// The pauses are needed because the listen queue of a server is short.
 const CONNECT_BURST: usize = 64;
 const CONNECT_PAUSE: Duration = Duration::from_millis(5);
-
-/// Errors of a server that is not the primary, or not yet.
-const LOST_PRIMARY: [&str; 4] = ["READONLY", "LOADING", "MASTERDOWN", "UNBLOCKED"];
 
 /// A resolved address to connect to.
 #[derive(Clone, Debug)]
@@ -224,10 +225,14 @@ impl<'a> Worker<'a> {
         Ok(has_input && self.read(index)? && !self.start(index)?)
     }
 
-    /// Connects a client to the new primary after a failover, and sends its batch again. Without Sentinels, the run ends.
+    /// Connects a client to the new primary after a failover, and sends its batch again.
+    /// Without Sentinels, the run ends.
     fn follow(&mut self, index: usize, error: LoadError) -> Result<(), LoadError> {
         let shared = self.shared;
-        let Some(follower) = shared.follower.filter(|_| error.is_primary_lost) else { return Err(error) };
+        if !error.is_primary_lost {
+            return Err(error);
+        }
+        let Some(follower) = shared.follower else { return Err(error) };
         let old = &mut self.clients[index];
         if !old.busy {
             return Ok(());
@@ -246,7 +251,8 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Begins the next batch, or lets the client wait for its turn. False if enough requests have been issued.
+    /// Begins the next batch, or lets the client wait for its turn.
+    /// False if enough requests have been issued.
     fn start(&mut self, index: usize) -> Result<bool, LoadError> {
         if self.pace.allows(self.shared.pause, Instant::now(), index) {
             return self.send_batch(index);
@@ -287,7 +293,8 @@ impl<'a> Worker<'a> {
         Ok(true)
     }
 
-    /// Reads the available data. Returns true if the batch is answered and the client is ready for the next one.
+    /// Reads the available data. Returns true if the batch is answered and the client is ready for the next
+    /// one.
     fn read(&mut self, index: usize) -> Result<bool, LoadError> {
         loop {
             let client = &mut self.clients[index];
@@ -301,7 +308,8 @@ impl<'a> Worker<'a> {
             // Take the time first. Reading and counting replies is not part of the server's latency.
             let latency_us =
                 *client.latency_us.get_or_insert_with(|| client.sent_at.elapsed().as_micros() as u64);
-            let (mut replies, mut error) = (0u32, None);
+            let mut replies = 0u32;
+            let mut error = None;
             let result = client.scanner.feed(&self.chunk[..count], |reply| {
                 replies += 1;
                 error = error.take().or_else(|| reply.map(|text| lossy(text).into_owned()));
@@ -354,20 +362,23 @@ impl<'a> Worker<'a> {
         Ok(true)
     }
 
-    /// Ends the run after an error reply, because the results would be useless. In cluster mode, a redirection of a request
-    /// with hash tags only reloads the slots.
+    /// Ends the run after an error reply, because the results would be useless.
+    /// In cluster mode, a redirection of a request with hash tags only reloads the slots.
     fn bear(&self, index: usize, error: &str) -> Result<(), LoadError> {
+        let code = ErrorCode::of(error);
         if self.shared.members.is_empty() {
             let mut text = format!("Error from server: {error}");
-            if error.starts_with("MOVED") {
+            if code == ErrorCode::Moved {
                 text.push_str(
                     "\nThe server belongs to a cluster. With --cluster, each request goes to the right node.",
                 );
             }
-            let is_lost = LOST_PRIMARY.iter().any(|code| error.starts_with(code));
+            // The server is not the primary, or not yet.
+            let is_lost = code.prospect() == Prospect::NewPrimary
+                || matches!(code, ErrorCode::Loading | ErrorCode::MasterDown | ErrorCode::Unblocked);
             return Err(if is_lost { LoadError::lost(text) } else { LoadError::new(text) });
         }
-        let moved = ["MOVED", "ASK", "CLUSTERDOWN"].iter().any(|code| error.starts_with(code));
+        let moved = code.is_redirection() || code == ErrorCode::ClusterDown;
         let target = self.clients[index].target;
         let address =
             self.shared.members.get(target).map(|member| member.address.to_string()).unwrap_or_default();

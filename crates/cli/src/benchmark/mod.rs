@@ -1,7 +1,7 @@
 //! The load generator. It behaves like `redis-benchmark` but needs less CPU time per request.
 //!
-//! `request` builds the requests, `load` sends them from one or more threads, `histogram` stores the latencies, and `report`
-//! prints the results.
+//! `request` builds the requests, `load` sends them from one or more threads, `histogram` stores the
+//! latencies, and `report` prints the results.
 
 mod cluster;
 mod follower;
@@ -39,14 +39,17 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Runs the benchmark of a command line, without the program's name.
 pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome {
     let (mut options, command) = options::parse(arguments)?;
-    if let Some(names) = options.tests.as_deref().filter(|_| command.is_empty()) {
+    if let Some(names) = options.tests.as_deref()
+        && command.is_empty()
+    {
         check_tests(names)?;
     }
     if options.server.group.is_used() {
         let found = options.server.group.primary(&options.server.login);
         (options.server.host, options.server.port) = found.or_else(|reason| fail!("{reason}"))?;
     }
-    let (mut members, mut configuration) = (Vec::new(), None);
+    let mut members = Vec::new();
+    let mut configuration = None;
     if options.cluster {
         members = cluster::discover(&options)?;
         if options.threads == 0 {
@@ -73,7 +76,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome {
             "Creating {} idle connections and waiting forever (Ctrl+C when done)\n",
             benchmark.options.clients
         );
-        return benchmark.run_test("", (b"", 1), 0);
+        return benchmark.run_test("", b"", 1, 0);
     }
     if benchmark.options.output == Output::Csv {
         out!("{}", report::CSV_HEADING);
@@ -95,11 +98,12 @@ impl Benchmark {
     }
 
     fn run_suite(&self) -> Outcome {
-        let (options, data) = (&self.options, self.data());
+        let options = &self.options;
+        let data = self.data();
         loop {
             for test in SUITE.iter().filter(|test| test.is_selected(options.tests.as_deref())) {
                 let request = test.request(&data, options.cluster, options.key_count.is_some());
-                self.run_test(test.title, (&request, 1), options.data_length)?;
+                self.run_test(test.title, &request, 1, options.data_length)?;
             }
             self.run_function_tests()?;
             if !matches!(options.output, Output::Csv | Output::Json) {
@@ -116,7 +120,7 @@ impl Benchmark {
         let last = self.options.standard_input.then(read_standard_input).transpose()?;
         let (request, count) = sequence::encode(words, &self.data(), last)?;
         loop {
-            self.run_test(&title, (&request, count), request.len())?;
+            self.run_test(&title, &request, count, request.len())?;
             if !self.options.repeat {
                 return Ok(());
             }
@@ -162,9 +166,10 @@ impl Benchmark {
     }
 
     /// Measures a request, which consists of `count` commands.
-    fn run_test(&self, title: &str, (request, count): (&[u8], u32), data_length: usize) -> Outcome {
+    fn run_test(&self, title: &str, request: &[u8], count: u32, data_length: usize) -> Outcome {
         let options = &self.options;
-        let (template, targets) = (self.template(request), self.targets()?);
+        let template = self.template(request);
+        let targets = self.targets()?;
         // Only one thread at a time loads the slots again. The other threads wait and use its result.
         let refreshing = Mutex::new(Instant::now());
         let refresh = || {
@@ -219,7 +224,8 @@ fn drive(
     std::thread::scope(|scope| {
         let (sender, results) = mpsc::channel();
         for thread in 0..threads {
-            let (sender, ready) = (sender.clone(), &ready);
+            let sender = sender.clone();
+            let ready = &ready;
             scope.spawn(move || {
                 let clients = (thread..options.clients as usize).step_by(threads);
                 let worker = Worker::new(shared, clients);

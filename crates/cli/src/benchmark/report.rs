@@ -26,8 +26,8 @@ impl Measured<'_> {
         self.requests as f64 / self.elapsed.as_secs_f64().max(1e-6)
     }
 
-    /// Prints the result in the chosen output format. `last_progress` is the length of the progress line, which is erased
-    /// first.
+    /// Prints the result in the chosen output format.
+    /// `last_progress` is the length of the progress line, which is erased first.
     pub(super) fn print(
         &self,
         options: &Options,
@@ -35,7 +35,8 @@ impl Measured<'_> {
         configuration: Option<&ServerConfiguration>,
         last_progress: usize,
     ) {
-        let (rate, summary) = (self.requests_per_second(), self.histogram.summary());
+        let rate = self.requests_per_second();
+        let summary = self.histogram.summary();
         let title = self.title;
         let figures =
             [summary.average, summary.minimum, summary.p50, summary.p95, summary.p99, summary.maximum];
@@ -120,7 +121,7 @@ impl Measured<'_> {
         if self.histogram.total() == 0 {
             return;
         }
-        let print = |line: &super::histogram::Line| {
+        let print = |line: &super::histogram::Percentile| {
             out!(
                 "{:.3}% <= {:.3} milliseconds (cumulative count {})\n",
                 line.percentile,

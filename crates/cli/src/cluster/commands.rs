@@ -1,6 +1,6 @@
 //! The commands of `shoal cli --cluster`, and their help.
 
-use super::flags::Line;
+use super::flags::CommandLine;
 use crate::text::{leading_integer, lossy};
 use shoal_backup::for_manager;
 use shoal_manager::{
@@ -29,7 +29,7 @@ struct Row {
 #[derive(Clone, Copy)]
 pub(super) enum Body {
     /// A function that returns the exit code.
-    Manager(fn(Line<'_>, &Context) -> shoal_manager::Outcome<i32>),
+    Manager(fn(CommandLine<'_>, &Context) -> shoal_manager::Outcome<i32>),
     Call,
     Help,
 }
@@ -238,7 +238,7 @@ pub(super) fn find(name: &[u8], arguments: &[Vec<u8>]) -> Outcome<Body> {
 /// alone and for an unknown command, the text lists all commands.
 pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
     let find = |name: &[u8]| COMMANDS.iter().find(|row| row.name.as_bytes() == name && row.name != "help");
-    let inner = arguments.first().filter(|_| matches!(command, b"help" | b"plan"));
+    let inner = if matches!(command, b"help" | b"plan") { arguments.first() } else { None };
     let rows: Vec<&Row> = find(command).into_iter().chain(inner.and_then(|name| find(name))).collect();
     let list = |row: &Row| {
         let options = row.options.iter().map(|option| format!("{:HELP_COLUMN$}--cluster-{option}\n", ""));
@@ -272,8 +272,8 @@ pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
 }
 
 /// The first argument names the command.
-fn show_plan(line: Line<'_>, context: &Context) -> shoal_manager::Outcome<i32> {
-    let line = Line { name: &lossy(line.word(0)?), arguments: &line.arguments[1..], ..line };
+fn show_plan(line: CommandLine<'_>, context: &Context) -> shoal_manager::Outcome<i32> {
+    let line = CommandLine { name: &lossy(line.word(0)?), arguments: &line.arguments[1..], ..line };
     match line.name {
         "create" => plan::of_create(&line.create(), context),
         _ => plan::run(&line.subject()?, context),

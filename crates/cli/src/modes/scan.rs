@@ -36,7 +36,8 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     Ok(())
 }
 
-/// A scan of the database, with the pattern of the options. With `-c`, it continues at the other primaries of the cluster.
+/// A scan of the database, with the pattern of the options.
+/// With `-c`, it continues at the other primaries of the cluster.
 #[derive(Default)]
 pub(super) struct Scan {
     /// The primaries that follow. `None` before the first SCAN.
@@ -69,7 +70,8 @@ impl Scan {
             self.cursor = std::mem::take(&mut session.options.scan_cursor);
         }
         let cursor = if self.cursor.is_empty() { b"0".to_vec() } else { std::mem::take(&mut self.cursor) };
-        let (pattern, count) = (session.options.pattern.clone(), session.options.scan_count);
+        let pattern = session.options.pattern.clone();
+        let count = session.options.scan_count;
         let count = count.map(|count| count.to_string());
         let mut words: Vec<&[u8]> = vec![b"SCAN", &cursor];
         words.extend(pattern.iter().flat_map(|pattern| [b"MATCH".as_slice(), pattern]));
@@ -119,8 +121,8 @@ impl Progress {
     }
 }
 
-/// Passes all keys of the database to `visit`, some at a time. Ctrl-C ends the scan. Prints a heading and a summary. Returns
-/// the number of keys.
+/// Passes all keys of the database to `visit`, some at a time. Ctrl-C ends the scan.
+/// Prints a heading and a summary. Returns the number of keys.
 pub(super) fn survey(
     session: &mut Session,
     wanted: &str,

@@ -1,7 +1,7 @@
 //! The state of a connection: database, login, protocol, READONLY, transaction and watched keys.
 //!
-//! The session follows the commands that change this state, so that a new connection gets it again. A script stops where that is
-//! impossible, because its next commands would have another effect than its author meant.
+//! The session follows the commands that change this state, so that a new connection gets it again. A script
+//! stops where that is impossible, because its next commands would have another effect than its author meant.
 
 use super::Session;
 use crate::options::ProtocolChoice;
@@ -56,7 +56,8 @@ impl Session {
         }
     }
 
-    /// Stops a script if a command would not use the database that it wants. At the prompt, the user sees the one in use.
+    /// Stops a script if a command would not use the database that it wants.
+    /// At the prompt, the user sees the one in use.
     pub(super) fn require_wanted_database(&self, words: &[Vec<u8>]) -> Outcome {
         let is_at_prompt = self.interactive && !self.is_piped;
         if !is_at_prompt && self.is_database_refused && may_use_data(words) {
@@ -65,7 +66,8 @@ impl Session {
         Ok(())
     }
 
-    /// Stops a script if the loss of the connection during this command leaves a state that no new connection can get.
+    /// Stops a script if the loss of the connection during this command leaves a state that no new connection
+    /// can get.
     pub(super) fn require_restorable_state(&self, words: &[Vec<u8>]) -> Outcome {
         match () {
             () if !self.is_piped => Ok(()),
@@ -86,7 +88,8 @@ impl Session {
     }
 
     pub(super) fn end_transaction(&mut self) {
-        (self.transaction, self.is_watching) = (None, false);
+        self.transaction = None;
+        self.is_watching = false;
     }
 
     /// Records a command that has succeeded.
@@ -117,14 +120,17 @@ impl Session {
                 self.record_database(0);
                 self.reads_from_replicas = false;
                 self.options.protocol = ProtocolChoice::Default;
-                (self.options.server.login.user, self.options.server.login.password) = (None, None);
+                self.options.server.login.user = None;
+                self.options.server.login.password = None;
             }
             _ => {}
         }
     }
 
     fn record_database(&mut self, database: i64) {
-        (self.options.server.database, self.database, self.is_database_refused) = (database, database, false);
+        self.options.server.database = database;
+        self.database = database;
+        self.is_database_refused = false;
     }
 
     fn record_login(&mut self, user: Option<&Vec<u8>>, password: &[u8]) {

@@ -1,5 +1,5 @@
-//! Compares the changes that the manager makes to a cluster with those of the real client on another cluster. Output and
-//! results must be equal.
+//! Compares the changes that the manager makes to a cluster with those of the real client on another cluster.
+//! Output and results must be equal.
 
 use crate::support::{Server, converse, our_client, real_client, run};
 use std::process::Command;
@@ -31,7 +31,8 @@ impl Nodes {
         self.servers[index].real(&["CLUSTER", "MYID"]).trim().to_owned()
     }
 
-    /// Removes a slot from all nodes. A message in transit may restore it at a node that has already removed it.
+    /// Removes a slot from all nodes. A message in transit may restore it at a node that has already removed
+    /// it.
     fn unassign(&self, slot: &str) {
         let deadline = Instant::now() + Duration::from_secs(40);
         let drop =
@@ -126,7 +127,8 @@ impl Nodes {
     }
 }
 
-/// Sorts the lines, because nodes are listed in random order. Also sorts the open slots within a line and removes short ids.
+/// Sorts the lines, because nodes are listed in random order.
+/// Also sorts the open slots within a line and removes short ids.
 fn sorted(text: &str) -> Vec<String> {
     let plain = |line: &str| {
         if let Some((before, slots)) = line.split_once("slots are open: ") {
@@ -155,8 +157,8 @@ fn reshard_asks_the_same_questions() {
             let (out, code) = converse(client(), &["--cluster", "reshard", &nodes.address(0)], answers);
             (sorted(&nodes.normalize(&out)), code)
         };
-        let (count, receiver) =
-            ("How many slots do you want to move (from 1 to 16384)? ", "What is the receiving node ID? ");
+        let count = "How many slots do you want to move (from 1 to 16384)? ";
+        let receiver = "What is the receiving node ID? ";
         let proceed = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
         let ids: Vec<String> = (0..3).map(|index| nodes.id(index)).collect();
         let refused = converse(&[(count, "0"), (count, "20"), (receiver, "nonsense")]);
@@ -169,7 +171,8 @@ fn reshard_asks_the_same_questions() {
             (proceed, "yes"),
         ]);
         nodes.wait(3);
-        let (from, to) = (nodes.id(2), nodes.id(0));
+        let from = nodes.id(2);
+        let to = nodes.id(0);
         let line = [
             "reshard",
             &nodes.address(1),
@@ -200,7 +203,8 @@ fn nodes_are_added_and_removed_like_redis_cli() {
     let mut outcomes = Vec::new();
     for client in [real_client as fn() -> Command, our_client] {
         let nodes = Nodes::new(2);
-        let (new, old) = (nodes.address(3), nodes.address(0));
+        let new = nodes.address(3);
+        let old = nodes.address(0);
         let added = nodes.manage(client, &["add-node", &new, &old], b"");
         nodes.wait(4);
         let again = nodes.manage(client, &["add-node", &new, &old], b"");
@@ -245,7 +249,8 @@ fn nodes_are_added_and_removed_like_redis_cli() {
         let timeout = (sorted(&timeout.0), timeout.1);
         outcomes.push((texts.map(|(out, err, code)| (sorted(&out), err, code)), timeout, counts));
     }
-    let (real, ours) = (&outcomes[0], &outcomes[1]);
+    let real = &outcomes[0];
+    let ours = &outcomes[1];
     for (index, (real, ours)) in real.0.iter().zip(&ours.0).enumerate() {
         assert_eq!(real, ours, "step {index}");
     }

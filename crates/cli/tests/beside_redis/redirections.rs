@@ -11,7 +11,8 @@ const FOLLOWED: usize = 16;
 /// Bytes that a request of these tests may have.
 const REQUEST_BYTES: usize = 4096;
 
-/// Nodes that redirect every command to the next node in a circle. After a given number of redirections they execute it.
+/// Nodes that redirect every command to the next node in a circle.
+/// After a given number of redirections they execute it.
 struct Circle {
     ports: Vec<u16>,
     asked: Arc<AtomicUsize>,
@@ -25,7 +26,8 @@ impl Circle {
             listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
         let asked = Arc::new(AtomicUsize::new(0));
         for (index, listener) in listeners.into_iter().enumerate() {
-            let (next, asked) = (ports[(index + 1) % count], Arc::clone(&asked));
+            let next = ports[(index + 1) % count];
+            let asked = Arc::clone(&asked);
             std::thread::spawn(move || {
                 for stream in listener.incoming() {
                     answer(

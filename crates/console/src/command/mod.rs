@@ -81,7 +81,9 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool)
         reading::check(command, &name, &mut words)?;
     }
     let peers = route(servers, request.node.as_deref(), command, &words)?;
-    if let Some(warning) = command.and_then(rules::warning).filter(|_| !request.confirmed) {
+    if let Some(warning) = command.and_then(rules::warning)
+        && !request.confirmed
+    {
         let place = match &peers[..] {
             [peer] => peer.address.clone(),
             _ => format!("{} nodes", peers.len()),
@@ -107,8 +109,8 @@ fn name_of(command: &Command) -> String {
     command.name.replace('|', " ").to_uppercase()
 }
 
-/// Chooses the nodes by the first key, or by the tips of the table. Other commands go to the first primary, which may
-/// redirect them.
+/// Chooses the nodes by the first key, or by the tips of the table.
+/// Other commands go to the first primary, which may redirect them.
 fn route(
     servers: Servers<'_>,
     node: Option<&str>,
@@ -120,7 +122,8 @@ fn route(
         return Ok(vec![peer.ok_or("The console does not know this node.")?.clone()]);
     }
     let primaries: Vec<Peer> = servers.peers.iter().filter(|peer| peer.is_primary).cloned().collect();
-    let (request, mut first_key) = (OwnedRequest::new(words), None);
+    let request = OwnedRequest::new(words);
+    let mut first_key = None;
     if let Some(command) = command.filter(|command| command.arity_fits(words.len())) {
         keys::for_each(command, &request.as_request(), |key| first_key = first_key.or(Some(key)));
     }
@@ -185,7 +188,8 @@ fn text_of(command: &str, mut reply: Value) -> String {
     String::from_utf8_lossy(text.trim_ascii_end()).into_owned()
 }
 
-/// Turns each string into a status line, which [`replies::write`] leaves as it is. The console uses only RESP2.
+/// Turns each string into a status line, which [`replies::write`] leaves as it is.
+/// The console uses only RESP2.
 fn quote_strings(reply: &mut Value) {
     match reply {
         Value::Bulk(bytes) => *reply = Value::Simple(quoted(bytes).into_bytes()),

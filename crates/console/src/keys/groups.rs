@@ -36,7 +36,8 @@ struct Group {
     name: Name,
     consumers: u64,
     pending: u64,
-    /// The number of entries that the group has not read. `None` if the server cannot tell, as after some deletions.
+    /// The number of entries that the group has not read.
+    /// `None` if the server cannot tell, as after some deletions.
     lag: Option<i64>,
     last_delivered_id: String,
 }
@@ -107,7 +108,8 @@ fn details(link: &mut Link<'_>, key: &[u8], group: &[u8], from: &str) -> Result<
     let reply = link.run(&[b"XPENDING", key, group, from.as_bytes(), b"+", limit.as_bytes()])?;
     let mut entries = elements(&reply).iter().filter_map(|entry| {
         let [id, consumer, idle, deliveries, ..] = elements(entry) else { return None };
-        let (id, consumer) = (shown(bytes_of(id)), shown(bytes_of(consumer)));
+        let id = shown(bytes_of(id));
+        let consumer = shown(bytes_of(consumer));
         Some(Pending { id, consumer, idle_ms: count(Some(idle)), deliveries: count(Some(deliveries)) })
     });
     Ok(Details {

@@ -1,4 +1,5 @@
-//! The key browser. It reads keys and values in pages, changes them, and never sends a command whose time grows with the whole dataset.
+//! The key browser. It reads keys and values in pages, changes them, and never sends a command whose time
+//! grows with the whole dataset.
 
 mod document;
 mod edit;
@@ -39,15 +40,17 @@ const PAGE_TIME: Duration = Duration::from_millis(300);
 /// The COUNT of a SCAN that follows one without results.
 const SPARSE_COUNT: usize = 1000;
 
-/// Returns the next keys of `database` that match `pattern` and `type`, one primary after another. The result has the `cursors`
-/// for the next request.
+/// Returns the next keys of `database` that match `pattern` and `type`, one primary after another.
+/// The result has the `cursors` for the next request.
 pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Json {
     let pattern =
         pattern_bytes(parameters["pattern"].as_str().filter(|text| !text.is_empty()).unwrap_or("*"));
     let scan = Scan { pattern: &pattern, kind: parameters["type"].as_str().filter(|text| !text.is_empty()) };
     let is_name = !pattern.iter().any(|byte| b"*?[\\".contains(byte));
-    let (mut cursors, end) = (Cursors::read(parameters, primaries), Instant::now() + PAGE_TIME);
-    let (mut keys, mut failures) = (Vec::new(), cursors.lost(primaries));
+    let mut cursors = Cursors::read(parameters, primaries);
+    let end = Instant::now() + PAGE_TIME;
+    let mut keys = Vec::new();
+    let mut failures = cursors.lost(primaries);
     for peer in primaries {
         let Some(mut cursor) = cursors.of(peer) else { continue };
         let has_room = |keys: &[Key]| keys.len() < PAGE_KEYS && Instant::now() < end;

@@ -1,4 +1,5 @@
-//! Deletes the keys that match a search. Each request deletes a further part, so the user can stop between two.
+//! Deletes the keys that match a search. Each request deletes a further part, so the user can stop between
+//! two.
 
 use super::scan::{Cursors, Scan};
 use crate::http::Refusal;
@@ -30,7 +31,8 @@ pub(crate) struct Request {
 #[derive(Serialize)]
 pub(crate) struct Reply {
     deleted: u64,
-    /// The number of keys for which a node has refused UNLINK, as it does without rights or while their slot moves.
+    /// The number of keys for which a node has refused UNLINK, as it does without rights or while their slot
+    /// moves.
     refused: u64,
     cursors: Cursors,
     missing: Vec<Json>,
@@ -59,7 +61,10 @@ fn step(
     scan: &Scan<'_>,
     cursor: String,
 ) -> Result<(Option<String>, (u64, u64)), ClientError> {
-    let (mut next, mut deleted, mut refused, end) = (Some(cursor), 0, 0, Instant::now() + STEP_TIME);
+    let mut next = Some(cursor);
+    let mut deleted = 0;
+    let mut refused = 0;
+    let end = Instant::now() + STEP_TIME;
     while let Some(cursor) = next.take_if(|_| Instant::now() < end) {
         let names;
         (next, names) = scan.step(client, &cursor, BATCH_KEYS)?;

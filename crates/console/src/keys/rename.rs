@@ -1,7 +1,7 @@
 //! Renames a key with one RENAMENX, which replaces no key and keeps the expiry.
 //!
-//! The console never copies a value and then deletes it, because a write between both steps would be lost. Across slots, only
-//! a forwarding port of Shoal runs the command atomically.
+//! The console never copies a value and then deletes it, because a write between both steps would be lost.
+//! Across slots, only a forwarding port of Shoal runs the command atomically.
 
 use super::link::{Failure, Link, Servers, Target, explain};
 use super::write::Write;
@@ -40,7 +40,8 @@ pub(super) fn rename(servers: Servers<'_>, target: &Target, new: &[u8]) -> Resul
         return servers.at_key(target, |link| write.carry_out(link, old).map(|()| link.peer.address.clone()));
     }
     let info = |peer| servers.at_node(peer, 0, |link| Ok(link.client.text(&["INFO"])?));
-    let (destination, source_info) = (servers.holder(new, None)?, info(source)?);
+    let destination = servers.holder(new, None)?;
+    let source_info = info(source)?;
     if info_field(&source_info, "forwarded_requests").is_none() {
         return Err(NO_FORWARDING.to_owned().into());
     }
@@ -68,7 +69,8 @@ fn forwarding_address(link: &mut Link<'_>) -> Result<String, Failure> {
             )
         })?;
     let setting = |name| count(reply.field(name));
-    // Behind a mapping of ports, the forwarding port can belong to another program, which must not get the password.
+    // Behind a mapping of ports, the forwarding port can belong to another program, which must not get the
+    // password.
     let (host, port) = host_and_port(&link.peer.address)
         .map(|(host, port)| (host, u64::from(port)))
         .filter(|(_, port)| [setting("port"), setting("tls-port")].contains(port))

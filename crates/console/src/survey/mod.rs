@@ -3,9 +3,10 @@
 //! ```text
 //!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ Verdict
 //! ```
-//! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
-//! the greatest [rank](Facts::rank). So it needs the first address only while no member answers.
-//! A proxy is not a member. It names the servers to ask, and their own topology counts if they are a cluster.
+//! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the
+//! answering node with the greatest [rank](Facts::rank). So it needs the first address only while no member
+//! answers. A proxy is not a member. It names the servers to ask, and their own topology counts if they are a
+//! cluster.
 
 mod events;
 mod load;
@@ -28,8 +29,8 @@ use load::Load;
 use probe::Reading;
 use serde_json::{Value as Json, json};
 use shoal_manager::entrance::PoolServer;
+use shoal_planner::Silence;
 use shoal_planner::facts::{Facts, Link};
-use shoal_planner::layout::fault_of;
 use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
 use topology::{KnownServer, Role, Topology};
@@ -74,7 +75,7 @@ struct Observed {
     /// The load between the last two readings.
     rates: Option<Load>,
     /// Why the node does not answer, and since when.
-    problem: Option<(String, u64)>,
+    problem: Option<(Silence, u64)>,
     /// The number of the last event that the node has reported.
     event_number: u64,
     has_events: bool,
@@ -110,7 +111,8 @@ impl Survey {
 
     fn wanted(&self) -> impl Iterator<Item = &String> {
         let members = self.topology.members.iter().map(|member| &member.node.address);
-        // The members may have addresses that cannot be reached from here. Only the first address then shows that they run.
+        // The members may have addresses that cannot be reached from here.
+        // Only the first address then shows that they run.
         let answers = |address| self.nodes.get(address).and_then(Observed::facts).is_some();
         let needs_seed =
             !members.clone().any(answers) || self.doubtful_seed().is_some() || self.pool().is_some();
@@ -122,7 +124,8 @@ impl Survey {
         self.nodes.get(&self.seed)?.last.as_ref()?.0.pool.as_deref()
     }
 
-    /// The facts of the first address, if its node doubts its identity. A copy names the nodes of the original.
+    /// The facts of the first address, if its node doubts its identity.
+    /// A copy names the nodes of the original.
     fn doubtful_seed(&self) -> Option<&Facts> {
         self.nodes.get(&self.seed)?.facts().filter(|facts| facts.identity_fault.is_some())
     }
@@ -136,7 +139,8 @@ impl Survey {
         self.witnesses.first().map(String::as_str)
     }
 
-    /// Whether the lead's word about its connection to an address is new enough. It is too old if that node has stopped answering since.
+    /// Whether the lead's word about its connection to an address is new enough.
+    /// It is too old if that node has stopped answering since.
     fn knows_connection_to(&self, address: &str) -> bool {
         let node = self.nodes.get(address).filter(|node| node.last.is_some());
         let silent_since_ms = node.and_then(|node| node.problem.as_ref()).map(|(_, since_ms)| *since_ms);
@@ -150,7 +154,7 @@ impl Survey {
     }
 
     /// Records the answers of a node, or why there are none.
-    fn record(&mut self, address: &str, outcome: Result<Reading, String>, now_ms: u64) {
+    fn record(&mut self, address: &str, outcome: Result<Reading, Silence>, now_ms: u64) {
         let logged = match outcome {
             Ok(reading) => self.record_reading(address, reading, now_ms),
             Err(cause) => {
@@ -167,17 +171,18 @@ impl Survey {
         }
     }
 
-    fn record_failure(&mut self, address: &str, cause: String, now_ms: u64) {
+    fn record_failure(&mut self, address: &str, cause: Silence, now_ms: u64) {
         let Some(node) = self.nodes.get_mut(address) else { return };
         let since_ms = node.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
-        let text = format!("{address} {}", fault_of(&cause));
+        let text = format!("{address} {}", cause.fault());
         if node.problem.is_none() && !self.topology.members.is_empty() {
-            self.events.add(now_ms, Level::Warning, text, &cause);
+            self.events.add(now_ms, Level::Warning, text, &cause.text);
         } else if now_ms.saturating_sub(since_ms) <= SAME_EVENT_MS {
             // A dying process resets connections before its port refuses them, and the refusal says more.
-            self.events.revise(since_ms, &text, &cause);
+            self.events.revise(since_ms, &text, &cause.text);
         }
-        (node.problem, node.rates) = (Some((cause, since_ms)), None);
+        node.problem = Some((cause, since_ms));
+        node.rates = None;
     }
 
     /// Returns the new events of the node, with their times on the console's clock.
@@ -234,7 +239,9 @@ impl Survey {
             // The servers of a group do not know their Sentinels.
             let knows_all =
                 |facts: &&Facts| self.topology.form != Form::Sentinel || facts.form == Form::Sentinel;
-            if let Some(facts) = node.facts().filter(knows_all).filter(|_| is_fresh) {
+            if let Some(facts) = node.facts().filter(knows_all)
+                && is_fresh
+            {
                 // Equal nodes keep their places, so that the view does not change back and forth.
                 let place = self.witnesses.iter().position(|witness| witness == address).unwrap_or(WITNESSES);
                 ranked.push((std::cmp::Reverse((facts.form, facts.rank)), place, address));
@@ -250,7 +257,10 @@ impl Survey {
         let lead = self.lead().and_then(facts_of);
         let is_cluster =
             self.topology.form == Form::Cluster || lead.is_some_and(|lead| lead.form == Form::Cluster);
-        let Some(pool) = self.pool().filter(|_| !is_cluster) else { return false };
+        if is_cluster {
+            return false;
+        }
+        let Some(pool) = self.pool() else { return false };
         let mut view = Topology::of_pool(pool, facts_of);
         view.members.truncate(MEMBERS_MAX);
         self.topology = view;

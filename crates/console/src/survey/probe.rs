@@ -3,16 +3,17 @@
 use super::events::Logged;
 use super::load::Load;
 use super::topology::{KnownServer, Role, Topology};
-use crate::nodes::{TIMEOUT, connect};
+use crate::nodes::{TIMEOUT, connect, silence};
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_manager::entrance::{PoolServer, address_of, ask_for_info, pool_of};
 use shoal_manager::{Access, now_ms};
 use shoal_planner::facts::{Facts, Form, zones_in};
+use shoal_planner::{Silence, SilenceKind};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 
-/// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings. That reply grows
-/// with the cluster, so asking all nodes each time would cost the square of their number.
+/// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings.
+/// That reply grows with the cluster, so asking all nodes each time would cost the square of their number.
 const VIEW_PERIOD: u32 = 10;
 /// The number of events that a reading asks for.
 const EVENTS_ASKED: &str = "64";
@@ -26,7 +27,8 @@ pub(crate) struct Reading {
     pub counters: Load,
     pub counters_without_scans: Load,
     pub view: Option<Topology>,
-    /// The newest events of a Shoal cluster node, the oldest first. `None` if the node has none or was not asked.
+    /// The newest events of a Shoal cluster node, the oldest first.
+    /// `None` if the node has none or was not asked.
     pub events: Option<Vec<Logged>>,
     /// The servers behind a proxy. `None` for all other programs.
     pub pool: Option<Vec<PoolServer>>,
@@ -35,7 +37,8 @@ pub(crate) struct Reading {
 pub(crate) struct Probe {
     client: Client,
     address: String,
-    /// Whether LATENCY HISTOGRAM has not been refused. Each refusal would show in the error statistics of the node.
+    /// Whether LATENCY HISTOGRAM has not been refused.
+    /// Each refusal would show in the error statistics of the node.
     has_histograms: bool,
     /// The lines of CLUSTER INFO that change with the topology, at the last CLUSTER NODES.
     summary: String,
@@ -47,13 +50,16 @@ pub(crate) struct Probe {
 
 impl Probe {
     /// Connects to a node. A forwarding port leads to the ordinary port of its node.
-    pub fn open(access: &Access, address: &str) -> Result<Self, ClientError> {
-        let (mut client, mut address) = (connect(access, address)?, address.to_owned());
-        let info = ask_for_info(&mut client)?;
+    pub fn open(access: &Access, address: &str) -> Result<Self, Silence> {
+        let mut client = connect(access, address).map_err(silence)?;
+        let mut address = address.to_owned();
+        let info = ask_for_info(&mut client).map_err(silence)?;
         let given = (&address_of(&address), &mut client);
-        if let Some(ordinary) = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT))? {
+        let ordinary = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT));
+        let unreached = |error: ClientError| Silence::new(SilenceKind::ForwardingPort, error.to_string());
+        if let Some(ordinary) = ordinary.map_err(unreached)? {
             address = ordinary.to_string();
-            client = connect(access, &address)?;
+            client = connect(access, &address).map_err(silence)?;
         }
         Ok(Self {
             client,
@@ -114,7 +120,8 @@ impl Probe {
                 parse_nodes(&self.client.text(&["CLUSTER", "NODES"])?).ok_or(ClientError::UnexpectedReply)?;
             reading.facts.add_view(&nodes);
             reading.facts.id.as_ref().ok_or(ClientError::UnexpectedReply)?;
-            (self.summary, self.view_age) = (summary, 0);
+            self.summary = summary;
+            self.view_age = 0;
             let has_zone = !reading.facts.zone.is_empty();
             let shards = has_zone.then(|| self.client.call(&["CLUSTER", "SHARDS"])).transpose()?;
             let zones = shards.as_ref().map(zones_in).unwrap_or_default();

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use shoal_cluster::config::BUS_PORT_OFFSET;
+use shoal_planner::{Silence, SilenceKind};
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::settings;
 use super::share::{Held, SHARES};
-use crate::connection::{NO_PROCESS, NO_SOCKET, connect_own};
+use crate::connection::connect_own;
 use crate::directives::{self, Directives};
 use crate::directory::{COMMON_FILE, DataDirectory, STATE_FILE};
 use crate::error::{Outcome, error, fail};
@@ -90,7 +91,7 @@ pub(super) fn outdated(directory: &DataDirectory, port: u16) -> BTreeSet<String>
     let mut words = text.split_whitespace();
     let process = words.next().and_then(|word| word.parse().ok());
     let is_current = process.is_some() && process == directory.process(port);
-    words.filter(|_| is_current).map(str::to_owned).collect()
+    if is_current { words.map(str::to_owned).collect() } else { BTreeSet::new() }
 }
 
 /// Changes a directive for later starts of nodes.
@@ -134,17 +135,19 @@ pub(super) fn renew_process(directory: &DataDirectory, port: u16, process: u32) 
     fs::write(directory.pid_path(port), format!("{process}\n"))
 }
 
-/// Records whether the next start of a node is likely to succeed. Without the record, a silent node counts as failed.
+/// Records whether the next start of a node is likely to succeed.
+/// Without the record, a silent node counts as failed.
 pub(super) fn record_trust(directory: &DataDirectory, port: u16, is_trusted: bool) {
     let path = directory.node_path(port).join(TRUSTED_FILE);
     let _ = if is_trusted { fs::write(path, "") } else { fs::remove_file(path) };
 }
 
 /// Whether the silence of a node is that of a routine start, provided that the supervisor runs.
-pub(super) fn is_being_started(directory: &DataDirectory, port: u16, silence: &str) -> bool {
+pub(super) fn is_being_started(directory: &DataDirectory, port: u16, silence: &Silence) -> bool {
     let age = || fs::metadata(directory.pid_path(port)).ok()?.modified().ok()?.elapsed().ok();
     directory.node_path(port).join(TRUSTED_FILE).exists()
-        && (silence == NO_PROCESS || silence == NO_SOCKET && age().is_none_or(|age| age < SOCKET_TIME))
+        && (silence.kind == SilenceKind::NotRunning
+            || silence.kind == SilenceKind::ConnectionRefused && age().is_none_or(|age| age < SOCKET_TIME))
 }
 
 /// An error is a reply too.
@@ -157,9 +160,13 @@ pub(super) fn log_end(directory: &DataDirectory, port: u16) -> String {
     format!("The end of {directory}/{port}/log:\n{}", directory.log_end(port, LOG_END_LINES))
 }
 
-/// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these directives.
+/// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these
+/// directives.
 fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String>) -> Outcome {
-    let Some(process) = directory.process(port).filter(|_| !changed.is_empty()) else { return Ok(()) };
+    let Some(process) = directory.process(port) else { return Ok(()) };
+    if changed.is_empty() {
+        return Ok(());
+    }
     let names = Vec::from_iter(changed | &outdated(directory, port)).join(" ");
     directory
         .write(&format!("{port}/{OUTDATED_FILE}"), |path| fs::write(path, format!("{process} {names}\n")))
@@ -168,7 +175,10 @@ fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String
 /// The first port, as the mark of the directory has it.
 fn saved_port() -> Option<u16> {
     let mark: Value = serde_json::from_slice(&fs::read(MARK_FILE).ok()?).ok()?;
-    mark["port"].as_u64().filter(|_| mark["version"] == MARK_VERSION)?.try_into().ok()
+    if mark["version"] != MARK_VERSION {
+        return None;
+    }
+    mark["port"].as_u64()?.try_into().ok()
 }
 
 /// The port of the node whose directory was copied to that of this port.
@@ -179,7 +189,8 @@ fn original_of(directory: &DataDirectory, port: u16) -> Option<u16> {
     (saved(original)?.id == own.id).then_some(original)
 }
 
-/// Removes the `dir` that CONFIG REWRITE has saved before the directory was copied. The node would use the files of the original.
+/// Removes the `dir` that CONFIG REWRITE has saved before the directory was copied.
+/// The node would use the files of the original.
 fn forget_original(config: &Path) -> io::Result<()> {
     let text = fs::read(config)?;
     let own = fs::canonicalize(config.with_file_name(""))?;

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
-use shoal_planner::layout::is_login_error;
 use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Verdict, Versions};
 use shoal_protocol::cluster_nodes::Node;
@@ -154,8 +153,9 @@ impl Status {
             ));
         }
         self.held.into_iter().for_each(|held| verdict.add(held.remark()));
-        let refusal =
-            |line: &&Node| self.others.refusals.get(&line.id).is_some_and(|text| is_login_error(text));
+        let refusal = |line: &&Node| {
+            self.others.refusals.get(&line.id).is_some_and(shoal_planner::Silence::is_login_error)
+        };
         if let Some(line) = layout::gossip(&self.nodes).iter().find(refusal) {
             let text =
                 format!("{} refuses the password that the nodes of this machine accept.", line.address());
@@ -190,14 +190,14 @@ pub(super) fn text(directory: &DataDirectory, report: &Report) -> String {
     }
     let Report { nodes, layout, verdict, .. } = report;
     let remarks: String = verdict.remarks.iter().map(Remark::to_string).collect();
-    let last = match (&report.reason, layout.goal().filter(|_| verdict.is_all_well())) {
+    let last = match (&report.reason, layout.goal()) {
         _ if verdict.is_starting() => verdict.headline().to_owned(),
         (Some(reason), _) => format!("{} {reason}", verdict.headline()),
-        (None, Some(goal)) => format!(
+        (None, Some(goal)) if verdict.is_all_well() => format!(
             "All is well: the cluster has its goal (shards: {}, replicas of each: {}).",
             goal.shards, goal.replicas
         ),
-        (None, None) => verdict.headline().to_owned(),
+        (None, _) => verdict.headline().to_owned(),
     };
     let console =
         console::address(directory).map_or_else(String::new, |address| format!("Console:  {address}\n"));

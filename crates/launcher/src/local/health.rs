@@ -4,7 +4,7 @@ use shoal_planner::facts::Form;
 use shoal_planner::findings::{Level, Problem, Weakness, unfolded};
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Node, NodeFault, Verdict, Versions};
-use shoal_protocol::cluster_nodes::Node as Line;
+use shoal_protocol::cluster_nodes::Node as ListedNode;
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::group;
@@ -44,13 +44,15 @@ pub(super) fn readiness(plan: &Plan, reports: &[NodeReport]) -> Result<(), Strin
     problem.map(|(_, text)| text).or_else(|| outdated_view(reports)).map_or(Ok(()), Err)
 }
 
-/// Names a node that does not know the role of another one yet. `shoal status ADDRESS` could take the roles from it.
+/// Names a node that does not know the role of another one yet.
+/// `shoal status ADDRESS` could take the roles from it.
 fn outdated_view(reports: &[NodeReport]) -> Option<String> {
     let lines = Vec::from_iter(survey::answers(reports).filter_map(Answer::myself));
     reports.iter().find_map(|report| {
         let answer = report.answer.as_ref().ok()?;
-        let differs =
-            |own: &&&Line| answer.known(&own.id).is_some_and(|known| known.primary_id != own.primary_id);
+        let differs = |own: &&&ListedNode| {
+            answer.known(&own.id).is_some_and(|known| known.primary_id != own.primary_id)
+        };
         let other = lines.iter().find(differs)?;
         Some(format!("{} does not know the role of {} yet", report.address(), other.address()))
     })
@@ -95,7 +97,8 @@ pub(super) fn layout(plan: &Plan, reports: &[NodeReport]) -> Layout {
     layout::of(reports, Source::Answers(form))
 }
 
-/// Separates the Sentinels from the servers. While a primary answers, the silent servers count as its replicas.
+/// Separates the Sentinels from the servers. While a primary answers, the silent servers count as its
+/// replicas.
 fn assign_group_roles(plan: &Plan, reports: &[NodeReport], layout: &mut Layout) {
     let primary = survey::answers(reports).find(|answer| answer.role() == Role::Primary);
     for (mut node, report) in std::mem::take(&mut layout.nodes).into_iter().zip(reports) {
@@ -124,12 +127,12 @@ fn first_problem(plan: &Plan, reports: &[NodeReport]) -> Option<(Stage, String)>
 /// The differences from the plan, which the planner does not know.
 fn unfinished<'a>(plan: &'a Plan, reports: &'a [NodeReport]) -> impl Iterator<Item = (Stage, String)> + 'a {
     let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
-    let of_cluster =
-        reports.iter().enumerate().filter(|_| plan.is_cluster()).filter_map(|(index, report)| {
-            let known = report.answer.as_ref().ok()?.facts.known_nodes;
-            let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
-            (known < reports.len()).then_some((Stage::Node(index, 0), text))
-        });
+    let cluster_reports = if plan.is_cluster() { reports } else { &[] };
+    let of_cluster = cluster_reports.iter().enumerate().filter_map(|(index, report)| {
+        let known = report.answer.as_ref().ok()?.facts.known_nodes;
+        let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
+        (known < reports.len()).then_some((Stage::Node(index, 0), text))
+    });
     of_cluster.chain(of_group.map(|text| (Stage::Whole, text)))
 }
 
@@ -221,7 +224,7 @@ mod tests {
         for (second, expected) in [
             (second(&suspicious, WELL, ""), "127.0.0.1:2 cannot reach 127.0.0.1:1 on the bus"),
             (
-                NodeReport { port: 2, answer: Err("not running".into()), ..first.clone() },
+                NodeReport { port: 2, answer: Err(shoal_planner::Silence::not_running()), ..first.clone() },
                 "127.0.0.1:2: not running",
             ),
             (second(&primary(""), WELL, ""), "16383 of 16384 slots have an owner"),
@@ -252,8 +255,12 @@ mod tests {
     #[test]
     fn a_stopped_node_is_calm_only_while_shoal_up_starts_it() {
         let mut reports = shard("ok", 2, 1);
-        reports[1] =
-            NodeReport { port: 2, added_host: None, process: None, answer: Err("not running".into()) };
+        reports[1] = NodeReport {
+            port: 2,
+            added_host: None,
+            process: None,
+            answer: Err(shoal_planner::Silence::not_running()),
+        };
         let verdict = |work| super::report(&Plan::default(), reports.clone(), work).verdict;
         assert_eq!(verdict(Work::Idle).remarks[0].text, "The node 127.0.0.1:2 is not running.");
         assert_eq!(verdict(Work::Forming).state(), Level::Starting);

@@ -30,7 +30,8 @@ pub(super) struct Launch<'a> {
 }
 
 impl Launch<'_> {
-    /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if the wait was in vain.
+    /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if
+    /// the wait was in vain.
     pub(super) fn wait_until_healthy(&mut self) -> Outcome<(Vec<NodeReport>, Option<String>)> {
         let Self { directory, plan, nodes, progress, interrupt } = self;
         let start = Waiting::begin();
@@ -65,7 +66,8 @@ impl Launch<'_> {
                 ));
             }
             if reason != last_reason {
-                (last_reason, changed_at) = (reason, Instant::now());
+                last_reason = reason;
+                changed_at = Instant::now();
             }
             let is_copying = |answer: &Answer| answer.facts.link.as_ref().is_some_and(|link| link.is_copying);
             let is_stuck = changed_at.elapsed() > stuck_limit && !answers().any(is_copying);

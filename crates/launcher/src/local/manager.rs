@@ -23,7 +23,8 @@ const LOG_FILE: &str = "shoal.manager.log";
 /// On a busy machine, a handshake can expire, and a node can refuse a command while its bus starts.
 const FORM_ATTEMPTS_MAX: u32 = 8;
 const FORM_ATTEMPT_TIME: Duration = Duration::from_secs(4);
-/// The time limit for the end of cancelled migrations. A migration that was already granted completes instead.
+/// The time limit for the end of cancelled migrations.
+/// A migration that was already granted completes instead.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Assigns slots to the primaries, connects all nodes, and attaches the replicas.
@@ -130,7 +131,10 @@ fn entry(plan: &Plan) -> Outcome<Entry> {
 }
 
 fn context(plan: &Plan, operator: Operator) -> Context {
-    let password = password().filter(|_| needs_password(plan.port));
+    let password = match password() {
+        Some(password) if needs_password(plan.port) => Some(password),
+        _ => None,
+    };
     Context::new(Access::new(Login { user: None, password }), operator)
 }
 

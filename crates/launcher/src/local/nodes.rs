@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use shoal_client::{ClientError, Waiting};
 use shoal_cluster::config::BUS_PORT_OFFSET;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_field;
 
 use super::plan::Plan;
@@ -35,7 +36,8 @@ pub(super) struct Nodes<'a> {
     plan: Plan,
     /// Whether any node ran before this launcher.
     pub were_running: bool,
-    /// Whether this launcher changes the size of a running cluster. It then leaves all nodes running, also after a failure.
+    /// Whether this launcher changes the size of a running cluster.
+    /// It then leaves all nodes running, also after a failure.
     pub is_guest: bool,
     pub is_detached: bool,
     pub supervisor: Supervisor<'a>,
@@ -252,8 +254,7 @@ impl<'a> Nodes<'a> {
 fn answers(port: u16) -> bool {
     match call(port, &["PING"]) {
         Ok(_) => true,
-        Err(ClientError::Refused(error)) => !error.starts_with("LOADING"),
-        Err(_) => false,
+        Err(error) => error.code().is_some_and(|code| code != ErrorCode::Loading),
     }
 }
 
@@ -282,7 +283,8 @@ mod tests {
 
     #[test]
     fn only_a_node_with_a_process_id_can_have_ended() {
-        let (scratch, port) = (tempfile::tempdir().unwrap(), 1);
+        let scratch = tempfile::tempdir().unwrap();
+        let port = 1;
         let directory = DataDirectory::new(scratch.path()).unwrap();
         fs::create_dir_all(directory.node_path(port)).unwrap();
         assert!(!has_ended(&directory, port), "the node has not created its file");

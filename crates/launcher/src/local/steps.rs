@@ -1,7 +1,7 @@
 //! Translates the planner's next step into the work of `shoal up --nodes`. This module has no side effects.
 //!
-//! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles and slots. So
-//! a change continues after an interruption or a failover.
+//! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles
+//! and slots. So a change continues after an interruption or a failover.
 
 use shoal_planner::facts::Form;
 use shoal_planner::steps::wanted_primaries;
@@ -164,7 +164,8 @@ mod tests {
         members.iter().map(answer).collect()
     }
 
-    /// One word per node from port 1 on: `P` has slots, `-` is an empty primary, and a number is the primary of a replica.
+    /// One word per node from port 1 on: `P` has slots, `-` is an empty primary, and a number is the primary
+    /// of a replica.
     fn members(text: &str) -> Vec<LocalNode> {
         let member = |(word, port): (&str, u16)| LocalNode {
             port,
@@ -217,7 +218,8 @@ mod tests {
 
     /// Returns all steps, and asserts that they reach the goal.
     fn walk(mut members: Vec<LocalNode>, nodes: u16, replicas: u16) -> Vec<Resizing> {
-        let (goal, first) = (Plan::new(1, nodes, replicas).unwrap(), members.clone());
+        let goal = Plan::new(1, nodes, replicas).unwrap();
+        let first = members.clone();
         let mut steps = Vec::new();
         while let Some(step) =
             next(&goal, &answers(&members), steps.iter().any(|step| matches!(step, Resizing::Balance { .. })))

@@ -1,13 +1,15 @@
-//! Brings requests to the primaries of their keys. It follows redirections, and connects again after a failure.
+//! Brings requests to the primaries of their keys.
+//! It follows redirections, and connects again after a failure.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::error::{Outcome, fail};
 use crate::timeouts::Deadline;
-use shoal_client::{Address, SlotMap, is_passing, redirection_in};
+use shoal_client::{Address, SlotMap, redirection_in};
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::{Value, encode_request, request_bytes};
+use shoal_protocol::{ErrorCode, Prospect};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
@@ -128,7 +130,8 @@ impl<'a> Delivery<'a> {
         Ok(delivery)
     }
 
-    /// Makes sure that all connections work, and renews the facts. A server may have closed an idle one. No request may wait.
+    /// Makes sure that all connections work, and renews the facts. A server may have closed an idle one.
+    /// No request may wait.
     pub fn wake(&mut self) -> Outcome {
         self.learn();
         self.reload_while_stale()
@@ -136,7 +139,8 @@ impl<'a> Delivery<'a> {
 
     /// Connects again, to see the present roles of the nodes. No request may wait.
     pub fn look_again(&mut self) -> Outcome {
-        (self.trouble, self.is_stale) = ("No node can be reached.".to_owned(), true);
+        self.trouble = "No node can be reached.".to_owned();
+        self.is_stale = true;
         self.reload_while_stale()
     }
 
@@ -237,7 +241,8 @@ impl<'a> Delivery<'a> {
     fn queue(&mut self, request: Request) -> Outcome {
         let slot = key_slot(request.key());
         let Some(at) = request.asked.or(self.map.owner(slot)) else {
-            (self.trouble, self.is_stale) = (format!("The slot {slot} has no working primary."), true);
+            self.trouble = format!("The slot {slot} has no working primary.");
+            self.is_stale = true;
             self.again.push(request);
             return Ok(());
         };
@@ -250,7 +255,8 @@ impl<'a> Delivery<'a> {
                 _ => {}
             }
         }
-        let (link, connection) = (&mut self.links[at], &mut self.cluster.members[at].connection);
+        let link = &mut self.links[at];
+        let connection = &mut self.cluster.members[at].connection;
         if link.is_broken {
             self.again.push(request);
             return Ok(());
@@ -269,7 +275,8 @@ impl<'a> Delivery<'a> {
     fn settle(&mut self, at: usize) {
         self.links[at].in_flight_bytes = 0;
         for mut request in std::mem::take(&mut self.links[at].in_flight) {
-            let (member, was_asked) = (&mut self.cluster.members[at], request.asked.take().is_some());
+            let member = &mut self.cluster.members[at];
+            let was_asked = request.asked.take().is_some();
             let mut receive =
                 || if was_asked { member.receive().and_then(|_| member.receive()) } else { member.receive() };
             match (!self.links[at].is_broken).then(&mut receive) {
@@ -289,7 +296,7 @@ impl<'a> Delivery<'a> {
     fn must_repeat(&mut self, at: usize, request: &mut Request, reply: &Value) -> bool {
         let Value::Error(text) = reply else { return false };
         let text = String::from_utf8_lossy(text);
-        let code = text.split(' ').next().unwrap_or_default();
+        let code = ErrorCode::of(text.as_bytes());
         match redirection_in(text.as_bytes(), &self.map.node(at).host) {
             Some(ask) if ask.is_ask => {
                 // The reply can have a host name, which the members lack.
@@ -299,8 +306,8 @@ impl<'a> Delivery<'a> {
                 self.is_stale |= request.asked.is_none();
             }
             Some(moved) => self.is_stale |= self.map.follow(&moved).is_none(),
-            None if code == "READONLY" => self.is_stale = true,
-            None if is_passing(code) => {}
+            None if code.prospect() == Prospect::NewPrimary => self.is_stale = true,
+            None if code.prospect() == Prospect::Later => {}
             None => return false,
         }
         self.trouble = format!(
@@ -313,7 +320,8 @@ impl<'a> Delivery<'a> {
 
     fn see_break(&mut self, at: usize, error: &CallError) {
         self.trouble = format!("Node {}: {error}", self.links[at].address);
-        (self.links[at].is_broken, self.is_stale) = (true, true);
+        self.links[at].is_broken = true;
+        self.is_stale = true;
     }
 
     /// Connects to all nodes again, through the first one that answers.
@@ -340,7 +348,8 @@ impl<'a> Delivery<'a> {
     /// Asks all members for their facts.
     fn learn(&mut self) {
         self.map = self.cluster.slot_map();
-        (self.links, self.is_stale) = (Vec::new(), false);
+        self.links = Vec::new();
+        self.is_stale = false;
         for at in 0..self.cluster.members.len() {
             let member = &mut self.cluster.members[at];
             if !self.greeting.is_empty() {
@@ -364,7 +373,11 @@ impl<'a> Delivery<'a> {
                 is_empty: info.split_once("# Keyspace").is_some_and(|(_, rest)| !rest.contains(":keys=")),
                 has_loaded_snapshot: info_count(&info, "aof_enabled") == 0
                     && info_count(&info, "rdb_last_load_keys_loaded") > 0,
-                run_id: info_field(&info, "run_id").filter(|_| is_primary).unwrap_or_default().to_owned(),
+                run_id: if is_primary {
+                    info_field(&info, "run_id").unwrap_or_default().to_owned()
+                } else {
+                    String::new()
+                },
                 in_flight: Vec::new(),
                 in_flight_bytes: 0,
                 is_broken: false,

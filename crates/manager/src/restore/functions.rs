@@ -1,14 +1,17 @@
-//! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the cluster gets them.
+//! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the
+//! cluster gets them.
 
 use super::Existing;
-use crate::client::{CallError, Cluster, LinkedNode};
+use crate::client::{Cluster, LinkedNode};
 use crate::error::{Outcome, fail};
 use crate::node_settings::{Library, libraries};
 use crate::operator::log;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::quoting::split_arguments;
 use std::collections::BTreeSet;
 
-/// Loads libraries into every primary. Skips identical libraries that exist already. Returns the number of loads.
+/// Loads libraries into every primary. Skips identical libraries that exist already.
+/// Returns the number of loads.
 ///
 /// # Errors
 /// A node has another library with the same name and `existing` refuses that, or the node refuses
@@ -74,13 +77,17 @@ pub(super) fn refuse_other_libraries(
 ) -> Outcome {
     let is_needed = existing != Existing::Keep && !libraries.is_empty();
     for member in cluster.members.iter_mut().filter(|member| is_needed && !member.node.is_replica()) {
-        let (present, address) = (libraries_of(member)?.unwrap_or_default(), member.node.address());
+        let present = libraries_of(member)?.unwrap_or_default();
+        let address = member.node.address();
         if let Some(conflict) = libraries.iter().find_map(|code| conflict(code, &present, libraries)) {
             fail!(
                 "{address}: {conflict} FUNCTION DELETE removes the present one, and --keep-existing leaves it."
             );
         }
-        for (name, present) in present.into_iter().filter(|_| existing == Existing::Refuse) {
+        if existing != Existing::Refuse {
+            continue;
+        }
+        for (name, present) in present {
             if libraries.iter().any(|code| library_name(code) == name && *code != present) {
                 fail!(
                     "{address} has another function library {name}. --replace overwrites it, and --keep-existing leaves it."
@@ -91,7 +98,8 @@ pub(super) fn refuse_other_libraries(
     Ok(())
 }
 
-/// Describes a function of this library that a present library has too, if the backup does not replace that one.
+/// Describes a function of this library that a present library has too, if the backup does not replace that
+/// one.
 fn conflict(code: &[u8], present: &[Library], saved: &BTreeSet<Vec<u8>>) -> Option<String> {
     let own = function_names(code);
     let mut others = present.iter().filter(|(name, _)| saved.iter().all(|code| library_name(code) != *name));
@@ -124,12 +132,13 @@ fn function_names(code: &[u8]) -> BTreeSet<String> {
 fn libraries_of(member: &mut LinkedNode) -> Outcome<Option<Vec<Library>>> {
     match libraries(member) {
         Ok(listed) => Ok(Some(listed)),
-        Err(CallError::Refused(text)) if text.contains("unknown command") => Ok(None),
+        Err(error) if error.code() == Some(ErrorCode::UnknownCommand) => Ok(None),
         Err(error) => fail!("[ERR] Node {}: {error}", member.node.address()),
     }
 }
 
-/// The name in the first line of a library, `#!lua name=NAME`. Servers accept quotes there, and `name` in any case.
+/// The name in the first line of a library, `#!lua name=NAME`.
+/// Servers accept quotes there, and `name` in any case.
 pub fn library_name(code: &[u8]) -> String {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let words = split_arguments(first).unwrap_or_default();

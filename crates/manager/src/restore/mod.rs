@@ -1,7 +1,7 @@
 //! Restores snapshots into a cluster of any size, for `--cluster restore` and for `shoal restore`.
 //!
-//! The snapshots are read in pieces. RESTORE sends each key to the primary that now owns its slot. An existing key ends the
-//! command, unless `--cluster-replace` or `--cluster-if-needed` is given.
+//! The snapshots are read in pieces. RESTORE sends each key to the primary that now owns its slot.
+//! An existing key ends the command, unless `--cluster-replace` or `--cluster-if-needed` is given.
 
 mod delivery;
 mod division;
@@ -75,7 +75,8 @@ pub struct Look {
     pub unserved: u64,
 }
 
-/// Takes the database and the name of a key in a snapshot. Returns the database that gets the key, or `None` to leave it out.
+/// Takes the database and the name of a key in a snapshot.
+/// Returns the database that gets the key, or `None` to leave it out.
 pub type Route<'a> = &'a dyn Fn(u64, &[u8]) -> Option<u64>;
 
 /// Gets each key that a [`Route`] leaves out, once. The route itself can be asked several times for a key.
@@ -189,7 +190,8 @@ impl Destination {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival, self.may_evict)?;
         }
-        (self.has_looked, self.definitions) = (true, definitions);
+        self.has_looked = true;
+        self.definitions = definitions;
         Ok(Look { arrivals, expired, unserved })
     }
 
@@ -199,7 +201,8 @@ impl Destination {
         self.send(snapshots, |_| {})
     }
 
-    /// Counts the keys of these snapshots that the destination lacks, apart from expired ones and those without a primary.
+    /// Counts the keys of these snapshots that the destination lacks, apart from expired ones and those
+    /// without a primary.
     ///
     /// # Errors
     /// A node has failed.
@@ -210,7 +213,8 @@ impl Destination {
         Ok(look.seen.values().map(|arrival| arrival.keys.saturating_sub(arrival.present)).sum())
     }
 
-    /// Sends snapshots for `shoal copy`, which notices failed primaries itself. Each connection begins with `greeting`.
+    /// Sends snapshots for `shoal copy`, which notices failed primaries itself.
+    /// Each connection begins with `greeting`.
     ///
     /// # Errors
     /// A node has failed, or has refused a key. The other keys stay.
@@ -231,10 +235,12 @@ impl Destination {
         })
     }
 
-    /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
+    /// A primary that fails can take keys with it that it has confirmed.
+    /// So all keys are sent again after that.
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Outcome<Restored> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
-        let (mut existing, mut first) = (self.existing.0, None);
+        let mut existing = self.existing.0;
+        let mut first = None;
         let mut evictions = Evictions::new(delivery, self.may_evict);
         // The indexes then grow with the keys, while their memory is watched.
         if evictions.are_possible() {
@@ -258,7 +264,9 @@ impl Destination {
                 let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
                 let warnings = indexes::restore(delivery.cluster, &definitions, self.existing.1)?;
                 warnings.iter().for_each(|text| self.context.operator.warn(text));
-                if let Some(address) = rewound.filter(|_| existing == Existing::Keep) {
+                if let Some(address) = rewound
+                    && existing == Existing::Keep
+                {
                     fail!(
                         Node: "[ERR] {address} has restarted with the keys of its last snapshot. Keys that were missing before can \
                          have old values there, and were kept as existing ones."
@@ -293,7 +301,8 @@ impl Destination {
     }
 }
 
-/// The command `--cluster restore`. It restores these snapshots into a cluster, and does not look at the directory.
+/// The command `--cluster restore`. It restores these snapshots into a cluster, and does not look at the
+/// directory.
 pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
@@ -331,15 +340,16 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outco
     Ok(0)
 }
 
-/// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and one for the
-/// function libraries. This reads the snapshots and asks the primaries which keys exist already.
+/// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and
+/// one for the function libraries. This reads the snapshots and asks the primaries which keys exist already.
 pub(crate) fn planned(
     cluster: &mut Cluster,
     command: &Restore,
     context: &Context,
 ) -> Outcome<Vec<PlannedStep>> {
     let snapshots = snapshots_in(&command.directory)?;
-    let (delivery, mut libraries) = (&mut Delivery::new(cluster, context, None)?, BTreeSet::new());
+    let delivery = &mut Delivery::new(cluster, context, None)?;
+    let mut libraries = BTreeSet::new();
     let mut steps = Vec::new();
     for path in &snapshots {
         let mut look = Restoration::new(delivery, Pass::Count, true);
@@ -364,9 +374,11 @@ pub(crate) fn planned(
     Ok(steps)
 }
 
-/// The databases and search definitions of the snapshots. It refuses a snapshot that cannot be restored whole, before the first key is sent.
+/// The databases and search definitions of the snapshots.
+/// It refuses a snapshot that cannot be restored whole, before the first key is sent.
 fn contents_of(snapshots: &[PathBuf], context: &Context) -> Outcome<(BTreeSet<u64>, Definitions)> {
-    let (mut databases, mut definitions) = (BTreeSet::new(), Definitions::default());
+    let mut databases = BTreeSet::new();
+    let mut definitions = Definitions::default();
     for path in snapshots {
         files::read_all(path, "Checking", &context.operator, |event| {
             match event {
@@ -391,7 +403,8 @@ fn require_database(delivery: &mut Delivery<'_>, index: u64) -> Outcome {
 fn refuse_pause(member: &mut LinkedNode, context: &Context) -> Outcome {
     let left_ms = info_count(&member.text(&["INFO"]).unwrap_or_default(), "paused_timeout_milliseconds");
     if (1..left_ms).contains(&u64::try_from(context.access.limits.reply.as_millis()).unwrap_or(u64::MAX)) {
-        let (address, seconds) = (member.node.address(), left_ms / 1000);
+        let address = member.node.address();
+        let seconds = left_ms / 1000;
         fail!(
             "CLIENT PAUSE stops the writes at {address} for {seconds} more seconds, also those of a restore. Send CLIENT UNPAUSE."
         );

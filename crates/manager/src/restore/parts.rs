@@ -1,14 +1,15 @@
-//! Sends a collection, a stream or a filter that is too large for one RESTORE. It is built under another name, and then renamed. So no
-//! client sees a part of it, and an existing key stays until the end.
+//! Sends a collection, a stream or a filter that is too large for one RESTORE. It is built under another
+//! name, and then renamed. So no client sees a part of it, and an existing key stays until the end.
 
 use super::delivery::{Answer, Delivery, Request};
 use super::division::{Division, Indivisible, Pipeline};
 use crate::error::{Outcome, fail};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::slot::{key_slot, tag_of_slot};
 use shoal_protocol::value::Value;
 
-/// Parts of errors that follow from lost or repeated commands. The key is then built again.
-const AFTEREFFECTS: [&str; 3] = ["no such key", "equal or smaller", "NOGROUP"];
+/// The errors that follow from lost or repeated commands. The key is then built again.
+const AFTEREFFECTS: [ErrorCode; 3] = [ErrorCode::NoSuchKey, ErrorCode::StreamIdTooSmall, ErrorCode::NoGroup];
 /// The number of times that a key is built, if connections break meanwhile.
 const ATTEMPTS_MAX: usize = 5;
 /// The number of names that are tried to find one in the same slot. About 16,384 are needed.
@@ -42,13 +43,16 @@ impl LargeKey<'_> {
     }
 
     pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Outcome<Sent> {
-        let (name, mut processes) = (name_beside(self.key), delivery.processes());
+        let name = name_beside(self.key);
+        let mut processes = delivery.processes();
         let call = |commands: Pipeline| {
             let requests = commands.into_iter().map(|words| Request::new(self.database, &words));
-            let (mut last, mut is_doubtful) = (Value::Integer(0), false);
+            let mut last = Value::Integer(0);
+            let mut is_doubtful = false;
             for Answer { request, address, reply } in delivery.call_all(requests)? {
                 let error = reply.as_error();
-                if let Some(text) = error.filter(|text| !AFTEREFFECTS.iter().any(|part| text.contains(part)))
+                if let Some(text) =
+                    error.filter(|text| !AFTEREFFECTS.contains(&ErrorCode::of(text.as_bytes())))
                 {
                     // The parts must not keep their memory.
                     _ = delivery.call(Request::new(self.database, &[b"UNLINK", name.as_slice()]));
@@ -63,7 +67,8 @@ impl LargeKey<'_> {
         self.build(&name, replaces, call)
     }
 
-    /// `call` returns the last reply and a doubt. With a doubt, a command may have run twice, or at a new primary that lacks parts.
+    /// `call` returns the last reply and a doubt.
+    /// With a doubt, a command may have run twice, or at a new primary that lacks parts.
     fn build(
         &self,
         name: &[u8],
@@ -123,7 +128,8 @@ impl LargeKey<'_> {
 
 /// Another name in the slot of a key. It begins with the key, so the usual patterns of users include it.
 pub(super) fn name_beside(key: &[u8]) -> Vec<u8> {
-    let (slot, mut name) = (key_slot(key), [key, b":shoal-restore-"].concat());
+    let slot = key_slot(key);
+    let mut name = [key, b":shoal-restore-"].concat();
     let length = name.len();
     for number in 0..NAMES_MAX {
         name.truncate(length);
@@ -160,7 +166,9 @@ mod tests {
         let key = LargeKey { database: 0, key: b"key", expiry_ms: Some(1), payload, bytes_max: 100 };
         for (replaces, failing) in [(false, "PEXPIREAT"), (false, "RENAMENX"), (true, "RENAME")] {
             // The numbers of members under the two names.
-            let (mut built, mut stored, mut failing) = (0, 0, Some(failing));
+            let mut built = 0;
+            let mut stored = 0;
+            let mut failing = Some(failing);
             let call = |commands: Pipeline| {
                 let words = &commands[0];
                 let fails = failing.take_if(|command| command.as_bytes() == words[0]).is_some();

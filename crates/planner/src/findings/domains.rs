@@ -30,7 +30,8 @@ pub struct Domain<'a> {
 /// The reason why clients would get errors after a loss, until the nodes return.
 #[derive(Clone, Copy, Debug)]
 pub enum Harm<'a> {
-    /// No working member of the shard of this primary would be left. A replica without its link does not work.
+    /// No working member of the shard of this primary would be left.
+    /// A replica without its link does not work.
     WholeShard(&'a Node),
     /// The durable shard of this primary would have no majority of its members.
     ShardMajority(&'a Node),
@@ -169,7 +170,10 @@ pub fn losses<'a>(layout: &'a Layout) -> Vec<(Domain<'a>, Option<Harm<'a>>)> {
 /// The harm of an orderly stop of some nodes, in which their primaries hand over to other members.
 pub fn harm_of_stop<'a>(layout: &'a Layout, stops: Leaves<'_>) -> Option<Harm<'a>> {
     let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
-    harm(&shards, stops, true).filter(|_| !shards.is_empty())
+    if shards.is_empty() {
+        return None;
+    }
+    harm(&shards, stops, true)
 }
 
 /// Whether a node could serve its shard now. One that was not asked counts as working.
@@ -256,7 +260,8 @@ fn harm<'a>(shards: &[Shard<'a>], leaves: Leaves<'_>, hands_over: bool) -> Optio
     shards.iter().find_map(|shard| shard.harm(leaves)).or_else(|| {
         let representatives: Vec<&Node> =
             shards.iter().filter_map(|shard| shard.representative(leaves, hands_over)).collect();
-        let (left, all) = (most_in_contact(&representatives), shards.len());
+        let left = most_in_contact(&representatives);
+        let all = shards.len();
         (2 * left <= all && !shards.iter().all(Shard::is_independent))
             .then_some(Harm::Primaries { left, all })
     })

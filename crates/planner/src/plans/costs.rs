@@ -12,9 +12,10 @@ pub struct CostShare {
     pub weight: f64,
 }
 
-/// Plans moves after which the cost of each node is close to its share. The node with the largest surplus gives slots to the
-/// node with the largest deficit. The most expensive slots that fit go first. A slot moves only if both nodes come closer to
-/// their shares, so the loop ends. If all nodes are within `threshold` percent of their shares, nothing moves.
+/// Plans moves after which the cost of each node is close to its share. The node with the largest surplus
+/// gives slots to the node with the largest deficit. The most expensive slots that fit go first. A slot moves
+/// only if both nodes come closer to their shares, so the loop ends. If all nodes are within `threshold`
+/// percent of their shares, nothing moves.
 pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
     let total: u64 = shares.iter().flat_map(|share| &share.slots).map(|(_, cost)| cost).sum();
     let weights: f64 = shares.iter().map(|share| share.weight).sum();
@@ -42,14 +43,11 @@ pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
     let surplus = |held: &[f64], index: usize| held[index] - expected[index];
     loop {
         let by_surplus = |one: &usize, other: &usize| surplus(&held, *one).total_cmp(&surplus(&held, *other));
-        let (Some(rich), Some(poor)) =
-            ((0..shares.len()).max_by(by_surplus), (0..shares.len()).min_by(by_surplus))
-        else {
-            break;
-        };
+        let Some(rich) = (0..shares.len()).max_by(by_surplus) else { break };
+        let Some(poor) = (0..shares.len()).min_by(by_surplus) else { break };
         let most = surplus(&held, rich).min(-surplus(&held, poor)).max(0.0);
-        // Take the most expensive slot that leaves no deficit at the source and no surplus at the target. Otherwise take the
-        // cheapest slot if it still brings both nodes closer to their shares.
+        // Take the most expensive slot that leaves no deficit at the source and no surplus at the target.
+        // Otherwise take the cheapest slot if it still brings both nodes closer to their shares.
         let fits = left[rich].partition_point(|(cost, _)| *cost as f64 <= most);
         let place = match fits.checked_sub(1) {
             Some(place) => place,
@@ -124,7 +122,8 @@ mod tests {
             let costs: Vec<(&[u64], f64)> = lists.iter().map(|list| (list.as_slice(), 1.0)).collect();
             let shares = shares(&costs);
             let transfers = balance_costs(&shares, 0.0);
-            let (before, after) = (after(&shares, &[]), after(&shares, &transfers));
+            let before = after(&shares, &[]);
+            let after = after(&shares, &transfers);
             let spread = |held: &[u64]| held.iter().max().unwrap() - held.iter().min().unwrap();
             assert!(spread(&after) <= spread(&before), "{before:?} {after:?}");
             assert_eq!(before.iter().sum::<u64>(), after.iter().sum::<u64>());

@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Rounds of swapping per node.
 const SWAPS_PER_NODE: usize = 500;
-/// The penalty for a replica on the host of its primary. A replica on the host of a sibling has a penalty of 1.
+/// The penalty for a replica on the host of its primary.
+/// A replica on the host of a sibling has a penalty of 1.
 const SAME_HOST_AS_PRIMARY_SCORE: usize = 10_000;
 /// A cluster needs this many primaries to agree on a failure.
 pub const PRIMARIES_MIN: usize = 3;
@@ -147,7 +148,8 @@ fn alternate<'a>(nodes: impl IntoIterator<Item = usize>, group_of: impl Fn(usize
 fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
     let slots_per_node = f32::from(SLOT_COUNT) / nodes.len() as f32;
     let mut primaries = Vec::with_capacity(nodes.len());
-    let (mut first_slot, mut cursor) = (0, 0f32);
+    let mut first_slot = 0;
+    let mut cursor = 0f32;
     for (index, &node) in nodes.iter().enumerate() {
         let later_nodes = u16::try_from(nodes.len() - 1 - index).unwrap_or(u16::MAX);
         let rounded =

@@ -6,8 +6,9 @@
 //!        ▲                                                │
 //!        └── loads, copies, loses its role or its disk ───┘
 //! ```
-//! Load balancers use the same answer. They would lose all servers if one failure made the others unready. So only the
-//! findings about the server itself count, and not those that all servers get together, such as a reached `maxmemory`.
+//! Load balancers use the same answer. They would lose all servers if one failure made the others unready. So
+//! only the findings about the server itself count, and not those that all servers get together, such as a
+//! reached `maxmemory`.
 
 use super::Remark;
 use crate::facts::Facts;
@@ -26,7 +27,8 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    /// Judges a server by the lines of its INFO and CLUSTER INFO. Returns the remarks about a server that is ready.
+    /// Judges a server by the lines of its INFO and CLUSTER INFO.
+    /// Returns the remarks about a server that is ready.
     ///
     /// # Errors
     /// The reason why the server is not ready.
@@ -37,7 +39,7 @@ impl Readiness {
         let fault = of_node_alone(&node).find(|finding| ends_readiness(&facts, finding)).and_then(words);
         let reason = (fault.map(|remark| remark.to_string().trim_end().to_owned()))
             .or_else(|| own_lack(&facts, info))
-            .or_else(|| missing_contact(&facts).filter(|_| !self.has_caught_up));
+            .or_else(|| if self.has_caught_up { None } else { missing_contact(&facts) });
         self.has_caught_up = reason.is_none();
         reason.map_or_else(|| Ok(of_node_alone(&node).filter_map(words).collect()), Err)
     }
@@ -62,8 +64,10 @@ fn own_lack(facts: &Facts, info: &str) -> Option<String> {
         Some(format!("The node has no role yet. {}", facts.goal.as_ref().map_or("", |goal| &goal.detail)))
     } else if facts.link.as_ref().is_some_and(|link| link.is_copying) {
         Some("The replica copies the data of its primary.".to_owned())
+    } else if info_field(info, "durability_is_member") == Some("0") {
+        reason_in(facts, &["joining"])
     } else {
-        reason_in(facts, &["joining"]).filter(|_| info_field(info, "durability_is_member") == Some("0"))
+        None
     }
 }
 
@@ -74,7 +78,8 @@ fn missing_contact(facts: &Facts) -> Option<String> {
     } else if facts.is_cluster_down {
         Some("The node has not found a working cluster yet.".to_owned())
     } else {
-        // `primary_differs` and `not_on_disk` last until a rolling restart has changed `durability` on all nodes.
+        // `primary_differs` and `not_on_disk` last until a rolling restart has changed `durability` on all
+        // nodes.
         reason_in(facts, &["electing", "joining", "no_link", "no_majority", "stalled"])
     }
 }

@@ -83,7 +83,9 @@ impl Discovery {
         if !upstream.has_source() {
             self.choose_source(upstream);
         }
-        (self.asked_at, self.is_asking, self.answers) = (now.monotonic, true, Vec::new());
+        self.asked_at = now.monotonic;
+        self.is_asking = true;
+        self.answers = Vec::new();
         self.questions.iter().for_each(|request| upstream.ask_source(core, now, request, ANSWER_MS));
     }
 
@@ -101,8 +103,8 @@ impl Discovery {
         upstream.choose_source(&sources[self.attempts % sources.len()], role);
     }
 
-    /// Takes the next answer of the server that was `asked`. After the last one, returns the view. Without a view, the error has the
-    /// text of the server, if there is one.
+    /// Takes the next answer of the server that was `asked`. After the last one, returns the view.
+    /// Without a view, the error has the text of the server, if there is one.
     pub fn take_answer(
         &mut self,
         reply: &[u8],
@@ -122,12 +124,15 @@ impl Discovery {
 
     /// The source has failed, or has no view.
     pub fn try_next_source(&mut self, now: Monotonic) {
-        (self.attempts, self.is_asking, self.next_at) = (self.attempts + 1, false, now.plus_ms(HURRY_MS));
+        self.attempts += 1;
+        self.is_asking = false;
+        self.next_at = now.plus_ms(HURRY_MS);
     }
 
     /// Reads the answers of a Sentinel. Returns `None` if it knows none of the groups.
     fn read_groups(&self, answers: &[Value]) -> Option<View> {
-        let (mut groups, mut sentinels) = (Vec::new(), Vec::new());
+        let mut groups = Vec::new();
+        let mut sentinels = Vec::new();
         for (place, answers) in answers.chunks_exact(3).enumerate() {
             let [primary, replicas, others] = answers else { continue };
             let Some(primary) = primary.as_elements().and_then(address_of) else { continue };
@@ -150,7 +155,8 @@ impl Discovery {
     }
 }
 
-/// Reads the answer of a node of a cluster, which was asked at this address. Returns `None` if it knows no slots.
+/// Reads the answer of a node of a cluster, which was asked at this address.
+/// Returns `None` if it knows no slots.
 fn read_slots(answers: &[Value], asked: Option<&Address>) -> Option<View> {
     let rows: Vec<_> =
         answers.first()?.as_elements()?.iter().filter_map(|row| slot_row(row, asked)).collect();
@@ -164,7 +170,8 @@ fn address_of(words: &[Value]) -> Option<Address> {
     Some(Address::Tcp { host, port })
 }
 
-/// Reads a row of CLUSTER SLOTS. A node that does not know its own address has the one at which it was `asked`.
+/// Reads a row of CLUSTER SLOTS. A node that does not know its own address has the one at which it was
+/// `asked`.
 fn slot_row(row: &Value, asked: Option<&Address>) -> Option<(u16, u16, NamedShard)> {
     let [first, last, nodes @ ..] = row.as_elements()? else { return None };
     let address = |node: &Value| {

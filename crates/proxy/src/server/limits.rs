@@ -5,8 +5,8 @@ use shoal_server_core::{ClientCore, ClientKind, Handle};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::Upstream;
 
-/// The unread replies from which a client waits while it reads. A client that does not read may be sending a pipeline, and would
-/// wait for ever.
+/// The unread replies from which a client waits while it reads.
+/// A client that does not read may be sending a pipeline, and would wait for ever.
 const READING_MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// A client with less memory is never disconnected for the memory limit.
 const SMALL_CLIENT_BYTES: usize = 64 * 1024;
@@ -25,7 +25,8 @@ pub(super) struct Load {
 impl Load {
     #[inline]
     pub fn has_read(&mut self) {
-        (self.looks, self.was_active) = (0, true);
+        self.looks = 0;
+        self.was_active = true;
     }
 
     fn is_reading(&self) -> bool {
@@ -52,7 +53,8 @@ impl Memory {
     pub fn set_used(&mut self, bytes: u64) {
         self.used_bytes = bytes;
         if !self.is_over() {
-            (self.has_fitted, self.over_since) = (true, None);
+            self.has_fitted = true;
+            self.over_since = None;
         }
     }
 
@@ -74,7 +76,8 @@ impl Memory {
         &self,
         core: &ClientCore,
         upstream: &Upstream,
-        (client, load): (Handle, &Load),
+        client: Handle,
+        load: &Load,
         limit_divisor: usize,
     ) -> bool {
         let output_bytes = core.clients.session(client).map_or(0, |session| session.output.len());
@@ -89,12 +92,7 @@ impl ProxyServer {
     /// Whether the cause of a pause has ended for some client.
     pub(super) fn can_resume(&self) -> bool {
         self.relay.can_resume(&self.core, &self.upstream, |client| {
-            self.memory.is_busy(
-                &self.core,
-                &self.upstream,
-                (client, &self.clients[client.0 as usize].load),
-                2,
-            )
+            self.memory.is_busy(&self.core, &self.upstream, client, &self.clients[client.0 as usize].load, 2)
         })
     }
 
@@ -102,7 +100,7 @@ impl ProxyServer {
     pub(super) fn resume_clients(&mut self) {
         let Self { relay, core, upstream, memory, clients, actions, .. } = self;
         let is_busy = |core: &ClientCore, client: Handle| {
-            memory.is_busy(core, upstream, (client, &clients[client.0 as usize].load), 2)
+            memory.is_busy(core, upstream, client, &clients[client.0 as usize].load, 2)
         };
         relay.resume(core, upstream, is_busy, |client| actions.push(Action::Resume(client)));
     }
@@ -116,7 +114,8 @@ impl ProxyServer {
         }
     }
 
-    /// The memory is over its limit. Disconnects the largest client, if it has a great part of it or does not read.
+    /// The memory is over its limit. Disconnects the largest client, if it has a great part of it or does not
+    /// read.
     pub(super) fn free_memory(&mut self, now: Now) {
         self.memory.over_since.get_or_insert(now.monotonic);
         self.relay.ask_for_chores();

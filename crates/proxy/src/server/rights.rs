@@ -29,7 +29,8 @@ impl ProxyServer {
         entry.is_some_and(|entry| entry.permits(access, key))
     }
 
-    /// For each word of MGET or a similar request, whether the client cannot use it as a key. Empty if the pool has no such rights.
+    /// For each word of MGET or a similar request, whether the client cannot use it as a key.
+    /// Empty if the pool has no such rights.
     pub(super) fn denied_words(&self, call: &Call<'_>, access: Access) -> Vec<bool> {
         let count = if self.authority().is_some() { call.request.len() } else { 0 };
         (0..count).map(|at| at > 0 && !self.permits(call, access, Some(call.request.argument(at)))).collect()
@@ -59,7 +60,9 @@ impl ProxyServer {
             _ => None,
         };
         let mut is_permitted = self.permits(call, access, first_key);
-        if let Some(command) = call.command.filter(|_| first_key.is_some()) {
+        if let Some(command) = call.command
+            && first_key.is_some()
+        {
             keys::for_each(command, &call.request, |key| {
                 is_permitted &= self.permits(call, access, Some(key));
             });
@@ -94,12 +97,13 @@ impl ProxyServer {
             {
                 return Err(ErrorReply::new("NOPERM Through a proxy, search needs rights on all keys"));
             }
-            let option = option_with_other_keys(command, request);
-            let option = option.filter(|_| !self.core.allows_every_key(&session, command, request));
-            option.map_or(Ok(()), |option| {
+            if let Some(option) = option_with_other_keys(command, request)
+                && !self.core.allows_every_key(&session, command, request)
+            {
                 let text = format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
-                Err(text.into())
-            })
+                return Err(text.into());
+            }
+            Ok(())
         });
         self.core.clients.put_back(client, session);
         result
@@ -122,8 +126,8 @@ impl ProxyServer {
         self.check_user(now, client, command, request)
     }
 
-    /// Uses the users of a new configuration. Clients with subscriptions or a tunnel are disconnected if their user has other rules
-    /// now.
+    /// Uses the users of a new configuration. Clients with subscriptions or a tunnel are disconnected if
+    /// their user has other rules now.
     pub(super) fn use_users(&mut self) {
         match self.core.use_configured_users() {
             Ok(changed) => {

@@ -1,4 +1,5 @@
-//! The ids `$` and `+` of a blocked XREAD. On the next server they would skip entries, so the proxy asks the first one for their values.
+//! The ids `$` and `+` of a blocked XREAD. On the next server they would skip entries, so the proxy asks the
+//! first one for their values.
 
 use crate::encoded::encoded_words;
 use crate::replies::{Redirection, bulk, elements};
@@ -65,7 +66,8 @@ impl StreamEnds {
             Some(entry) => bulk(elements(entry)?.first()?),
         });
         if let Some(id) = id {
-            (end.id, end.state) = (id.to_vec(), State::Known);
+            end.id = id.to_vec();
+            end.state = State::Known;
         } else if Redirection::read(reply).is_some() {
             end.state = State::Open;
         }

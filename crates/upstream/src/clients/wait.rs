@@ -1,4 +1,5 @@
-//! The time limits of a command that waits for data, such as BLPOP. The command keeps its end when it moves to another server.
+//! The time limits of a command that waits for data, such as BLPOP.
+//! The command keeps its end when it moves to another server.
 
 use super::stream_ends::StreamEnds;
 use crate::encoded::{ACCEPTED, encoded_words};
@@ -6,9 +7,11 @@ use crate::expected::Expected;
 use shoal_protocol::{CommandId, OwnedRequest, Request, RequestReader};
 use shoal_state_machine::Monotonic;
 
-/// The time for which a waiting client stays without a server. By default, Sentinels begin a failover after 30 seconds.
+/// The time for which a waiting client stays without a server.
+/// By default, Sentinels begin a failover after 30 seconds.
 pub const FAILOVER_MS: u64 = 60_000;
-/// The time that a server may need to notice a timeout. A command that has waited this long has also found a working server.
+/// The time that a server may need to notice a timeout.
+/// A command that has waited this long has also found a working server.
 const SLACK_MS: u64 = 1000;
 
 #[derive(Debug)]
@@ -66,7 +69,8 @@ impl Wait {
 
     /// The limits of an attempt that begins now. `limit_ms` is the pool's limit for other requests.
     pub fn attempt(&self, now: Monotonic, expected: Expected, limit_ms: u32) -> Expected {
-        let left_ms = self.timeout.filter(|_| limit_ms > 0).map(|timeout| timeout.ends_at.ms_since(now));
+        let timeout = if limit_ms > 0 { self.timeout } else { None };
+        let left_ms = timeout.map(|timeout| timeout.ends_at.ms_since(now));
         let limit_ms = left_ms.and_then(|ms| u32::try_from(ms + SLACK_MS + u64::from(limit_ms)).ok());
         Expected { since: now, limit_ms: limit_ms.unwrap_or(0), ..expected }
     }
@@ -80,7 +84,8 @@ impl Wait {
         Expected { since, limit_ms: left_ms.clamp(SLACK_MS, FAILOVER_MS) as u32, ..expected }
     }
 
-    /// The request with the rest of its timeout and the known ends of its streams. `None` if it needs no change.
+    /// The request with the rest of its timeout and the known ends of its streams.
+    /// `None` if it needs no change.
     pub fn rewrite(&self, now: Monotonic, request: &[u8]) -> Option<Vec<u8>> {
         let rest = self.timeout.filter(|timeout| timeout.began_at < now).map(|timeout| {
             // Some servers round down, and 0 would mean no timeout.
@@ -117,7 +122,8 @@ fn timeout_of(now: Monotonic, command: Option<CommandId>, request: &Request<'_>)
 
 /// The index of the value of BLOCK. A group or a key can have the name of an option.
 fn block_place(request: &Request<'_>) -> Option<usize> {
-    let (mut at, mut place) = (1, None);
+    let mut at = 1;
+    let mut place = None;
     while at < request.len() {
         match request.argument(at).to_ascii_lowercase().as_slice() {
             b"streams" => break,

@@ -38,9 +38,15 @@ const NAMES: [(&str, KeyHash); 12] = [
     ("jenkins", KeyHash::Jenkins),
 ];
 
-/// The start and the prime of the two widths of FNV. Only the lower 32 bits matter for the result.
-const FNV_64: (u32, u32) = (0x8422_2325, 0x1b3);
-const FNV_32: (u32, u32) = (0x811c_9dc5, 0x0100_0193);
+/// The parameters of one width of FNV. Only the lower 32 bits matter for the result.
+#[derive(Clone, Copy)]
+struct Fnv {
+    start: u32,
+    prime: u32,
+}
+
+const FNV_64: Fnv = Fnv { start: 0x8422_2325, prime: 0x1b3 };
+const FNV_32: Fnv = Fnv { start: 0x811c_9dc5, prime: 0x0100_0193 };
 
 impl KeyHash {
     pub fn from_name(name: &str) -> Option<Self> {
@@ -112,12 +118,12 @@ fn crc32(key: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, key) as u32
 }
 
-fn fnv1(key: &[u8], (start, prime): (u32, u32)) -> u32 {
-    key.iter().fold(start, |hash, &byte| hash.wrapping_mul(prime) ^ signed(byte))
+fn fnv1(key: &[u8], fnv: Fnv) -> u32 {
+    key.iter().fold(fnv.start, |hash, &byte| hash.wrapping_mul(fnv.prime) ^ signed(byte))
 }
 
-fn fnv1a(key: &[u8], (start, prime): (u32, u32)) -> u32 {
-    key.iter().fold(start, |hash, &byte| (hash ^ signed(byte)).wrapping_mul(prime))
+fn fnv1a(key: &[u8], fnv: Fnv) -> u32 {
+    key.iter().fold(fnv.start, |hash, &byte| (hash ^ signed(byte)).wrapping_mul(fnv.prime))
 }
 
 /// `SuperFastHash` of Paul Hsieh, with 0 instead of the length as the start.
@@ -196,7 +202,9 @@ fn jenkins(key: &[u8]) -> u32 {
         let (block, after) = rest.split_at(12);
         add(&mut state, block);
         for (step, distance) in MIXED.into_iter().enumerate() {
-            let (first, second, third) = (step % 3, (step + 1) % 3, (step + 2) % 3);
+            let first = step % 3;
+            let second = (step + 1) % 3;
+            let third = (step + 2) % 3;
             state[first] = state[first].wrapping_sub(state[third]) ^ state[third].rotate_left(distance);
             state[third] = state[third].wrapping_add(state[second]);
         }
@@ -204,7 +212,8 @@ fn jenkins(key: &[u8]) -> u32 {
     }
     add(&mut state, rest);
     for (step, distance) in FINAL.into_iter().enumerate() {
-        let (changed, other) = ((step + 2) % 3, (step + 1) % 3);
+        let changed = (step + 2) % 3;
+        let other = (step + 1) % 3;
         state[changed] = (state[changed] ^ state[other]).wrapping_sub(state[other].rotate_left(distance));
     }
     state[2]

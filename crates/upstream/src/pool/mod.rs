@@ -1,6 +1,7 @@
 //! The way from a key to a server.
 //!
-//! Keys with the same home can be in one request. The home is the server itself in a ring, a group, or the slot of a cluster.
+//! Keys with the same home can be in one request.
+//! The home is the server itself in a ring, a group, or the slot of a cluster.
 
 mod ring;
 mod servers;
@@ -36,7 +37,8 @@ pub struct Pool {
 impl Pool {
     /// With `has_views`, the servers of groups are not known yet.
     pub(crate) fn new(now: Monotonic, config: &ServersConfig, has_views: bool, rng: Rng) -> Self {
-        let (mut servers, mut listed) = (Servers::default(), Vec::new());
+        let mut servers = Servers::default();
+        let mut listed = Vec::new();
         let kind = match config {
             ServersConfig::Ring(ring) => {
                 for server in &ring.servers {
@@ -281,7 +283,8 @@ impl Pool {
         known.unwrap_or_else(|| self.servers.add(Server::new(server, &server.address.to_string(), role)))
     }
 
-    /// The index of a server that another one has named. A server that does not know its own host name is on the host of that one.
+    /// The index of a server that another one has named.
+    /// A server that does not know its own host name is on the host of that one.
     pub(crate) fn learn_named(&mut self, mut address: Address, named_by: Option<usize>) -> usize {
         if let Address::Tcp { host, .. } = &mut address
             && let Some(Address::Tcp { host: known, .. }) =
@@ -317,7 +320,8 @@ impl Pool {
             View::Slots(mut rows) => {
                 // So a shard keeps its place when another server becomes its primary.
                 rows.sort_by_key(|&(first, ..)| first);
-                let (mut found, mut ranges) = (Vec::<Shard>::new(), Vec::new());
+                let mut found = Vec::<Shard>::new();
+                let mut ranges = Vec::new();
                 for (first, last, named) in rows {
                     let known = found.iter().position(|shard| shard.name == named.name);
                     let shard = known.unwrap_or_else(|| {

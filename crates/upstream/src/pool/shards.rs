@@ -41,7 +41,8 @@ impl ShardPool {
         Self { spread, reading: config.reading.clone(), shards, slots, version: 0 }
     }
 
-    /// The number of changes so far. After a change, a later request could reach the new server before an earlier one.
+    /// The number of changes so far. After a change, a later request could reach the new server before an
+    /// earlier one.
     #[inline]
     pub fn version(&self) -> u64 {
         self.version
@@ -72,7 +73,8 @@ impl ShardPool {
     pub fn set_shard(&mut self, shard: usize, primary: Option<usize>, replicas: Vec<usize>) {
         let Some(shard) = self.shards.get_mut(shard) else { return };
         self.version += u64::from(shard.primary != primary);
-        (shard.primary, shard.replicas) = (primary, replicas);
+        shard.primary = primary;
+        shard.replicas = replicas;
     }
 
     /// Replaces the shards of a cluster. Each range of slots has the index of its shard.
@@ -84,7 +86,8 @@ impl ShardPool {
             }
         }
         self.version += u64::from(shards != self.shards || slots != self.slots);
-        (self.shards, self.slots) = (shards, slots);
+        self.shards = shards;
+        self.slots = slots;
     }
 
     /// A server of the cluster has named the new primary of a slot.
@@ -162,7 +165,7 @@ impl ShardPool {
             let is_present = |index: &usize| present.contains(index) && centres.centres[*index].priority > 0;
             let candidates: Vec<usize> = (0..centres.centres.len()).filter(is_present).collect();
             let Some(highest) = candidates.iter().map(|&index| centres.centres[index].priority).max() else {
-                return shard.primary.filter(|_| has_others);
+                return if has_others { shard.primary } else { None };
             };
             let best = candidates.iter().filter(|&&index| centres.centres[index].priority == highest);
             let total: u64 = best.clone().map(|&index| u64::from(centres.centres[index].weight)).sum();

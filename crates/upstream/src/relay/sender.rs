@@ -28,7 +28,8 @@ pub struct Call<'a> {
     pub is_read: bool,
     pub route: Route,
     pub request: Request<'a>,
-    /// For a script or EXEC: the encoded RESTRICT that limits the rights of scripts. Empty if they need no limit.
+    /// For a script or EXEC: the encoded RESTRICT that limits the rights of scripts.
+    /// Empty if they need no limit.
     pub restriction: &'a [u8],
 }
 
@@ -145,7 +146,8 @@ impl Sender<'_> {
     #[inline]
     pub fn home_of_keys(&mut self, call: Call<'_>) -> Result<Option<Option<usize>>, ErrorReply> {
         let Call { request, .. } = call;
-        let Some(command) = call.command.filter(|_| self.dialect.finds_all_keys) else {
+        let command = if self.dialect.finds_all_keys { call.command } else { None };
+        let Some(command) = command else {
             // The old programs look only at the first key.
             return Ok(Some(self.state.pool_mut().home_of(request.argument(1))));
         };

@@ -9,7 +9,8 @@ use shoal_server_core::Channel;
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeSet, VecDeque};
 
-/// The commands and confirmations for channels, patterns and shard channels: first those that begin a subscription.
+/// The commands and confirmations for channels, patterns and shard channels: first those that begin a
+/// subscription.
 const NAMES: [[&str; 3]; 2] =
     [["subscribe", "psubscribe", "ssubscribe"], ["unsubscribe", "punsubscribe", "sunsubscribe"]];
 const PATTERN: usize = 1;
@@ -147,7 +148,7 @@ impl Subscriber {
             confirm(self, Some(&topic.name));
             is_changed
         });
-        let added: BTreeSet<Topic> = topics.iter().filter(|_| !ends).cloned().collect();
+        let added: BTreeSet<Topic> = if ends { BTreeSet::new() } else { topics.iter().cloned().collect() };
         self.change = Some(Change { since: now, unconfirmed: added.clone(), added, output });
         topics
     }
@@ -259,8 +260,8 @@ impl Subscriber {
         if let Some(kind) =
             [&b"message"[..], b"pmessage", b"smessage"].iter().position(|name| *name == word(0))
         {
-            let (topic, channel) =
-                (Topic { kind, name: word(1).to_vec() }, word(if kind == PATTERN { 2 } else { 1 }));
+            let topic = Topic { kind, name: word(1).to_vec() };
+            let channel = word(if kind == PATTERN { 2 } else { 1 });
             // All nodes of a cluster have the other messages.
             let is_unique = is_main || kind == SHARD || is_key_event(channel);
             let is_ending = self.change.as_ref().is_some_and(|change| change.added.is_empty());
@@ -280,7 +281,7 @@ impl Subscriber {
             return if is_lost { Heard::Elsewhere(Redirection::Later) } else { Heard::Nothing };
         }
         feed.asked.pop_front();
-        if let Some(change) = self.change.as_mut().filter(|_| !ends) {
+        if !ends && let Some(change) = &mut self.change {
             change.unconfirmed.remove(&answered.0);
         }
         Heard::Nothing

@@ -1,4 +1,5 @@
-//! Pub/Sub. A subscriber has its own connection to each server that it needs. The proxy writes the confirmations itself.
+//! Pub/Sub. A subscriber has its own connection to each server that it needs.
+//! The proxy writes the confirmations itself.
 //!
 //! ```text
 //! channels and patterns ──────────▶ the server of the channels, which also gets PUBLISH
@@ -162,7 +163,8 @@ impl Subscriptions {
         };
         let main = subscriber.main(|| sender.state.pool_mut().channel_address());
         let main = main.and_then(|main| sender.state.pool().find(main));
-        let (mut is_served, mut is_complete) = (true, true);
+        let mut is_served = true;
+        let mut is_complete = true;
         for topic in topics {
             let is_wanted = subscriber.topics().contains(topic);
             // The owner needs this for lists of clients, limits and changes of rights.
@@ -198,13 +200,12 @@ impl Subscriptions {
         sender.reply(client, error);
     }
 
-    /// Confirms the client's command if the servers have done so. After its last topic, the client frees its connections.
+    /// Confirms the client's command if the servers have done so.
+    /// After its last topic, the client frees its connections.
     fn finish(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let state = &mut self.clients[client.0 as usize];
-        let (Some(subscriber), Some(session)) = (state.as_mut(), sender.core.clients.session_mut(client))
-        else {
-            return;
-        };
+        let Some(session) = sender.core.clients.session_mut(client) else { return };
+        let Some(subscriber) = state.as_mut() else { return };
         subscriber.finish(now.monotonic, &mut session.output);
         if !session.output.is_empty() {
             sender.core.clients.mark_pending(client);
@@ -222,10 +223,10 @@ impl Subscriptions {
 }
 
 fn servers_of(sender: &mut Sender<'_>, topic: &Topic, main: Option<usize>) -> Vec<usize> {
-    let server = match topic.shard_channel().filter(|_| sender.state.pool().is_cluster()) {
-        Some(channel) => sender.state.pool_mut().primary_of(channel),
-        None if topic.has_key_events() => return sender.state.pool().primaries(),
-        None => main,
+    let server = match topic.shard_channel() {
+        Some(channel) if sender.state.pool().is_cluster() => sender.state.pool_mut().primary_of(channel),
+        _ if topic.has_key_events() => return sender.state.pool().primaries(),
+        _ => main,
     };
     server.into_iter().collect()
 }

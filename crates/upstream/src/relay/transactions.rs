@@ -1,13 +1,14 @@
 //! Transactions. The first key chooses the server.
 //!
 //! ```text
-//! fixed servers:       MULTI ─▶ first key ─▶ own connection ─▶ each command ─▶ EXEC ─▶ the connection is free
+//! fixed servers:       MULTI ─▶ first key ─▶ own connection ─▶ each command ─▶ EXEC frees the connection
 //! servers that change: MULTI ─▶ the proxy queues ─▶ EXEC ─▶ one request, which can be redirected or wait
-//! WATCH:               own connection until EXEC. If the keys move meanwhile, EXEC fails as after a change of a key.
+//! WATCH:               own connection until EXEC. If the keys move meanwhile, EXEC fails as after a change
+//!                      of a key.
 //! ```
 //!
-//! Two connections can overtake each other. So a client that changes between its own connection and the shared ones first gets all
-//! its replies.
+//! Two connections can overtake each other. So a client that changes between its own connection and the
+//! shared ones first gets all its replies.
 
 use super::pauses::{Attempt, PauseCause};
 use super::routes::Route;
@@ -120,9 +121,9 @@ impl Transactions {
             (_, true) => outcome = self.queue(sender, call),
             (Some(CommandId::Multi), false) => {
                 self.transaction(client).is_collecting = true;
-                match binding.link().filter(|_| !binding.is_movable()) {
-                    Some(link) => sender.forward(call, link, Task::Bound),
-                    None => sender.reply(client, OK),
+                match binding.link() {
+                    Some(link) if !binding.is_movable() => sender.forward(call, link, Task::Bound),
+                    _ => sender.reply(client, OK),
                 }
             }
             (Some(CommandId::Watch), false) => outcome = self.watch(sender, call),
@@ -224,7 +225,9 @@ impl Transactions {
             }
             transaction.is_for_owner = true;
         }
-        if let Some(command) = call.command.filter(|_| binding.is_asking()) {
+        if let Some(command) = call.command
+            && binding.is_asking()
+        {
             keys::for_each(command, &call.request, |key| {
                 if !transaction.watched.contains(key) {
                     sender.state.transaction(call.client).fail(Fault::Unwatched);
@@ -259,7 +262,8 @@ impl Transactions {
 
     /// Takes a command between MULTI and EXEC.
     fn queue(&mut self, sender: &mut Sender<'_>, call: Call<'_>) -> Result<(), ErrorReply> {
-        let (is_one, is_cluster) = (sender.state.pool().has_one_home(), sender.state.pool().is_cluster());
+        let is_one = sender.state.pool().has_one_home();
+        let is_cluster = sender.state.pool().is_cluster();
         let is_message = matches!(call.id(), Some(CommandId::Publish | CommandId::Spublish));
         let takes_handovers = sender.dialect.takes_handovers;
         let home = match call.route {
@@ -295,7 +299,9 @@ impl Transactions {
             transaction.messages.0.extend(encoded(&call.request));
             transaction.messages.1 += 1;
         }
-        if let Some(home) = transaction.home.filter(|_| !binding.is_movable()) {
+        if let Some(home) = transaction.home
+            && !binding.is_movable()
+        {
             return self.forward(sender, call, home);
         }
         call.request.write_to(&mut transaction.queued);
@@ -352,8 +358,8 @@ impl Transactions {
             return hand_over(sender.state, Handover::of_transaction(client, expected, requests));
         }
         let mut transaction = self.0[client.0 as usize].take().unwrap_or_default();
-        let ((mut requests, count), home) =
-            (transaction.take_queued(call.restriction), transaction.home.or(channels));
+        let (mut requests, count) = transaction.take_queued(call.restriction);
+        let home = transaction.home.or(channels);
         requests.extend(encoded(&request));
         let own_links = sender.state.client_mut(client).own_links_mut();
         own_links.end_transaction();
@@ -393,7 +399,8 @@ impl Transactions {
         false
     }
 
-    /// Ends the transaction of a client without EXEC, or after its [`Handover`]. Its connection is free after the last reply.
+    /// Ends the transaction of a client without EXEC, or after its [`Handover`].
+    /// Its connection is free after the last reply.
     pub fn discard(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let Some(transaction) = self.0[client.0 as usize].take() else { return };
         let is_movable = sender.state.transaction(client).is_movable();
@@ -409,9 +416,10 @@ impl Transactions {
 /// Sends a request of the owner on the connection of WATCH, during a [`Handover`].
 pub(super) fn check_watch(sender: &mut Sender<'_>, now: Now, client: Handle, request: &[u8]) -> WatchCheck {
     let binding = sender.state.transaction(client);
-    let (Some(link), None) = (binding.link(), binding.fault()) else {
+    let Some(link) = binding.link() else { return WatchCheck::Lost };
+    if binding.fault().is_some() {
         return WatchCheck::Lost;
-    };
+    }
     ask(sender.state, sender.core, now, link, Task::WatchCheck, request);
     WatchCheck::Asked
 }

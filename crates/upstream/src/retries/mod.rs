@@ -5,7 +5,8 @@
 //! -LOADING, -TRYAGAIN, no connection … ──▶ holds.rs ──────▶ the server of the key, until the time limit
 //! ```
 //!
-//! `resending.rs` decides whether a request may be sent again. `order.rs` keeps the requests of a client from overtaking each other meanwhile.
+//! `resending.rs` decides whether a request may be sent again.
+//! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
 mod holds;
 mod order;
@@ -28,17 +29,18 @@ use crate::{questions, scripts};
 use holds::{Holds, Named};
 use order::{find_lost, is_way_clear, precedes};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{CommandId, RequestReader, keys};
+use shoal_protocol::{CommandId, ErrorCode, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
-use shoal_state_machine::{Monotonic, Now};
+use shoal_state_machine::{Backoff, Monotonic, Now};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time until the next attempt is half of the time that the request has waited, within these limits.
-const PAUSE_MS: std::ops::RangeInclusive<u64> = 10..=250;
+const PAUSES: Backoff = Backoff::new(10, 250);
 /// The number of servers that a request is sent to without a pause.
 const REDIRECTIONS_MAX: u8 = 5;
 
-/// The error instead of a redirection that the proxy could not follow. A client for clusters would leave the proxy.
+/// The error instead of a redirection that the proxy could not follow.
+/// A client for clusters would leave the proxy.
 const UNSETTLED: &[u8] = b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
 const PLACE_LOST: &[u8] =
     b"-UNBLOCKED the server has changed, and the last id of the stream is not known\r\n";
@@ -104,8 +106,8 @@ impl Retries {
             let due = self.holds.extract(client, |_| is_due);
             self.holds.end_visit(client);
             refuse_all(state, core, late);
-            // The way of the first request of each home. `None` after a request of the home has stayed. If all
-            // requests must keep their order, they count as one home.
+            // The way of the first request of each home. `None` after a request of the home has stayed.
+            // If all requests must keep their order, they count as one home.
             let keeps_order = state.settings().dialect.keeps_order;
             let mut ways = BTreeMap::new();
             for mut held in due {
@@ -129,7 +131,8 @@ impl Retries {
         }
     }
 
-    /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better one.
+    /// Lets an encoded request wait for a server of its home.
+    /// It gets the error if the pool will know no better one.
     pub fn delay(&mut self, state: &mut State, core: &mut ClientCore, now: Now, held: Held) {
         let expected = held.expected;
         let error = held.error.clone();
@@ -138,7 +141,8 @@ impl Retries {
         }
     }
 
-    /// Handles a reply after which the request may be sent again. Returns false if the client must get the reply.
+    /// Handles a reply after which the request may be sent again.
+    /// Returns false if the client must get the reply.
     pub fn redirect(
         &mut self,
         state: &mut State,
@@ -152,12 +156,13 @@ impl Retries {
         let (home, is_read) = read_again(state, core, to.client, request);
         let home = home.or_else(|| state.pool().home_with(server?));
         let target = home.map(|home| Target { home, is_read });
-        let redirection = Redirection::read(reply).filter(|_| {
-            reply == STOPPED
-                || !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply))
-        });
-        let Some(redirection) = redirection else {
-            return target.is_some_and(|target| self.take_overtaker(state, core, now, exchange, target));
+        let is_error_of_script = || {
+            reply != STOPPED
+                && expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply))
+        };
+        let redirection = match Redirection::read(reply) {
+            Some(redirection) if !is_error_of_script() => redirection,
+            _ => return target.is_some_and(|target| self.take_overtaker(state, core, now, exchange, target)),
         };
         let replica = server.filter(|&server| {
             is_read && redirection == Redirection::Later && state.server(server).is_replica()
@@ -170,7 +175,8 @@ impl Retries {
         state.doubt_view();
         let is_script = expected.command.is_some_and(scripts::is_script);
         let delivery = if is_script { Delivery::Answered } else { Delivery::Refused };
-        // A script that only reads can be repeated, but it must not choose a server, which would get the password.
+        // A script that only reads can be repeated, but it must not choose a server, which would get the
+        // password.
         let is_doubtful =
             !may_send_again(delivery, expected.effect()) || is_script && redirection != Redirection::Later;
         // Later requests take the same way, so that they stay behind the script.
@@ -261,7 +267,8 @@ impl Retries {
         }
     }
 
-    /// Sends a refused request to the named server, or holds it. Returns false if the client must get the reply.
+    /// Sends a refused request to the named server, or holds it.
+    /// Returns false if the client must get the reply.
     fn follow(
         &mut self,
         state: &mut State,
@@ -298,9 +305,11 @@ impl Retries {
             Task::FirstWatch => _ = lose_watch(state, core, to.client, Some(CommandId::Watch)),
             _ => {}
         }
-        let way = way.filter(|_| expected.redirections < REDIRECTIONS_MAX);
+        let way = if expected.redirections < REDIRECTIONS_MAX { way } else { None };
         let expected = Expected { redirections: way.map_or(0, |_| expected.redirections + 1), ..*expected };
-        if let Some(Way { server, is_asking }) = way.filter(|_| !self.has_requests_out(state, to.client)) {
+        if let Some(Way { server, is_asking }) = way
+            && !self.has_requests_out(state, to.client)
+        {
             state.client_mut(to.client).wait_for_replies();
             send_encoded(state, core, now, server, expected, request, is_asking);
             return true;
@@ -333,9 +342,7 @@ impl Retries {
         }
         state.client_mut(to.client).wait_for_replies();
         if held.named.is_none() && held.expected.task != Task::Probe {
-            let waited = now.monotonic.ms_since(held.expected.since);
-            let pause_ms = (waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
-            self.holds.set_retry_at(to.client, now.monotonic.plus_ms(pause_ms));
+            self.holds.set_retry_at(to.client, PAUSES.retry_at(now.monotonic, held.expected.since));
         } else if !self.has_held(to.client) {
             self.holds.set_retry_at(to.client, now.monotonic);
         }
@@ -343,8 +350,8 @@ impl Retries {
         true
     }
 
-    /// Holds a request without a usable server, if the pool will know a better one. Returns false if the client must
-    /// get the error.
+    /// Holds a request without a usable server, if the pool will know a better one.
+    /// Returns false if the client must get the error.
     fn await_better_server(&mut self, state: &mut State, core: &ClientCore, now: Now, held: Held) -> bool {
         if !state.settings().has_views {
             return false;
@@ -374,8 +381,8 @@ impl Retries {
         }
     }
 
-    /// A server has run a request whose client may have held ones. Returns true if the request is held now, and its
-    /// reply is void.
+    /// A server has run a request whose client may have held ones.
+    /// Returns true if the request is held now, and its reply is void.
     fn take_overtaker(
         &mut self,
         state: &mut State,
@@ -427,8 +434,8 @@ impl Retries {
     }
 }
 
-/// Repeats a read on the primary. Returns false if the primary fails, or if the read would see a later write of its
-/// client.
+/// Repeats a read on the primary. Returns false if the primary fails, or if the read would see a later write
+/// of its client.
 pub(crate) fn read_from_primary(
     state: &mut State,
     core: &mut ClientCore,
@@ -464,7 +471,11 @@ fn next_target(
 ) -> Option<Target> {
     let is_replica = server.is_some_and(|server| state.server(server).is_replica());
     let is_bound = matches!(expected.task, Task::Bound | Task::Watched);
-    let to = expected.to.filter(|_| !is_bound && (state.settings().has_views || is_replica))?;
+    let can_go_elsewhere = !is_bound && (state.settings().has_views || is_replica);
+    if !can_go_elsewhere {
+        return None;
+    }
+    let to = expected.to?;
     let (home, is_read) = read_again(state, core, to.client, request);
     Some(Target { home: home.or_else(|| state.pool().home_with(server?))?, is_read })
 }
@@ -481,10 +492,13 @@ fn way_of(state: &mut State, held: &Held) -> Option<Way> {
     })
 }
 
-/// Whether the pool can follow a redirection, or the error will end by itself. Independent servers only end to load.
+/// Whether the pool can follow a redirection, or the error will end by itself.
+/// Independent servers only end to load.
 fn is_temporary(state: &State, redirection: &Redirection, reply: &[u8]) -> bool {
     match redirection {
-        Redirection::Later => state.settings().has_views || reply.starts_with(b"-LOADING "),
+        Redirection::Later => {
+            state.settings().has_views || ErrorCode::of_reply(reply) == Some(ErrorCode::Loading)
+        }
         _ => state.pool().is_cluster(),
     }
 }
@@ -520,7 +534,7 @@ fn refuse_all(state: &mut State, core: &mut ClientCore, ended: Vec<Held>) {
 
 /// The error for a client whose request cannot be sent again.
 fn shown(reply: &[u8]) -> &[u8] {
-    if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") || reply == STOPPED {
+    if ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_redirection) || reply == STOPPED {
         UNSETTLED
     } else {
         reply

@@ -8,14 +8,15 @@ use std::io::Write;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
-/// Writes a snapshot with the keys of all parts, in a format for all of them. All primaries of a cluster have the same
-/// functions, so they come from the first part.
+/// Writes a snapshot with the keys of all parts, in a format for all of them.
+/// All primaries of a cluster have the same functions, so they come from the first part.
 ///
 /// # Errors
 /// A part is damaged, or the system reports an error.
 pub(super) fn merge(parts: &[PathBuf], mut output: impl Write) -> Result<(), String> {
     let mut common = 0;
-    let (mut libraries, mut definitions) = (Vec::new(), Definitions::default());
+    let mut libraries = Vec::new();
+    let mut definitions = Definitions::default();
     for (index, part) in parts.iter().enumerate() {
         read_events::<String>(part, None, |event| {
             match event {

@@ -8,7 +8,8 @@
 //!    - 127.0.0.1:6379:1 server1
 //! ```
 //!
-//! All files that twemproxy 0.5 accepts are read in the same way, except for numbers beyond 32 bits. It would wrap them.
+//! All files that twemproxy 0.5 accepts are read in the same way, except for numbers beyond 32 bits.
+//! It would wrap them.
 
 mod document;
 mod server_line;
@@ -44,7 +45,8 @@ pub fn parse(text: &str) -> Result<ProxyConfig, ConfigError> {
             return Err(ConfigError::at(line, format!("two pools have the name '{}'", pool.name)));
         }
         if let Some(other) = pools.iter().find(|other| other.listen == pool.listen) {
-            let (a, b) = (&other.name, &pool.name);
+            let a = &other.name;
+            let b = &pool.name;
             let reason = format!("pools '{a}' and '{b}' have the same listen address '{}'", pool.listen);
             return Err(ConfigError::at(line, reason));
         }
@@ -121,7 +123,8 @@ fn read_entry(
         // Several threads always share the address.
         "reuseport" => drop(boolean(key, value)?),
         "redis_auth" => {
-            (config.password, config.server_password) = (Some(text.to_owned()), Some(text.to_owned()));
+            config.password = Some(text.to_owned());
+            config.server_password = Some(text.to_owned());
         }
         "redis_db" => config.database = number(key, value)?,
         "preconnect" => config.preconnect = boolean(key, value)?,
@@ -145,7 +148,7 @@ fn wrong(key: &Text, reason: &str) -> ConfigError {
 
 fn number(key: &Text, value: &Text) -> Result<u32, ConfigError> {
     let is_number = !value.text.is_empty() && value.text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = value.text.parse().ok().filter(|_| is_number);
+    let number = if is_number { value.text.parse().ok() } else { None };
     number.ok_or_else(|| {
         wrong(key, &format!("has the value '{}', which is not a number from 0 to {}", value.text, u32::MAX))
     })

@@ -14,13 +14,13 @@ pub type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<String, String>;
 
 /// The place of a line, for errors.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct FilePosition {
     /// `None` means the main file.
     file: Option<Rc<str>>,
     line: usize,
 }
 
-impl Place {
+impl FilePosition {
     pub fn error(&self, reason: impl AsRef<str>) -> ConfigError {
         let reason = reason.as_ref();
         match &self.file {
@@ -32,7 +32,7 @@ impl Place {
 
 #[derive(Debug)]
 pub struct Entry {
-    pub place: Place,
+    pub place: FilePosition,
     pub key: String,
     /// Empty if the line has only a key.
     pub value: String,
@@ -43,7 +43,7 @@ pub struct Entry {
 impl Entry {
     /// A line that does not come from a file.
     pub fn new(key: &str, value: &str) -> Self {
-        let place = Place { file: Some(Rc::from("command line")), line: 1 };
+        let place = FilePosition { file: Some(Rc::from("command line")), line: 1 };
         Self { place, key: key.to_owned(), value: value.to_owned(), section: None }
     }
 
@@ -91,25 +91,25 @@ pub fn read(file: &Path, text: &str, read_file: ReadFile<'_>) -> Result<Vec<Entr
 
 impl Reader<'_> {
     fn lines(&mut self, file: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> {
-        let name = self.open.last().filter(|_| self.open.len() > 1).cloned();
+        let name = if self.open.len() > 1 { self.open.last().cloned() } else { None };
         // The entries of the file, and of the sections that are open.
         let mut levels = vec![Vec::new()];
         // A line that seems to begin a section, but does not.
-        let mut suspect: Option<Place> = None;
+        let mut suspect: Option<FilePosition> = None;
         for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            let place = Place { file: name.clone(), line: index + 1 };
+            let place = FilePosition { file: name.clone(), line: index + 1 };
             let (key, value, begins_section) = match split(line).map_err(|reason| place.error(reason))? {
                 Parts::Nothing => continue,
                 Parts::End => {
-                    let closed = levels.pop().filter(|_| !levels.is_empty());
+                    let closed = levels.pop();
                     let section = levels.last_mut().and_then(|level: &mut Vec<Entry>| level.last_mut());
-                    let (Some(closed), Some(section)) = (closed, section) else {
+                    let Some(section) = section else {
                         return Err(match suspect {
                             Some(place) => place.error("a blank is missing before '{'"),
                             None => place.error("no section is open that '}' could end"),
                         });
                     };
-                    section.section = Some(closed);
+                    section.section = closed;
                     continue;
                 }
                 Parts::Entry { key, value, begins_section } => (key, value, begins_section),
@@ -140,7 +140,7 @@ impl Reader<'_> {
         Ok(levels.pop().unwrap_or_default())
     }
 
-    fn include(&mut self, from: &Path, value: &str, place: &Place) -> Result<Vec<Entry>, ConfigError> {
+    fn include(&mut self, from: &Path, value: &str, place: &FilePosition) -> Result<Vec<Entry>, ConfigError> {
         let path = from.parent().unwrap_or(Path::new("")).join(value);
         let name: Rc<str> = Rc::from(path.to_string_lossy().as_ref());
         self.count += 1;
@@ -194,7 +194,8 @@ fn split(line: &str) -> Result<Parts, &'static str> {
     }
 }
 
-/// The text up to the closing quote, and the rest of the line. Without a closing quote, all of it is the value.
+/// The text up to the closing quote, and the rest of the line.
+/// Without a closing quote, all of it is the value.
 fn unquote(text: &str) -> (String, &str) {
     let mut value = String::new();
     let mut letters = text.char_indices();
