@@ -104,7 +104,8 @@ impl CommandAccess {
         let first = command.id as usize;
         self.first_arguments.remove(&first);
         for row in first..=first + usize::from(command.subcommand_count) {
-            let (word, bit) = (row / 64, 1 << (row % 64));
+            let word = row / 64;
+            let bit = 1 << (row % 64);
             if allows {
                 self.allowed[word] |= bit;
             } else {

@@ -128,7 +128,8 @@ impl Users {
 
     /// Whether the rules of the user `default` leave `requirepass` without effect.
     pub fn ignores_default_password(&self) -> bool {
-        let (wanted, user) = (self.implicit_default.passwords().first(), self.user(UserId::DEFAULT));
+        let wanted = self.implicit_default.passwords().first();
+        let user = self.user(UserId::DEFAULT);
         wanted.zip(user).is_some_and(|(wanted, user)| !user.passwords().contains(wanted))
     }
 
@@ -144,7 +145,8 @@ impl Users {
             ));
         }
         for (name, user) in self.iter() {
-            let (name, foreign) = (String::from_utf8_lossy(name), user.foreign_names().join(" "));
+            let name = String::from_utf8_lossy(name);
+            let foreign = user.foreign_names().join(" ");
             if !foreign.is_empty() {
                 warnings
                     .push(format!("The user {name} keeps rules for commands that Shoal lacks: {foreign}"));

@@ -19,7 +19,8 @@ pub const FAMILIES: &[&Family] = &[
 
 /// One table for all, so that each command needs one indexed load.
 static HANDLERS: [Option<Handler>; CommandId::COUNT] = {
-    let (mut table, mut place) = (shoal_store::commands::HANDLERS, 0);
+    let mut table = shoal_store::commands::HANDLERS;
+    let mut place = 0;
     while place < FAMILIES.len() * CommandId::COUNT {
         let id = place % CommandId::COUNT;
         if let Some(handler) = FAMILIES[place / CommandId::COUNT].handlers[id] {

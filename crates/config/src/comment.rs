@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn a_rewrite_keeps_comments() {
-        let (mut config, old) = (Config::default(), b"# caf\xe9\rtimeout 1  # l'\xe9t\xe9\r");
+        let mut config = Config::default();
+        let old = b"# caf\xe9\rtimeout 1  # l'\xe9t\xe9\r";
         config.load(old, Mode::Server, &mut NoFiles).unwrap();
         config.timeout_seconds += 1;
         assert!(config.rewrite(old, None).starts_with(b"# caf\xe9\ntimeout 2  # l'\xe9t\xe9\n"));

@@ -62,7 +62,8 @@ mod tests {
                     loadmodule /opt/redisbloom.so ERROR_RATE 0.5 cf-bucket-size 4\n\
                     loadmodule redistimeseries.Linux-x86_64.so duplicate_policy LAST OSS_GLOBAL_PASSWORD secret";
         config.load(text.as_bytes(), Mode::Server, &mut NoFiles).unwrap();
-        let (filters, series) = (config.filter_defaults(), config.series_defaults());
+        let filters = config.filter_defaults();
+        let series = config.series_defaults();
         assert_eq!((filters.bloom_error_rate, filters.cuckoo_bucket_size), (0.5, 4));
         assert_eq!(series.duplicate_policy, "last");
         assert_eq!(config.file.warnings, ["The argument OSS_GLOBAL_PASSWORD of loadmodule has no effect."]);

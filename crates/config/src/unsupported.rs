@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn a_short_secret_is_refused_by_config_set_but_not_in_a_file() {
         let context = crate::SetContext { is_loading: false, is_local_client: true };
-        let (short, enough) = ("x".repeat(SECRET_MIN_BYTES - 1), "x".repeat(SECRET_MIN_BYTES));
+        let short = "x".repeat(SECRET_MIN_BYTES - 1);
+        let enough = "x".repeat(SECRET_MIN_BYTES);
         for name in ["cluster-secret", "cluster-secret-previous"] {
             let mut config = Config::default();
             let text = format!("{name} {short}");

@@ -23,8 +23,9 @@ const ONLY_FOR_SERVERS: [&str; 13] = [
 impl Config {
     /// Names everything in the files and options that has no effect.
     pub fn warnings(&self, mode: Mode) -> Vec<String> {
-        let (mut warnings, mut unchanged, default) =
-            (self.file.warnings.clone(), Vec::new(), Self::default());
+        let mut warnings = self.file.warnings.clone();
+        let mut unchanged = Vec::new();
+        let default = Self::default();
         for row in Self::directives().iter().filter(|row| self.file.given.contains(row.name)) {
             let warning = if mode == Mode::Sentinel
                 && !row.name.starts_with("cluster-secret")

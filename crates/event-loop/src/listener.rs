@@ -236,9 +236,11 @@ fn bind(
     port: u16,
     backlog: u32,
 ) -> Result<(Vec<TcpListener>, Vec<String>), ListenError> {
-    let (mut sockets, mut used) = (Vec::new(), Vec::new());
+    let mut sockets = Vec::new();
+    let mut used = Vec::new();
     for given in addresses {
-        let (address, is_optional) = (given.strip_prefix('-').unwrap_or(given), given.starts_with('-'));
+        let address = given.strip_prefix('-').unwrap_or(given);
+        let is_optional = given.starts_with('-');
         match listen(names, address, port, backlog) {
             Ok(opened) => {
                 sockets.extend(opened);
@@ -291,7 +293,8 @@ mod tests {
         let address = listeners.tcp[0].local_addr().unwrap();
         for seconds in [300, 300, 60, 60, 0, 0, 300] {
             let _clients = [(); 2].map(|()| std::net::TcpStream::connect(address).unwrap());
-            let (mut accepted, deadline) = (0, Instant::now() + Duration::from_secs(10));
+            let mut accepted = 0;
+            let deadline = Instant::now() + Duration::from_secs(10);
             while accepted < 2 {
                 assert!(Instant::now() < deadline, "only {accepted} connections have arrived");
                 let Some(Ok(Stream::Tcp(stream))) = listeners.accept_tcp(0, seconds) else { continue };

@@ -77,7 +77,8 @@ impl Resolver {
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
     ) -> Self {
         let (sender, answers) = channel();
-        let (wake, look_up) = (Arc::new(wake), Arc::new(look_up));
+        let wake = Arc::new(wake);
+        let look_up = Arc::new(look_up);
         Self { asked: BTreeSet::new(), waiting: VecDeque::new(), sender, answers, wake, look_up }
     }
 
@@ -125,8 +126,9 @@ impl Resolver {
     }
 
     fn start(&self, name: String) -> io::Result<()> {
-        let (sender, wake, look_up) =
-            (self.sender.clone(), Arc::clone(&self.wake), Arc::clone(&self.look_up));
+        let sender = self.sender.clone();
+        let wake = Arc::clone(&self.wake);
+        let look_up = Arc::clone(&self.look_up);
         let search = move || {
             let found = match look_up(&name) {
                 Ok(addresses) if addresses.is_empty() => Err("the name has no address".to_owned()),
@@ -161,7 +163,8 @@ mod tests {
 
     /// Names that begin with `slow` wait while `gate` is locked. The receiver gets the calls of `wake`.
     fn resolver(gate: &Arc<RwLock<()>>) -> (Resolver, Receiver<()>) {
-        let (gate, (wake, woken)) = (Arc::clone(gate), channel());
+        let gate = Arc::clone(gate);
+        let (wake, woken) = channel();
         let look_up = move |name: &str| {
             if name.starts_with("slow") {
                 drop(gate.read());

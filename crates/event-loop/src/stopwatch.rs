@@ -45,7 +45,8 @@ impl Stopwatch {
         if let Some((set, speed)) = self.set
             && extrapolate(set, speed, now.ticks).abs_diff(now.at_us) > DRIFT_MAX_US
         {
-            (self.first, self.set) = (None, None);
+            self.first = None;
+            self.set = None;
             return;
         }
         self.set = speed(first, now).map(|speed| (now, speed));

@@ -61,7 +61,8 @@ impl Name {
 
 impl Record {
     pub fn encode(&self) -> Vec<u8> {
-        let (Name { kind, owner, part }, version) = (&self.name, self.version.to_string());
+        let Name { kind, owner, part } = &self.name;
+        let version = self.version.to_string();
         let state: &[u8] = if self.words.is_some() { b"set" } else { b"deleted" };
         let head = [KINDS[*kind as usize].1, owner, part, version.as_bytes(), state];
         join(head.into_iter().chain(self.words.iter().flatten().map(Vec::as_slice)))

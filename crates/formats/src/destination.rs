@@ -86,7 +86,9 @@ impl CopyRecord {
 impl fmt::Display for CopyRecord {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { state, sequence, time_ms, slots, peer, position } = self;
-        let (state, slots, peer) = (state.name(), slots.with_commas(), peer.replace(['\r', '\n'], " "));
+        let state = state.name();
+        let slots = slots.with_commas();
+        let peer = peer.replace(['\r', '\n'], " ");
         write!(formatter, "{PREFIX}{state} {sequence} {time_ms} {slots}\n{peer}\n{position}")
     }
 }

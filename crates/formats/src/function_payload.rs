@@ -58,7 +58,8 @@ pub fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, WrongFunctions> {
         return Err(WrongFunctions::Payload);
     }
     let body = &payload[..end];
-    let (mut cursor, mut scratch) = (Cursor::new(body, 0), Default::default());
+    let mut cursor = Cursor::new(body, 0);
+    let mut scratch = Default::default();
     let mut codes = Vec::new();
     while cursor.position() < body.len() {
         match cursor.byte() {

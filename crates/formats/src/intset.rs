@@ -47,7 +47,8 @@ impl Intset {
     pub fn intersection(&self, other: &Self) -> Self {
         /// A binary search takes about as long as this many steps through a set.
         const STEPS_PER_SEARCH: usize = 8;
-        let (mut common, mut others) = (Vec::with_capacity(self.len()), other.iter().peekable());
+        let mut common = Vec::with_capacity(self.len());
+        let mut others = other.iter().peekable();
         let searches = other.len() / STEPS_PER_SEARCH > self.len();
         common.extend(self.iter().filter(|&integer| {
             if searches {
@@ -61,7 +62,8 @@ impl Intset {
 
     /// Creates a set of ascending integers that fit into `width` bytes.
     fn with_width(width: usize, integers: impl ExactSizeIterator<Item = i64>) -> Self {
-        let (count, length) = (integers.len(), HEADER_BYTES + integers.len() * width);
+        let count = integers.len();
+        let length = HEADER_BYTES + integers.len() * width;
         assert!(length <= MAX_BYTES, "an intset of {count} integers");
         // Each integer is written with eight bytes, and the next one overwrites those beyond the width.
         let mut bytes = vec![0; length + 8];
@@ -270,7 +272,8 @@ mod tests {
     proptest! {
         #[test]
         fn an_intset_does_what_a_set_does(steps in prop::collection::vec((any::<bool>(), integer()), 0..200)) {
-            let (mut set, mut model) = (Intset::new(), BTreeSet::new());
+            let mut set = Intset::new();
+            let mut model = BTreeSet::new();
             for (inserts, integer) in steps {
                 if inserts {
                     prop_assert_eq!(set.insert(integer), model.insert(integer));

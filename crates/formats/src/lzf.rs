@@ -79,7 +79,9 @@ impl Compressor {
 
 /// Writes all pieces up to the last back reference, or until `output` is longer than `limit`. Returns the rest of the input.
 fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &mut Vec<u8>) -> &'a [u8] {
-    let (mut pieces, mut filled, mut done) = ([0; COLLECTED_BYTES + 2 * COPY_BYTES], 0, 0);
+    let mut pieces = [0; COLLECTED_BYTES + 2 * COPY_BYTES];
+    let mut filled = 0;
+    let mut done = 0;
     while let Some((at, distance)) = next_match(input, done.max(1), places) {
         let count = at - done;
         match input[done..].first_chunk::<COPY_BYTES>() {
@@ -97,13 +99,15 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
             }
         }
         let length = match_length(&input[at - distance..], &input[at..]);
-        let (high, low) = (((distance - 1) >> 8) as u8, (distance - 1) as u8);
+        let high = ((distance - 1) >> 8) as u8;
+        let low = (distance - 1) as u8;
         let (piece, size) = match length - 2 {
             short @ ..7 => ([(short as u8) << 5 | high, low, 0], 2),
             long => ([7 << 5 | high, (long - 7) as u8, low], MATCH_PIECE_BYTES),
         };
         pieces[filled..][..MATCH_PIECE_BYTES].copy_from_slice(&piece);
-        (filled, done) = (filled + size, at + length);
+        filled += size;
+        done = at + length;
     }
     output.extend_from_slice(&pieces[..filled]);
     &input[done..]
@@ -115,7 +119,8 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
 /// the steps skip positions, so that a text that cannot be compressed costs little.
 #[inline]
 fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
-    let (first, shift) = (at, 32 - places.len().ilog2());
+    let first = at;
+    let shift = 32 - places.len().ilog2();
     loop {
         let word = u64::from_be_bytes(match input.get(at.wrapping_sub(2)..).and_then(<[u8]>::first_chunk) {
             Some(word) => *word,
@@ -125,7 +130,8 @@ fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize,
         });
         let bytes = |index: usize| (word >> (40 - 8 * index)) as u32 & 0xff_ffff;
         let place = |index: usize| (bytes(index).wrapping_mul(0x9e37_79b1) >> shift) as usize;
-        (places[place(0)], places[place(1)]) = (at.wrapping_sub(2) as u16, (at - 1) as u16);
+        places[place(0)] = at.wrapping_sub(2) as u16;
+        places[place(1)] = (at - 1) as u16;
         for index in 2..6 {
             if at + MATCH_MIN > input.len() {
                 return None;
@@ -148,7 +154,8 @@ fn match_length(earlier: &[u8], later: &[u8]) -> usize {
     if earlier.get(MATCH_MIN) != later.get(MATCH_MIN) {
         return MATCH_MIN;
     }
-    let (mut length, longest) = (MATCH_MIN + 1, MATCH_MAX.min(later.len()));
+    let mut length = MATCH_MIN + 1;
+    let longest = MATCH_MAX.min(later.len());
     while let (Some(left), Some(right)) =
         (earlier[length..].first_chunk(), later[length..longest].first_chunk())
     {

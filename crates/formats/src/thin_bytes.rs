@@ -281,7 +281,8 @@ impl ThinBytes {
     /// Returns a roomy copy in which `pieces` replace `removed` bytes from `at` on. All free space is at one end, at the front
     /// if `in_front` is set.
     fn roomy_with(&self, at: usize, removed: usize, pieces: &[&[u8]], in_front: bool) -> Self {
-        let (prefix, tail) = (&self[..at], &self[at + removed..]);
+        let prefix = &self[..at];
+        let tail = &self[at + removed..];
         let length = at + pieces.iter().map(|piece| piece.len()).sum::<usize>() + tail.len();
         let block_bytes = roomy_block_bytes(length);
         let gap = if in_front { block_bytes - ROOMY_HEADER_BYTES - length } else { 0 };
@@ -301,7 +302,8 @@ impl ThinBytes {
     }
 
     fn resize_block(&mut self, before: usize, after: usize) {
-        let (old, new) = (layout_for(before), layout_for(after));
+        let old = layout_for(before);
+        let new = layout_for(after);
         if old.size() == new.size() {
             return;
         }
@@ -325,7 +327,8 @@ impl Deref for ThinBytes {
 impl DerefMut for ThinBytes {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
-        let (offset, length) = (self.offset(), self.length());
+        let offset = self.offset();
+        let length = self.length();
         // SAFETY: the block holds this number of initialised bytes at the offset. The borrow is exclusive.
         unsafe { std::slice::from_raw_parts_mut(self.block.as_ptr().add(offset), length) }
     }
@@ -385,7 +388,8 @@ mod tests {
             state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
             (state >> 33) as usize % below.max(1)
         };
-        let (mut thin, mut model) = (ThinBytes::new(b""), Vec::new());
+        let mut thin = ThinBytes::new(b"");
+        let mut model = Vec::new();
         for step in 0..3000 {
             let at = random(model.len() + 1);
             let removed = random((model.len() - at).min(60) + 1);

@@ -40,12 +40,15 @@ impl<'a> Ziplist<'a> {
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(Malformed)?;
         let (&last, elements) = rest.split_last().ok_or(Malformed)?;
         let [a, b, c, d, e, f, g, h, i, j] = *header;
-        let (total, tail) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
+        let total = u32::from_le_bytes([a, b, c, d]);
+        let tail = u32::from_le_bytes([e, f, g, h]);
         let stored = u16::from_le_bytes([i, j]);
         if total as usize != bytes.len() || last != END {
             return Err(Malformed);
         }
-        let (mut rest, mut before, mut count) = (elements, 0, 0);
+        let mut rest = elements;
+        let mut before = 0;
+        let mut count = 0;
         while !rest.is_empty() {
             let (said_before, _, after) = split_element(rest).ok_or(Malformed)?;
             if said_before != before {
@@ -170,7 +173,8 @@ mod tests {
 
     #[test]
     fn every_encoding_is_read() {
-        let (middle, long) = (vec![b'm'; 300], vec![b'l'; 20_000]);
+        let middle = vec![b'm'; 300];
+        let long = vec![b'l'; 20_000];
         let bytes = ziplist(&[
             string(b""),
             string(b"text"),

@@ -28,7 +28,8 @@ impl<'a> Zipmap<'a> {
     pub fn new(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let (&stored, rest) = bytes.split_first().ok_or(Malformed)?;
         let (&END, fields) = rest.split_last().ok_or(Malformed)? else { return Err(Malformed) };
-        let (mut rest, mut count) = (fields, 0);
+        let mut rest = fields;
+        let mut count = 0;
         while !rest.is_empty() {
             (_, rest) = split_field(rest).ok_or(Malformed)?;
             count += 1;

@@ -86,7 +86,8 @@ impl<T: Copy + Default> Rows<T> {
             self.pages.reserve_exact(usize::from(page == 0));
             self.pages.push(Part::default());
         }
-        let (items, width) = (&mut self.pages[page].edit().0, self.width as usize);
+        let items = &mut self.pages[page].edit().0;
+        let width = self.width as usize;
         if items.capacity() < start + width {
             let rows = start / width;
             items.reserve_exact((rows / 2 + 1).min(self.page_rows as usize - rows) * width);

@@ -90,7 +90,8 @@ impl Space {
             Element::Bin => Metric::Cosine,
             _ => metric,
         };
-        let (kernel, squares) = (Kernel::new(element, metric), Kernel::new(element, Metric::L2));
+        let kernel = Kernel::new(element, metric);
+        let squares = Kernel::new(element, Metric::L2);
         let space = Self { element, metric, dimension: dimension as u32, kernel, squares };
         (1..=DIMENSION_MAX).contains(&dimension).then_some(space)
     }
@@ -225,7 +226,8 @@ impl Space {
 
     /// Whether the metric ranks one of two rows higher because of its length.
     pub(crate) fn favours_longer(&self, left: &[u8], right: &[u8]) -> bool {
-        let (left, right) = (split(left).1, split(right).1);
+        let left = split(left).1;
+        let right = split(right).1;
         self.metric == Metric::InnerProduct && (left - right).abs() > LENGTH_TOLERANCE * left
     }
 
@@ -237,7 +239,8 @@ impl Space {
     /// The distance of two rows.
     #[inline]
     pub(crate) fn between(&self, left: &[u8], right: &[u8]) -> f32 {
-        let ((left, left_scale), (right, right_scale)) = (split(left), split(right));
+        let (left, left_scale) = split(left);
+        let (right, right_scale) = split(right);
         let sum = || self.kernel.run(left, right);
         let scale = f64::from(left_scale) * f64::from(right_scale);
         let distance = match (self.element, self.metric) {
@@ -247,7 +250,8 @@ impl Space {
             (_, Metric::InnerProduct) => (1.0 - sum()) as f32,
             // The scales have single precision, which cannot tell near vectors apart.
             (Element::F64, Metric::Cosine) if scale != 0.0 => {
-                let (own, other) = (self.kernel.run(left, left), self.kernel.run(right, right));
+                let own = self.kernel.run(left, left);
+                let other = self.kernel.run(right, right);
                 // The product of two roots is not exact for equal rows, but it cannot overflow.
                 let lengths = if own == other { own } else { own.sqrt() * other.sqrt() };
                 (1.0 - sum() / lengths).clamp(0.0, 2.0) as f32
@@ -270,8 +274,10 @@ impl Space {
         if self.metric != Metric::InnerProduct {
             return self.between(left, right);
         }
-        let ((left, left_scale), (right, right_scale)) = (split(left), split(right));
-        let (left_square, right_square) = (f64::from(left_scale).powi(2), f64::from(right_scale).powi(2));
+        let (left, left_scale) = split(left);
+        let (right, right_scale) = split(right);
+        let left_square = f64::from(left_scale).powi(2);
+        let right_square = f64::from(right_scale).powi(2);
         let factor = left_square * right_square;
         let gap = if self.element == Element::Q8 {
             0.5 * (left_square + right_square) - factor * self.quantised_product(left, right)
@@ -284,7 +290,8 @@ impl Space {
     /// The inner product of elements that are followed by their ranges.
     #[inline(always)]
     fn quantised_product(&self, left: &[u8], right: &[u8]) -> f64 {
-        let ((left, left_range), (right, right_range)) = (split(left), split(right));
+        let (left, left_range) = split(left);
+        let (right, right_range) = split(right);
         let ranges = f64::from(left_range) * f64::from(right_range);
         self.kernel.run(left, right) * (ranges * (1.0 / f64::from(Q8_MAX * Q8_MAX)))
     }

@@ -222,7 +222,9 @@ impl Values {
                 self.add_text(field, text, Source::Json)?;
             }
             (Content::Array, Kind::Vector(options)) => {
-                let (space, expected, given) = (vector::space(options), options.dimension, node.count());
+                let space = vector::space(options);
+                let expected = options.dimension;
+                let given = node.count();
                 if given != expected {
                     return Err(format!("Invalid vector length. Expected {expected}, got {given}"));
                 }
@@ -247,7 +249,8 @@ impl Values {
         match &field.kind {
             Kind::Vector(options) => {
                 let space = vector::space(options);
-                let (given, expected) = (text.len(), space.vector_bytes());
+                let given = text.len();
+                let expected = space.vector_bytes();
                 if given != expected {
                     return Err(format!(
                         "Could not add vector with blob size {given} (expected size {expected})"

@@ -17,7 +17,8 @@ pub(crate) static SAMPLE: LazyLock<Index> = LazyLock::new(|| {
     let mut index = Index::new(Definition::parse(&words).expect("the schema is valid").into(), false);
     for number in 0..DOCUMENTS {
         let text = ["red shoes", "a red shoe is red", "", "Größe ab"][usize::from(number % 4)].as_bytes();
-        let (digit, vector) = ([b'0' + number % 10], [number, number % 5]);
+        let digit = [b'0' + number % 10];
+        let vector = [number, number % 5];
         let shape = b"POLYGON((0 0,4 0,0 4,0 0))";
         let fields = [("t", text), ("a", text), ("n", &digit), ("g", b"1,2"), ("s", shape), ("v", &vector)];
         index.update(&hash_entry(&[b'a' + number], &fields), 0, number.into());
@@ -28,7 +29,8 @@ pub(crate) static SAMPLE: LazyLock<Index> = LazyLock::new(|| {
 /// Runs the first line as a query in both grammars. The rest is the parameter `p`, and the value of a field.
 pub fn fuzz_query(data: &[u8]) {
     let mut lines = data.splitn(2, |byte| *byte == b'\n');
-    let (text, rest) = (lines.next().unwrap_or_default(), lines.next().unwrap_or(b"ab"));
+    let text = lines.next().unwrap_or_default();
+    let rest = lines.next().unwrap_or(b"ab");
     let mut index = SAMPLE.clone();
     for field in &SAMPLE.definition().fields {
         index.update(&hash_entry(field.name.as_bytes(), &[(&field.name, rest)]), 0, 0);

@@ -202,7 +202,8 @@ impl Index {
 
     pub fn stamp(&self, id: DocumentId) -> u64 {
         let Some(code) = record(&self.keys, id).0.checked_sub(1) else { return 0 };
-        let (base, distance) = (self.stamp_bases.at(id / STAMP_GROUP), (code >> 1) as u64);
+        let base = self.stamp_bases.at(id / STAMP_GROUP);
+        let distance = (code >> 1) as u64;
         if code & 1 == 1 { base - distance } else { base + distance }
     }
 

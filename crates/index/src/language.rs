@@ -207,7 +207,8 @@ pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> 
             run.start += text[run.start..].iter().position(|byte| is_in_word(*byte))?;
             run.end = run.start + escaped_length(&text[run.start..], is_in_word);
         }
-        let (start, rest) = (run.start, &text[run.clone()]);
+        let start = run.start;
+        let rest = &text[run.clone()];
         if rest.iter().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()) {
             run.start = run.end;
             return Some((start..run.end, String::from_utf8_lossy(rest)));

@@ -55,14 +55,17 @@ impl Pattern {
         if matches!(self.0.last(), Some(Piece::Byte(last)) if text.last() != Some(last)) {
             return false;
         }
-        let (mut piece, mut at, mut retry) = (0, 0, None);
+        let mut piece = 0;
+        let mut at = 0;
+        let mut retry = None;
         while at < text.len() {
             match (self.0.get(piece), retry) {
                 (Some(Piece::Anything), _) => retry = Some((piece, at)),
                 (Some(Piece::Character), _) => at = after_character(at),
                 (Some(Piece::Byte(byte)), _) if *byte == text[at] => at += 1,
                 (_, Some((star, start))) => {
-                    (piece, at) = (star, after_character(start));
+                    piece = star;
+                    at = after_character(start);
                     retry = Some((piece, at));
                 }
                 (_, None) => return false,
@@ -95,7 +98,8 @@ impl Speller {
         self.row.extend(0..=length);
         for (line, letter) in other.chars().enumerate() {
             // Cells that are further from the diagonal exceed the limit.
-            let (first, end) = (line.saturating_sub(max), length.min(max.saturating_add(line + 1)));
+            let first = line.saturating_sub(max);
+            let end = length.min(max.saturating_add(line + 1));
             let mut diagonal = std::mem::replace(&mut self.row[first], line + 1);
             for at in first..end {
                 let replaced = diagonal + usize::from(self.word[at] != letter);

@@ -106,7 +106,8 @@ impl Index {
     }
 
     fn encode_node(&self, field: &VectorField, position: usize, node: NodeId) -> Option<Vec<u8>> {
-        let (mut levels, mut bytes) = (Vec::new(), Vec::new());
+        let mut levels = Vec::new();
+        let mut bytes = Vec::new();
         for level in field.graph.links(node) {
             level.iter().for_each(|neighbour| varint::push(&mut bytes, *neighbour));
             varint::push_text(&mut levels, &bytes);

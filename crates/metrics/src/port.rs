@@ -80,7 +80,8 @@ impl Port {
             if self.poll.registry().register(&mut stream, self.last, both).is_err() {
                 continue;
             }
-            let (client, opened_at) = (client.ip(), Instant::now());
+            let client = client.ip();
+            let opened_at = Instant::now();
             let connection = Connection { stream, client, opened_at, request: Vec::new(), unsent: None };
             self.connections.insert(self.last, connection);
             self.advance(self.last);
@@ -151,7 +152,8 @@ mod tests {
         };
         let length = |mut stream: std::net::TcpStream| stream.read_to_end(&mut Vec::new()).unwrap();
         let _silent: Vec<_> = (0..CONNECTIONS_MAX).map(|_| ask("")).collect();
-        let (unread, mut half) = (ask("large"), ask("sm"));
+        let unread = ask("large");
+        let mut half = ask("sm");
         assert_eq!(length(ask("small")), 1);
         half.write_all(b"all").unwrap();
         assert_eq!((length(half), length(unread)), (1, LARGE_BYTES));

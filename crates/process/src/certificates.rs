@@ -106,7 +106,8 @@ impl Certificates {
             log_line!(Warning, "{warning}");
         }
         self.security.replace(tls.map(Arc::new));
-        (self.settings, self.changed_at) = (settings, changed_at);
+        self.settings = settings;
+        self.changed_at = changed_at;
         self.next_warning_unix_s = 0;
         Ok(())
     }

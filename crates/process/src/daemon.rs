@@ -64,7 +64,8 @@ pub fn report_ready() {
 
 /// Returns the exit code of the calling process.
 fn await_start(reader: PipeReader) -> i32 {
-    let (mut reader, mut last) = (BufReader::new(reader), Vec::new());
+    let mut reader = BufReader::new(reader);
+    let mut last = Vec::new();
     loop {
         let mut messages = Vec::new();
         let _ = reader.by_ref().take(MESSAGES_MAX_BYTES).read_until(READY, &mut messages);

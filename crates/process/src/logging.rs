@@ -75,7 +75,9 @@ pub fn configure(settings: LogSettings) -> io::Result<()> {
     }
     DESCRIPTOR.store(file.as_ref().map_or(1, AsRawFd::as_raw_fd), Ordering::Relaxed);
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
-    (log.path, log.file, log.has_syslog) = (settings.file, file, settings.syslog.is_some());
+    log.path = settings.file;
+    log.file = file;
+    log.has_syslog = settings.syslog.is_some();
     Ok(())
 }
 

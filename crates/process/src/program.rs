@@ -51,14 +51,16 @@ pub fn listen(config: &Config, security: SharedTls) -> Result<Listeners, String>
     let mut listeners = Listeners::default();
     listeners.security = security;
     let warn = |error: &ListenError, kind: &str| {
-        let (address, reason) = (&error.address, error_text(&error.reason));
+        let address = &error.address;
+        let reason = error_text(&error.reason);
         log_line!(Warning, "Warning: Could not create server {kind} listening socket {address}: {reason}");
     };
     let failed = |error: &ListenError, port: u16, kind: &str| {
         warn(error, "TCP");
         format!("Failed listening on port {port} ({kind}), aborting.")
     };
-    let (addresses, backlog) = (&config.bind.0, config.tcp_backlog);
+    let addresses = &config.bind.0;
+    let backlog = config.tcp_backlog;
     if config.port != 0 {
         let opened = listeners.bind_tcp(addresses, config.port, backlog);
         opened.map_err(|error| failed(&error, config.port, "tcp"))?;

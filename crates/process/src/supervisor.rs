@@ -130,7 +130,8 @@ mod tests {
     #[test]
     fn messages_reach_the_socket() {
         let directory = tempfile::tempdir().unwrap();
-        let (name, path) = (format!("shoal-notify-{}", std::process::id()), directory.path().join("notify"));
+        let name = format!("shoal-notify-{}", std::process::id());
+        let path = directory.path().join("notify");
         let by_path = UnixDatagram::bind(&path).unwrap();
         let mut sockets = vec![(by_path, path.to_str().unwrap().to_string())];
         match shoal_system::abstract_socket(&name) {

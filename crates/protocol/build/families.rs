@@ -102,7 +102,8 @@ fn key_spec(keys: &Value) -> Value {
     let (index, find) = match keys["count_at"].as_i64() {
         Some(at) => (at, json!(["type", "keynum", "spec", ["keynumidx", 0, "firstkey", 1, "keystep", 1]])),
         None => {
-            let (first, last) = (number(&keys["first"]), last_of(keys));
+            let first = number(&keys["first"]);
+            let last = last_of(keys);
             let last = if last < 0 { last } else { last - first };
             (first, json!(["type", "range", "spec", ["lastkey", last, "keystep", step_of(keys), "limit", 0]]))
         }

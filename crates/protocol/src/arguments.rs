@@ -139,7 +139,8 @@ impl<'a> Arguments<'a> {
     /// The words that are left, one by one.
     #[inline]
     pub fn rest(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
-        let (request, next) = (self.request, self.next);
+        let request = self.request;
+        let next = self.next;
         (next..request.len().max(next)).map(move |index| request.argument(index))
     }
 

@@ -400,11 +400,13 @@ pub fn fold_short(name: &[u8]) -> Option<u64> {
         [only] => u64::from(only),
         // The two halves overlap. The overlapping bytes are equal.
         [_, _] | [_, _, _] => {
-            let (first, last) = (name.first_chunk::<2>()?, name.last_chunk::<2>()?);
+            let first = name.first_chunk::<2>()?;
+            let last = name.last_chunk::<2>()?;
             u64::from(u16::from_le_bytes(*first)) | u64::from(u16::from_le_bytes(*last)) << (8 * (count - 2))
         }
         _ if count <= 8 => {
-            let (first, last) = (name.first_chunk::<4>()?, name.last_chunk::<4>()?);
+            let first = name.first_chunk::<4>()?;
+            let last = name.last_chunk::<4>()?;
             u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (count - 4))
         }
         _ => return None,

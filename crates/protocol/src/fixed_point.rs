@@ -12,7 +12,8 @@ pub fn push_f64(text: &mut String, value: f64, digits: u32) {
     /// The biased exponent of numbers whose last bit means 1.
     const WHOLE: u64 = 1023 + FRACTION_BITS as u64;
     let bits = value.abs().to_bits();
-    let (exponent, fraction) = (bits >> FRACTION_BITS, bits & ((1 << FRACTION_BITS) - 1));
+    let exponent = bits >> FRACTION_BITS;
+    let fraction = bits & ((1 << FRACTION_BITS) - 1);
     let Some(shift) = WHOLE.checked_sub(exponent) else {
         let _ = write!(text, "{value:.*}", digits as usize);
         return;
@@ -27,13 +28,16 @@ pub fn push_f64(text: &mut String, value: f64, digits: u32) {
 /// Appends `mantissa / 2^shift`, rounded to this many digits after the point, ties to even.
 pub fn push_fraction(text: &mut String, mantissa: u64, shift: u64, digits: u32) {
     debug_assert!((1..=DIGITS_MAX).contains(&digits));
-    let (unit, shift) = (10_u64.pow(digits), shift.min(127) as u32);
+    let unit = 10_u64.pow(digits);
+    let shift = shift.min(127) as u32;
     let mut whole = mantissa.unbounded_shr(shift);
     let scaled = u128::from(mantissa - whole.unbounded_shl(shift)) * u128::from(unit);
-    let (mut fraction, twice_rest) = ((scaled >> shift) as u64, (scaled & ((1 << shift) - 1)) << 1);
+    let mut fraction = (scaled >> shift) as u64;
+    let twice_rest = (scaled & ((1 << shift) - 1)) << 1;
     fraction += u64::from(twice_rest + u128::from(fraction & 1) > 1 << shift);
     if fraction == unit {
-        (whole, fraction) = (whole + 1, 0);
+        whole += 1;
+        fraction = 0;
     }
     push_parts(text, whole, fraction, digits);
 }

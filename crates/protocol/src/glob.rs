@@ -27,7 +27,8 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     let is_plain_and_equal =
         |(own, other): &(&u8, &u8)| own == other && !matches!(own, b'*' | b'?' | b'[' | b'\\');
     let common = pattern.iter().zip(text).take_while(is_plain_and_equal).count();
-    let (mut pattern_at, mut text_at) = (common, common);
+    let mut pattern_at = common;
+    let mut text_at = common;
     // The position for a retry when an element after the last star fails. It is after the star in the pattern, and one byte
     // further in the text.
     let mut retry: Option<(usize, usize)> = None;
@@ -57,7 +58,8 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
         match &mut retry {
             Some((after_star, from)) if *from < text.len() => {
                 *from += 1;
-                (pattern_at, text_at) = (*after_star, *from);
+                pattern_at = *after_star;
+                text_at = *from;
             }
             _ => return false,
         }
@@ -102,7 +104,8 @@ fn match_class(class: &[u8], byte: u8, case: Case) -> (bool, usize) {
                 at += 2;
             }
             [from, b'-', to, ..] => {
-                let (low, high) = (fold(*from.min(to), case), fold(*from.max(to), case));
+                let low = fold(*from.min(to), case);
+                let high = fold(*from.max(to), case);
                 is_member |= (low.min(high)..=low.max(high)).contains(&fold(byte, case));
                 at += 3;
             }
@@ -195,7 +198,8 @@ mod tests {
     proptest! {
         #[test]
         fn agrees_with_the_definition(pattern in "[ab*?\\[\\]^\\\\-]{0,8}", text in "[ab\\-]{0,8}") {
-            let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
+            let pattern = pattern.as_bytes();
+            let text = text.as_bytes();
             let expected = if text.is_empty() { pattern.is_empty() } else { matches_plainly(pattern, text) };
             prop_assert_eq!(matches(pattern, text, Case::Sensitive), expected);
         }

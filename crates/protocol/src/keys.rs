@@ -271,7 +271,8 @@ fn find_migrate(command: &Command, request: &Request<'_>, positions: &mut Vec<Ke
 /// or STOREDIST.
 fn find_store(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     positions.push(KeyPosition { index: 1, flags: flags_of(command, 0) });
-    let (mut store, mut index) = (None, 5);
+    let mut store = None;
+    let mut index = 5;
     while index + 1 < request.len() {
         let word = request.argument(index);
         if word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist") {
@@ -292,7 +293,8 @@ fn find_streams(command: &Command, request: &Request<'_>, positions: &mut Vec<Ke
         let word = request.argument(index);
         index += 1;
         if word.eq_ignore_ascii_case(b"streams") {
-            let (count, flags) = ((request.len() - index) / 2, flags_of(command, 0));
+            let count = (request.len() - index) / 2;
+            let flags = flags_of(command, 0);
             positions.extend((index..index + count).map(|index| KeyPosition { index, flags }));
             break;
         }

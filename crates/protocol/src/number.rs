@@ -96,7 +96,8 @@ fn parse_short_decimal(text: &[u8]) -> Option<f64> {
     if text.len() > EXACT_DIGITS || !text.first()?.is_ascii_digit() {
         return None;
     }
-    let (mut digits, mut decimals) = (0_i64, None);
+    let mut digits = 0_i64;
+    let mut decimals = None;
     for (index, byte) in text.iter().enumerate() {
         match byte {
             b'0'..=b'9' => digits = digits * 10 + i64::from(byte - b'0'),
@@ -109,7 +110,8 @@ fn parse_short_decimal(text: &[u8]) -> Option<f64> {
 
 /// The powers of ten whose product with the mantissa of a double has less than 128 bits.
 const POWERS_OF_TEN: [u128; 22] = {
-    let (mut powers, mut index) = ([1; 22], 1);
+    let mut powers = [1; 22];
+    let mut index = 1;
     while index < powers.len() {
         powers[index] = powers[index - 1] * 10;
         index += 1;
@@ -164,7 +166,8 @@ fn number_length(text: &[u8], is_digit: fn(&u8) -> bool, exponent_mark: u8) -> O
         text.get(from..).unwrap_or_default().iter().take_while(|byte| is_digit(byte)).count()
     };
     let whole = count(0, is_digit);
-    let (mut length, mut digits) = (whole, whole);
+    let mut length = whole;
+    let mut digits = whole;
     if text.get(whole) == Some(&b'.') {
         let fraction = count(whole + 1, is_digit);
         digits += fraction;
@@ -218,7 +221,8 @@ fn parse_hexadecimal(text: &str) -> Option<f64> {
     if whole.len() + fraction.len() == 0 {
         return None;
     }
-    let (mut mantissa, mut shift) = (0u64, exponent - 4 * fraction.len() as i64);
+    let mut mantissa = 0u64;
+    let mut shift = exponent - 4 * fraction.len() as i64;
     for digit in whole.chars().chain(fraction.chars()) {
         let digit = u64::from(digit.to_digit(16)?);
         if mantissa >> KEPT_BITS == 0 {
@@ -246,13 +250,15 @@ fn scale(mantissa: u64, exponent: i64) -> f64 {
     } else if dropped == 0 {
         mantissa
     } else {
-        let (floor, half) = (mantissa.checked_shr(dropped as u32).unwrap_or(0), 1u64 << (dropped - 1));
+        let floor = mantissa.checked_shr(dropped as u32).unwrap_or(0);
+        let half = 1u64 << (dropped - 1);
         let rest = mantissa - floor.checked_shl(dropped as u32).unwrap_or(0);
         floor + u64::from(rest > half || (rest == half && floor & 1 == 1))
     };
     // The kept bits fit exactly into a double, and multiplying by powers of two is exact. Several steps are needed, because
     // each factor must be a finite double.
-    let (mut value, mut left) = (kept as f64, (exponent + dropped).clamp(-4000, 4000));
+    let mut value = kept as f64;
+    let mut left = (exponent + dropped).clamp(-4000, 4000);
     while left != 0 {
         let step = left.clamp(-1000, 1000);
         value *= 2f64.powi(step as i32);
@@ -438,15 +444,17 @@ fn shortest_fraction(value: f64) -> Option<(u64, i32)> {
     let decimals = shift * LOG10_OF_2 / 4096 + 1;
     let power = *POWERS_OF_TEN.get(decimals as usize)?;
     let scaled = u128::from(mantissa) * power;
-    let (lowest, highest) =
-        (((scaled - power / 2) >> shift) as u64 + 1, ((scaled + power / 2) >> shift) as u64);
-    let (mut digits, mut last_power) = (highest / 10, 1 - decimals as i32);
+    let lowest = ((scaled - power / 2) >> shift) as u64 + 1;
+    let highest = ((scaled + power / 2) >> shift) as u64;
+    let mut digits = highest / 10;
+    let mut last_power = 1 - decimals as i32;
     if digits * 10 < lowest {
         return Some((((scaled >> (shift - 1)) as u64).div_ceil(2), last_power - 1));
     }
     for (zeros, factor) in [(8, 100_000_000), (4, 10_000), (2, 100), (1, 10)] {
         if digits.is_multiple_of(factor) {
-            (digits, last_power) = (digits / factor, last_power + zeros);
+            digits /= factor;
+            last_power += zeros;
         }
     }
     Some((digits, last_power))

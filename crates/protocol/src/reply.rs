@@ -330,7 +330,8 @@ impl<'a> Reply<'a> {
     }
 
     fn finish(&mut self, deferred: &Deferred, kind: u8, length: usize) {
-        let (mut header, mut number) = ([kind; 24], itoa::Buffer::new());
+        let mut header = [kind; 24];
+        let mut number = itoa::Buffer::new();
         let digits = number.format(length).as_bytes();
         header[1..][..digits.len()].copy_from_slice(digits);
         header[1 + digits.len()..][..2].copy_from_slice(b"\r\n");

@@ -209,7 +209,8 @@ impl RequestReader {
     pub fn advance(&mut self, mut count: usize) {
         if matches!(self.state, State::LargeBody { .. }) {
             let in_block = count.min(self.large.len() - self.position);
-            (self.position, count) = (self.position + in_block, count - in_block);
+            self.position += in_block;
+            count -= in_block;
         }
         self.filled = (self.filled + count).min(self.buffer.len());
     }

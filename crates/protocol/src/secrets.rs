@@ -39,7 +39,8 @@ fn is(word: &[u8], name: &str) -> bool {
 /// The secrets after options, from a position. Each option has a name and the number of its secrets. `skipped` is the number of other
 /// words that follow an option without secrets. The keys after KEYS are data.
 fn after_options(words: &[&[u8]], from: usize, options: &[(&str, usize)], skipped: usize) -> Vec<usize> {
-    let (mut secrets, mut index) = (Vec::new(), from);
+    let mut secrets = Vec::new();
+    let mut index = from;
     while let Some(word) = words.get(index).filter(|word| !is(word, "keys")) {
         index += 1;
         match options.iter().find(|(name, _)| is(word, name)) {

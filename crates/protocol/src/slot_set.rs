@@ -150,7 +150,8 @@ impl SlotSet {
     pub fn ranges(&self) -> SlotRanges {
         let mut ranges = SlotRanges::default();
         for (index, &word) in self.words.iter().enumerate() {
-            let (base, mut rest) = (index as u16 * 64, word);
+            let base = index as u16 * 64;
+            let mut rest = word;
             while rest != 0 {
                 let start = rest.trailing_zeros();
                 let length = (rest >> start).trailing_ones();

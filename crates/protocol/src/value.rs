@@ -244,7 +244,8 @@ impl Decoder {
     pub fn take_rest(&mut self) -> Vec<u8> {
         let rest = self.buffer.split_off(self.consumed);
         self.buffer.clear();
-        (self.consumed, self.searched) = (0, 0);
+        self.consumed = 0;
+        self.searched = 0;
         rest
     }
 

@@ -111,10 +111,13 @@ impl Cursors {
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
-        let (size_bytes, mut cursors) = (table.size_bytes(), self.lock());
+        let size_bytes = table.size_bytes();
+        let mut cursors = self.lock();
         let cursor = cursors.get_mut(&refill.id).ok_or_else(|| not_found(refill.id))?;
         if cursor.refills == refill.earlier {
-            (cursor.rows, cursor.rest, cursor.opening.now_ms) = (table.rows.into_iter(), rest, refill.now_ms);
+            cursor.rows = table.rows.into_iter();
+            cursor.rest = rest;
+            cursor.opening.now_ms = refill.now_ms;
             cursor.refills += 1;
             cursor.size_bytes += size_bytes;
             cursor.warnings.extend(warnings);
@@ -166,8 +169,8 @@ impl Cursors {
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
-        let (total, mut cursor) =
-            (table.total, Cursor { rest, ..Cursor::new(opening, table, &shape, &warnings) });
+        let total = table.total;
+        let mut cursor = Cursor { rest, ..Cursor::new(opening, table, &shape, &warnings) };
         let rows = cursor.next_rows();
         let id = if cursor.is_finished() { 0 } else { self.insert(cursor)? };
         Rows { total, rows: &rows, shape: &shape, warnings: &warnings }.write_with_cursor(id, reply);
@@ -220,7 +223,8 @@ impl Cursors {
 
 impl Cursor {
     fn new(opening: Opening, table: Table, shape: &Shape, warnings: &BTreeSet<String>) -> Self {
-        let (total, size_bytes) = (table.total, table.size_bytes() + shape.name_bytes());
+        let total = table.total;
+        let size_bytes = table.size_bytes() + shape.name_bytes();
         Self {
             opening,
             rows: table.rows.into_iter(),
@@ -257,7 +261,9 @@ impl Cursor {
     }
 
     fn next_rows(&mut self) -> Vec<Row> {
-        let (mut rows, mut bytes, name_bytes) = (Vec::new(), 0, self.shape.name_bytes());
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let name_bytes = self.shape.name_bytes();
         while rows.len() < self.opening.options.count
             && bytes + rows.len() * name_bytes < READ_MAX_BYTES
             && let Some(row) = self.rows.next()

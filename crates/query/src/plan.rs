@@ -45,7 +45,9 @@ impl Plan {
         let header =
             Header { kind, settings, scorer: settings.default_scorer.into(), is_resp3, is_alone, seed };
         let request = Request::parse(header, words, subject)?;
-        let (mut round, mut dictionaries, mut opening) = (Round::Results, Dictionaries::default(), None);
+        let mut round = Round::Results;
+        let mut dictionaries = Dictionaries::default();
+        let mut opening = None;
         let mut portion = None;
         match &request.command {
             Command::Rows(listing) => {
@@ -207,7 +209,9 @@ impl Plan {
         if next.is_some() && tables.iter().all(|table| table.rows.is_empty()) {
             self.question.portion = next;
         } else {
-            (self.contents, self.next_portion, self.is_answered) = (contents, next, true);
+            self.contents = contents;
+            self.next_portion = next;
+            self.is_answered = true;
         }
     }
 

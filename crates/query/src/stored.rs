@@ -135,7 +135,8 @@ fn read_hash(hash: &Hash, payload: Option<&str>, now_ms: u64) -> Fields {
 }
 
 fn read_elements(nodes: Vec<Node<'_>>, is_distinct: bool, meter: &mut Meter) -> Result<Value, ErrorReply> {
-    let (used_bytes, mut elements) = (meter.used_bytes(), Vec::new());
+    let used_bytes = meter.used_bytes();
+    let mut elements = Vec::new();
     let mut add = |node| {
         let value = scalar(node);
         meter.reserve(value.size_bytes()).map(|()| elements.push(value))

@@ -62,7 +62,10 @@ fn named(stack: &mut Stack) -> Result<Registration, Fault> {
              arguments).",
         ));
     }
-    let (mut name, mut description, mut flags, mut has_callback) = (None, None, Vec::new(), false);
+    let mut name = None;
+    let mut description = None;
+    let mut flags = Vec::new();
+    let mut has_callback = false;
     stack.each(1, |stack| {
         let Some(key) = stack.text(-2) else {
             return Err(error("named argument key given to redis.register_function is not a string"));
@@ -113,7 +116,8 @@ fn read_flags(stack: &mut Stack) -> Result<Vec<Vec<u8>>, Fault> {
     let mut flags = Vec::new();
     loop {
         stack.raw_get_index(-1, flags.len() as i32 + 1);
-        let (kind, flag) = (stack.kind(-1), stack.text(-1));
+        let kind = stack.kind(-1);
+        let flag = stack.text(-1);
         stack.pop(1);
         match flag {
             Some(flag) if FLAGS.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(&flag)) => {

@@ -292,7 +292,8 @@ impl<'a> GroupCheck<'a> {
                 Err(reason) => self.findings.warning(format!("Sentinel {address} cannot vote: {reason}")),
             }
         }
-        let (all, quorum) = (others.len() + 1, self.group.settings.quorum as usize);
+        let all = others.len() + 1;
+        let quorum = self.group.settings.quorum as usize;
         let majority = all / 2 + 1;
         let counts = format!("Sentinels that can vote: {usable} of {all}, this one included.");
         if usable < quorum {

@@ -95,7 +95,8 @@ impl Group {
     fn awaited(&self, common: &Common, best: &Server) -> Option<&Server> {
         self.master.down_since?;
         self.replicas.values().find(|server| {
-            let (sighting, standing) = (&server.sighting, server.sighting.standing());
+            let sighting = &server.sighting;
+            let standing = server.sighting.standing();
             let is_away = standing.has_data() && !(server.is_reachable(common) && sighting.is_current());
             (is_away || standing == Standing::Unknown)
                 && server.down_since.is_none()
@@ -120,7 +121,8 @@ impl Group {
 
     /// Explains why the data of a server must not become those of the group.
     pub fn reason_against_data(&self, common: &Common, server: &Server) -> Option<&'static str> {
-        let (standing, report) = (server.sighting.standing(), server.sighting.report());
+        let standing = server.sighting.standing();
+        let report = server.sighting.report();
         if server.is_same_process(&self.master) && self.master.is_reachable(common) {
             return Some("is the master under another address");
         }
@@ -155,7 +157,8 @@ impl Group {
     }
 
     fn reason_against(&self, common: &Common, server: &Server) -> Option<String> {
-        let (now, timing) = (common.now.monotonic, &common.timing);
+        let now = common.now.monotonic;
+        let timing = &common.timing;
         let Some(link) = common.links.get(server.link).filter(|link| link.is_up()) else {
             return Some("cannot be reached".to_owned());
         };

@@ -185,7 +185,8 @@ impl Group {
         let candidate = if self.failover.phase == Phase::None { "*" } else { &common.settings.id };
         let epoch = if is_election { self.failover.epoch } else { common.epoch };
         let address = common.shown(&self.master.address);
-        let (port, epoch) = (address.port.to_string(), epoch.to_string());
+        let port = address.port.to_string();
+        let epoch = epoch.to_string();
         let words = ["SENTINEL", "IS-MASTER-DOWN-BY-ADDR", &address.host, &port, &epoch, candidate];
         let words = words.map(str::to_owned).to_vec();
         for peer in self.peers.values_mut() {

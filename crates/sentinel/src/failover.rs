@@ -298,7 +298,8 @@ impl Group {
     }
 
     fn wait_for_promotion(&mut self, common: &mut Common) {
-        let (now, failover) = (common.now.monotonic, &self.failover);
+        let now = common.now.monotonic;
+        let failover = &self.failover;
         let chosen = failover.chosen.as_ref().and_then(|address| self.replicas.get(address));
         let is_lost =
             chosen.is_none_or(|server| server.down_since.is_some() || server.found_at > failover.changed_at);
@@ -337,8 +338,10 @@ impl Group {
         if path.is_empty() {
             return;
         }
-        let (old, new) = (common.shown(&self.master.address), common.shown(new));
-        let (old_port, new_port) = (old.port.to_string(), new.port.to_string());
+        let old = common.shown(&self.master.address);
+        let new = common.shown(new);
+        let old_port = old.port.to_string();
+        let new_port = new.port.to_string();
         let words = [path, &self.name, role, "start", &old.host, &old_port, &new.host, &new_port];
         common.scripts.schedule(words.map(str::to_owned).to_vec());
     }
@@ -358,7 +361,8 @@ impl Group {
         for address in others {
             let member = Instance::Replica(address);
             let Some(server) = self.server(&member) else { continue };
-            let (state, since) = (server.reconfiguration, server.reconfigured_at);
+            let state = server.reconfiguration;
+            let since = server.reconfigured_at;
             if server.down_since.is_some() || state == Reconfiguration::Done {
                 continue;
             }

@@ -282,7 +282,8 @@ pub fn state_lines(state: &State) -> Vec<SentinelText> {
 }
 
 fn group_lines(name: &str, group: &GroupState, add: &mut dyn FnMut(&str, &[&str], bool)) {
-    let (settings, default) = (&group.settings, GroupSettings::default());
+    let settings = &group.settings;
+    let default = GroupSettings::default();
     let port = group.master.port.to_string();
     add("monitor", &[name, &group.master.host, &port, &settings.quorum.to_string()], true);
     let numbers = [

@@ -101,7 +101,10 @@ impl Dataset {
             "repl_backlog_active" => self.has_backlog = value == "1",
             "aof_enabled" => self.has_append_only_file = value == "1",
             "rdb_last_load_keys_loaded" => self.loaded_keys = value.parse().ok(),
-            "started_empty" => (self.has_started_empty, self.keeps_prefix) = (value == "1", true),
+            "started_empty" => {
+                self.has_started_empty = value == "1";
+                self.keeps_prefix = true;
+            }
             "loading" => self.is_loading = value == "1",
             _ if name.starts_with("db") => {
                 let number =
@@ -156,7 +159,8 @@ impl Report {
     /// Reads the text. Unknown and malformed lines are ignored.
     pub fn read(text: &str) -> Self {
         let mut report = Self::default();
-        let (mut host, mut port) = (None, None);
+        let mut host = None;
+        let mut port = None;
         for (name, value) in info_fields(text) {
             match name {
                 "run_id" if is_id(value) => report.run_id = Some(value.to_owned()),

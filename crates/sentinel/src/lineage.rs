@@ -178,7 +178,8 @@ impl Standing {
     }
 
     fn of_replica(report: &Report, evidence: Evidence) -> Self {
-        let (has_keys, is_link_up) = (report.dataset.has_keys, report.replica.is_link_up);
+        let has_keys = report.dataset.has_keys;
+        let is_link_up = report.replica.is_link_up;
         // A replica without a history reports the offset 1, or 0 after its start. -1 seconds mean that the link has never been up.
         let was_never_linked = report.link_down_s == Some(-1);
         let has_no_history =

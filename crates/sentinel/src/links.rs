@@ -262,7 +262,8 @@ mod tests {
 
     #[test]
     fn the_last_user_closes_a_link() {
-        let (mut links, mut outputs) = (Links::default(), Vec::new());
+        let mut links = Links::default();
+        let mut outputs = Vec::new();
         let key = links.add(Monotonic(5), Address::new("::1", 7), true);
         links.get_mut(key).expect("it was added").users += 1;
         links.open(key, Kind::Commands, "10.0.0.1", &mut outputs);

@@ -694,7 +694,8 @@ fn owner_of(groups: &mut BTreeMap<String, Group>, key: LinkKey) -> Option<(&mut 
 
 /// Reports the event that clients need.
 fn report_switch(common: &mut Common, group: &Group, new: &Address) {
-    let (old, new) = (common.shown(&group.master.address), common.shown(new));
+    let old = common.shown(&group.master.address);
+    let new = common.shown(new);
     let text = format!("{} {} {} {} {}", group.name, old.host, old.port, new.host, new.port);
     let cause = format!("the configuration of epoch {}", group.config_epoch);
     common.event(&group.settings.notification_script, "+switch-master", text, cause);

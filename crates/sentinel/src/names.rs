@@ -81,7 +81,8 @@ mod tests {
     #[test]
     fn names_and_addresses_are_compared() {
         let mut names = Names::default();
-        let (name, ip) = (Address::new("db1", 6379), Address::new("10.0.0.1", 6379));
+        let name = Address::new("db1", 6379);
+        let ip = Address::new("10.0.0.1", 6379);
         assert_eq!(names.is_same(&name, &ip), None);
         assert_eq!(names.is_same(&name, &Address::new("DB1", 6379)), Some(true));
         assert_eq!(names.is_same(&name, &Address::new("db1", 1)), Some(false));

@@ -144,7 +144,8 @@ impl Group {
             && self.choose(common).is_err()
             && self.send_role(common, &Instance::Master, None)
         {
-            let (address, name) = (&master.address, &self.name);
+            let address = &master.address;
+            let name = &self.name;
             let text =
                 format!("{address} is a replica with the only copy of '{name}', and becomes its master");
             common.log(Level::Warning, text);
@@ -187,8 +188,9 @@ impl Group {
     fn replica_follows(&mut self, common: &mut Common, address: &Address) {
         let member = Instance::Replica(address.clone());
         let Some(server) = self.replicas.get(address) else { return };
-        let (state, is_link_up, is_refusing) =
-            (server.reconfiguration, server.replica.is_link_up, server.replica.is_refusing);
+        let state = server.reconfiguration;
+        let is_link_up = server.replica.is_link_up;
+        let is_refusing = server.replica.is_refusing;
         let is_own = server.sighting.standing() == Standing::Own;
         let Some(followed) = server.replica.master.clone() else { return };
         let promoted = self.failover.promoted();

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn answers_wait_for_the_disk() {
-        let (mut saves, mut outputs) = (Saves::default(), Vec::new());
+        let mut saves = Saves::default();
+        let mut outputs = Vec::new();
         let failed = || Err(ErrorReply::new("ERR failed"));
         saves.answer(1, Answer::Ok, failed(), &mut outputs);
         assert_eq!(outputs.len(), 1, "nothing has changed");

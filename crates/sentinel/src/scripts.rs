@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn scripts_run_again_with_growing_delays() {
-        let (mut scripts, timing) = (Scripts::default(), Timing::default());
+        let mut scripts = Scripts::default();
+        let timing = Timing::default();
         scripts.schedule(vec!["a".to_owned()]);
         let mut now = Monotonic(0);
         for run in 1..=RUNS_MAX {
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn the_queue_and_the_run_time_have_limits() {
-        let (mut scripts, timing) = (Scripts::default(), Timing::default());
+        let mut scripts = Scripts::default();
+        let timing = Timing::default();
         for _ in 0..QUEUE_MAX {
             scripts.schedule(vec!["a".to_owned()]);
         }

@@ -80,8 +80,8 @@ impl Group {
             || master.standing.has_data()
                 && !master.report.dataset.has_backlog
                 && self.is_followed_by(common, report);
-        let (is_known, is_conclusive) =
-            (self.lineage.knows(report), self.lineage.is_conclusive(*member == Instance::Master));
+        let is_known = self.lineage.knows(report);
+        let is_conclusive = self.lineage.is_conclusive(*member == Instance::Master);
         let Some(Server { sighting, address, .. }) = self.server_mut(member) else { return };
         let old = sighting.standing;
         if sighting.report.run_id != report.run_id {
@@ -201,7 +201,8 @@ impl Group {
 
     /// Whether a doubted master must wait for the server at this address, or for one that may return there.
     fn may_have_better_data(&self, common: &Common, server: &Server) -> bool {
-        let (own, master) = (&server.sighting, &self.master.sighting);
+        let own = &server.sighting;
+        let master = &self.master.sighting;
         let is_outdated = !own.is_current
             || server.info_at < Some(self.master.found_at)
             || own.standing == Standing::Unknown;
@@ -271,7 +272,8 @@ impl Group {
 
     /// Whether a replica that was connected until the master restarted has more than twice its keys.
     fn has_far_more_keys(&self, common: &Common, server: &Server) -> bool {
-        let (own, master) = (&server.sighting.report, &self.master.sighting.report);
+        let own = &server.sighting.report;
+        let master = &self.master.sighting.report;
         let outage_ms =
             common.now.monotonic.ms_since(self.master.found_at).saturating_add(self.settings.down_after_ms);
         own.link_down_s >= Some(0)
@@ -291,8 +293,10 @@ impl Group {
 
     /// Whether a server can follow another one, and lose its own data.
     pub fn may_follow(&self, server: &Server, master: &Server) -> bool {
-        let (own, other) = (&server.sighting, &master.sighting);
-        let (own_data, other_data) = (&own.report.dataset, &other.report.dataset);
+        let own = &server.sighting;
+        let other = &master.sighting;
+        let own_data = &own.report.dataset;
+        let other_data = &other.report.dataset;
         if server.is_same_process(master) || !own.is_current || !other.is_current {
             return false;
         }

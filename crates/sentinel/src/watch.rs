@@ -46,7 +46,8 @@ impl Group {
 
     /// Closes connections on which nothing arrives, although the peer may be well.
     fn close_silent(&self, common: &mut Common, key: LinkKey) {
-        let (now, timing) = (common.now.monotonic, &common.timing);
+        let now = common.now.monotonic;
+        let timing = &common.timing;
         let Some(link) = common.links.get(key) else { return };
         let is_old = |channel: Channel| match channel {
             Channel::Open { since, .. } => now.ms_since(since) > timing.min_link_reconnect_period_ms,
@@ -56,8 +57,8 @@ impl Group {
         let is_unanswered = link.unanswered_since.is_some_and(|at| now.ms_since(at) > patience_ms);
         let is_silent = is_unanswered && now.ms_since(link.replied_at) > patience_ms;
         let has_no_messages = now.ms_since(link.message_at) > SILENT_PERIODS * timing.publish_period_ms;
-        let (closes_commands, closes_messages) =
-            (is_silent && is_old(link.commands), has_no_messages && is_old(link.messages));
+        let closes_commands = is_silent && is_old(link.commands);
+        let closes_messages = has_no_messages && is_old(link.messages);
         if closes_commands {
             common.links.close(key, Kind::Commands, &mut common.outputs);
         }

@@ -170,7 +170,8 @@ impl ClientCore {
     /// This client can be disconnected too.
     #[inline]
     pub fn evict_clients(&mut self, now: Now, host: &mut dyn CoreHost, own: Option<(Handle, &mut Session)>) {
-        let (limit, memory) = (self.client_limit(), &self.client_memory);
+        let limit = self.client_limit();
+        let memory = &self.client_memory;
         if (memory.may_exceed(limit) || memory.is_outdated)
             && memory.in_vain_until.is_none_or(|until| now.monotonic >= until)
         {

@@ -153,7 +153,8 @@ pub struct PeerTraffic {
 impl ClientCore {
     /// The section Server.
     pub fn server_info(&self, now: Now, mode: &str, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
-        let (config, identity) = (&self.config, &self.identity);
+        let config = &self.config;
+        let identity = &self.identity;
         // The uptime grows when the second of the clock does, as in Redis. Exporters subtract both to get the time of the start.
         let elapsed_us = now.monotonic.0.saturating_sub(self.started_at.monotonic.0);
         let uptime_s = (self.started_at.unix_us % 1_000_000 + elapsed_us) / 1_000_000;
@@ -228,7 +229,8 @@ impl ClientCore {
                 .filter(|at| *at <= self.io_thread_count)
                 .unwrap_or(0)] += 1;
         }
-        let (stats, threaded) = (&self.stats, self.stats.threaded());
+        let stats = &self.stats;
+        let threaded = self.stats.threaded();
         let own = ThreadStats {
             reads: stats.reads.saturating_sub(threaded.reads),
             writes: stats.writes.saturating_sub(threaded.writes),
@@ -244,7 +246,8 @@ impl ClientCore {
     pub fn traffic_info(&self, peers: &PeerTraffic, lines: &mut Lines) {
         let stats = &self.stats;
         let kilobytes = |per_second: u64| Hundredths(per_second as f64 / 1024.0, "");
-        let (from_peers, to_peers) = (peers.input_bytes, peers.output_bytes);
+        let from_peers = peers.input_bytes;
+        let to_peers = peers.output_bytes;
         lines.field("total_connections_received", stats.connections);
         lines.field("total_commands_processed", stats.total_commands);
         lines.field("instantaneous_ops_per_sec", stats.command_rate.per_second());
@@ -305,7 +308,8 @@ impl ClientCore {
                 stats.calls, stats.duration_us, stats.rejected_calls, stats.failed_calls
             );
             if let SlowCalls { count: count @ 1.., total_us, longest_us } = stats.slow {
-                let (total_ms, longest_ms) = (total_us as f64 / 1000.0, longest_us as f64 / 1000.0);
+                let total_ms = total_us as f64 / 1000.0;
+                let longest_ms = longest_us as f64 / 1000.0;
                 let _ = write!(
                     value,
                     ",slowlog_count={count},slowlog_time_ms_sum={total_ms:.2},slowlog_time_ms_max={longest_ms:.2}"

@@ -125,7 +125,9 @@ impl ClientCore {
             reply.push(words.len());
             words.iter().for_each(|word| reply.bulk(word));
         };
-        let (is_alone, is_cluster, mut count) = (clients.len() == 1, self.config.cluster_enabled, 0);
+        let is_alone = clients.len() == 1;
+        let is_cluster = self.config.cluster_enabled;
+        let mut count = 0;
         let mut encoded: [Option<SharedBytes>; 2] = [None, None];
         for handle in clients {
             let session = || self.clients.session(handle).or(own.as_ref().map(|(_, session)| &**session));

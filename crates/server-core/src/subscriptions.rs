@@ -190,7 +190,8 @@ mod tests {
     #[test]
     fn subscriptions_come_and_go() {
         let mut all = Subscribers::default();
-        let (mut first, mut second) = (Subscriptions::default(), Subscriptions::default());
+        let mut first = Subscriptions::default();
+        let mut second = Subscriptions::default();
         assert!(all.subscribe(Channel::Plain, b"news", 1, &mut first));
         assert!(!all.subscribe(Channel::Plain, b"news", 1, &mut first));
         assert!(all.subscribe(Channel::Pattern, b"n*", 2, &mut second));

@@ -72,7 +72,9 @@ fn compare_and_print(matches: &ArgMatches, sides: [Topology; 2], operator: &Oper
         expiry_tolerance: duration("expiry-tolerance"),
     };
     let limit = matches.get_one("limit").copied().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-    let (is_json, mut listed, mut counts) = (matches.get_flag("json"), Vec::new(), [0; 2]);
+    let is_json = matches.get_flag("json");
+    let mut listed = Vec::new();
+    let mut counts = [0; 2];
     let summary = compare::run(sides, &options, operator, &mut |finding| {
         // Keys that kept changing must not hide those that differ.
         let count = &mut counts[usize::from(finding.difference.is_some())];
@@ -122,7 +124,8 @@ fn words_of(difference: Option<Difference>) -> (&'static str, &'static str) {
 }
 
 fn finding_as_line(Finding { database, noun, name, difference }: &Finding) -> String {
-    let (name, words) = (quote(name), words_of(*difference).1);
+    let name = quote(name);
+    let words = words_of(*difference).1;
     let noun = noun.unwrap_or("key");
     match database {
         None => format!("The library {name} {words}."),

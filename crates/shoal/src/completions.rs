@@ -67,7 +67,8 @@ fn cases(programs: &[Program]) -> String {
 }
 
 fn bash(programs: &[Program]) -> String {
-    let (names, cases) = (names(programs), cases(programs));
+    let names = names(programs);
+    let cases = cases(programs);
     format!(
         r#"_shoal() {{
 	local choices='' word=${{COMP_WORDS[COMP_CWORD]}}
@@ -83,7 +84,8 @@ complete -o default -F _shoal shoal
 }
 
 fn zsh(programs: &[Program]) -> String {
-    let (names, cases) = (names(programs), cases(programs));
+    let names = names(programs);
+    let cases = cases(programs);
     format!(
         "#compdef shoal
 local choices

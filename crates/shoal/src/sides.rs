@@ -71,7 +71,8 @@ impl Logins {
         let [name, group_name, pool_name] = side.names();
         let [text, group, pool] = [name, group_name, pool_name].map(|name| matches.get_one::<String>(name));
         let text = text.map_or("", String::as_str);
-        let (is_file, address) = (Path::new(text).is_file(), tcp_address(text));
+        let is_file = Path::new(text).is_file();
+        let address = tcp_address(text);
         match (is_file, group, pool) {
             (true, Some(_), _) => {
                 return Err(refuse(command(), &format!("{text} is a file, so it has no --{group_name}")));

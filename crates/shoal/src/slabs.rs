@@ -37,7 +37,8 @@ struct Slabs([usize; 3]);
 /// Returns `None` unless jemalloc is the global allocator.
 pub(crate) fn heap() -> Option<&'static dyn Heap> {
     static SLABS: OnceLock<Slabs> = OnceLock::new();
-    let (mut control, mut length) = ([0; 3], 3);
+    let mut control = [0; 3];
+    let mut length = 3;
     let name = c"experimental.utilization.query";
     // SAFETY: the name ends with a zero byte, and the array has the stated length.
     let status = unsafe { jemalloc::mallctlnametomib(name.as_ptr(), control.as_mut_ptr(), &raw mut length) };
@@ -50,9 +51,11 @@ impl Heap for Slabs {
         if block.size_bytes() > SLAB_BLOCK_MAX_BYTES {
             return false;
         }
-        let (mut address, mut found, mut size) =
-            (block.address(), Utilization::default(), size_of::<Utilization>());
-        let (input, output) = ((&raw mut address).cast::<c_void>(), (&raw mut found).cast::<c_void>());
+        let mut address = block.address();
+        let mut found = Utilization::default();
+        let mut size = size_of::<Utilization>();
+        let input = (&raw mut address).cast::<c_void>();
+        let output = (&raw mut found).cast::<c_void>();
         // SAFETY: the address is in a live block of jemalloc. The input and the output have the sizes that the control expects.
         let status = unsafe {
             jemalloc::mallctlbymib(

@@ -94,7 +94,8 @@ mod tests {
         for (line, idle) in reads.map(|line| (line, ":5")).into_iter().chain(changes.map(|line| (line, ":0")))
         {
             let mut fixture = crate::testing::Fixture::after(&["SET k 1", "SADD s a"]);
-            (fixture.options.lrm, fixture.now_ms) = (true, fixture.now_ms + 5000);
+            fixture.options.lrm = true;
+            fixture.now_ms += 5000;
             fixture.run(line);
             let key = if line.contains(" s") { "s" } else { "k" };
             assert_eq!(fixture.run(&format!("OBJECT IDLETIME {key}")), idle, "{line}");

@@ -124,8 +124,8 @@ impl Account {
     pub(crate) fn find_view(&self, twin: &Entry) -> Option<Arc<Kept>> {
         const SEARCHED_MAX: usize = 64;
         let watched = self.watched();
-        let (recent, identity) =
-            (watched.frozen.iter().rev().take(SEARCHED_MAX), Some(twin.value_identity()?));
+        let recent = watched.frozen.iter().rev().take(SEARCHED_MAX);
+        let identity = Some(twin.value_identity()?);
         recent
             .filter(|frozen_value| frozen_value.identity == identity)
             .find_map(|frozen_value| frozen_value.watch.kept.upgrade())

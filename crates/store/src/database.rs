@@ -387,7 +387,8 @@ impl Database {
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
         let collection = T::of_mut(entry.value_mut()).expect("callers have looked at the type");
-        let (before, result) = (Measure::of_collection(collection), edit(collection));
+        let before = Measure::of_collection(collection);
+        let result = edit(collection);
         self.tally.change(before, Measure::of_collection(collection));
         if self.tally.memory().is_some() {
             self.tally.remove_memory(&entry);
@@ -445,7 +446,8 @@ impl Database {
     /// Begins a walk over all keys, or over those of some slots. Returns their number.
     pub(crate) fn begin_walk(&mut self, first: Batch, ranges: Option<&[(u16, u16)]>) -> usize {
         debug_assert!(self.walk.is_none());
-        let (mut slots, mut count) = (self.occupied.clone(), self.length);
+        let mut slots = self.occupied.clone();
+        let mut count = self.length;
         if let Some(ranges) = ranges {
             slots.iter_mut().zip(slot_bits(ranges)).for_each(|(word, wanted)| *word &= wanted);
             count =

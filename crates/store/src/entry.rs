@@ -462,7 +462,8 @@ impl Entry {
         // SAFETY: the offset is inside the block. The word moves out of the old block. The code below frees the old block
         // without reading its word again.
         let word = unsafe { Word::read(header, self.block.add(header.word_offset())) };
-        let (key, flags) = (key.unwrap_or(self.key()), header.flags() & (RAW | IS_SAVED));
+        let key = key.unwrap_or(self.key());
+        let flags = header.flags() & (RAW | IS_SAVED);
         let mut replacement = match word {
             // SAFETY: the string is in the old block, which is freed only below.
             Word::None => Self::of_bytes(key, flags, expiry_ms, unsafe { self.fixed_bytes(header).as_ref() }),
@@ -489,7 +490,8 @@ impl Entry {
             if mover.wants(bytes.as_ptr().cast::<u8>(), bytes.len()) {
                 // SAFETY: the old word is dropped after its bytes are copied. The new word has the same kind and length.
                 unsafe {
-                    let (at, copy) = (self.block.add(header.word_offset()), Word::apart(bytes.as_ref()));
+                    let at = self.block.add(header.word_offset());
+                    let copy = Word::apart(bytes.as_ref());
                     drop(Word::read(header, at));
                     copy.write(at);
                 }

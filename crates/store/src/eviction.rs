@@ -143,7 +143,9 @@ impl EvictionPool {
         let policy = context.policy;
         let per_eviction = context.samples.clamp(SAMPLES_MIN, SAMPLES_MAX);
         let count = per_eviction * CANDIDATES_MAX;
-        let (mut samples, mut best, mut most_samples) = (Vec::new(), Vec::new(), 0);
+        let mut samples = Vec::new();
+        let mut best = Vec::new();
+        let mut most_samples = 0;
         for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
         {
             self.sweeps.resize_with(self.sweeps.len().max(index + 1), Sweep::default);
@@ -306,7 +308,8 @@ mod tests {
             (policy(Ranking::EarliestExpiry, true), "EXPIRE 1 9000"),
             (policy(Ranking::EarliestExpiry, true), "PERSIST 1"),
         ] {
-            let (mut fixture, mut pool) = (Fixture::default(), EvictionPool::default());
+            let mut fixture = Fixture::default();
+            let mut pool = EvictionPool::default();
             for number in 0..50 {
                 fixture.run(&format!("SET {number} x EX 1000"));
                 fixture.now_ms += 1000;
@@ -336,11 +339,13 @@ mod tests {
     #[test]
     fn all_keys_can_be_evicted_except_those_of_hidden_slots() {
         for volatile_only in [false, true] {
-            let (mut fixture, mut pool) = (Fixture::new(Layout::PerSlot), EvictionPool::default());
+            let mut fixture = Fixture::new(Layout::PerSlot);
+            let mut pool = EvictionPool::default();
             for number in 0..900 {
                 fixture.run(&format!("SET {}{number} x EX 100", ["{hidden}", "{large}", ""][number % 3]));
             }
-            let (policy, slot) = (policy(Ranking::Random, volatile_only), key_slot(b"hidden"));
+            let policy = policy(Ranking::Random, volatile_only);
+            let slot = key_slot(b"hidden");
             evict_one(&mut fixture, &mut pool, policy).unwrap();
             let hidden = fixture.keyspace.database(0).slot_len(slot);
             fixture.keyspace.hide_slots(&[(slot, slot)]);

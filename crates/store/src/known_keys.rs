@@ -28,11 +28,14 @@ impl Text {
     fn new(key: &[u8]) -> Option<Self> {
         let length = key.len();
         if let (Some(begin), Some(end)) = (key.first_chunk(), key.last_chunk()) {
-            let (begin, end) = (u128::from_ne_bytes(*begin), u128::from_ne_bytes(*end));
+            let begin = u128::from_ne_bytes(*begin);
+            let end = u128::from_ne_bytes(*end);
             return (length <= 32).then_some(Self { begin, end, length });
         }
-        let (begin, end) = (key.first_chunk()?, key.last_chunk()?);
-        let (begin, end) = (u64::from_ne_bytes(*begin).into(), u64::from_ne_bytes(*end).into());
+        let begin = key.first_chunk()?;
+        let end = key.last_chunk()?;
+        let begin = u64::from_ne_bytes(*begin).into();
+        let end = u64::from_ne_bytes(*end).into();
         Some(Self { begin, end, length })
     }
 }
@@ -40,7 +43,8 @@ impl Text {
 impl KnownKeys {
     /// Forgets all keys.
     pub fn clear(&mut self) {
-        (self.count, self.used) = (0, 0);
+        self.count = 0;
+        self.used = 0;
     }
 
     /// Adds the next key to look up. Ignores it if it is too short or too long, or if there are too many keys.

@@ -73,7 +73,8 @@ impl DensePages {
 
     #[inline]
     fn bit(&mut self, address: usize) -> (&mut u64, u64) {
-        let (page, mask) = (address / Self::PAGE_BYTES, self.0.len() - 1);
+        let page = address / Self::PAGE_BYTES;
+        let mask = self.0.len() - 1;
         (&mut self.0[(page / 64) & mask], 1 << (page % 64))
     }
 }
@@ -105,7 +106,8 @@ impl<'a> Mover<'a> {
         let is_asked = size_bytes > 0 && *word & bit == 0;
         let is_wanted = is_asked && self.heap.is_worth_moving(Block { address: address.cast(), size_bytes });
         if is_wanted {
-            (self.moved, self.moved_bytes) = (self.moved + 1, self.moved_bytes + size_bytes as u64);
+            self.moved += 1;
+            self.moved_bytes += size_bytes as u64;
         } else {
             *word |= if is_asked { bit } else { 0 };
             self.kept += 1;

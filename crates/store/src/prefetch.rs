@@ -40,7 +40,8 @@ pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]
 /// each request is its key, and `last` is the command before them. Returns false if there was nothing to gain.
 pub fn prefetch(database: &mut Database, last: Option<&Command>, requests: &[UpcomingWords<'_>]) -> bool {
     let [first, second, ..] = requests else { return false };
-    let (for_keys, for_elements) = (has_many_keys(database), are_for_elements(first, second));
+    let for_keys = has_many_keys(database);
+    let for_elements = are_for_elements(first, second);
     if for_keys {
         database.prefetch(requests.iter().map(|words| words[0]));
         if last.is_some_and(is_for_collections) {
@@ -90,13 +91,15 @@ fn is_for_collections(command: &Command) -> bool {
 /// Prefetches the blocks behind the entries. A hash with a few long values has three levels of them.
 #[inline(never)]
 fn prefetch_values(database: &Database, requests: &[UpcomingWords<'_>]) {
-    let (mut entries, mut last_key) = ([None; REQUESTS_MAX], &[][..]);
+    let mut entries = [None; REQUESTS_MAX];
+    let mut last_key = &[][..];
     let keys = requests.iter().map(|words| words[0]).filter(|key| !key.is_empty());
     let keys = keys.filter(|key| std::mem::replace(&mut last_key, key) != *key);
     let mut count = 0;
     for (place, found) in entries.iter_mut().zip(keys.filter_map(|key| database.find(key))) {
         database.entry(found).value().prefetch();
-        (*place, count) = (Some(found), count + 1);
+        *place = Some(found);
+        count += 1;
     }
     for (level, step) in [Fields::prefetch_few_buckets, Fields::prefetch_few_fields].into_iter().enumerate() {
         for &found in entries[..count].iter().flatten() {

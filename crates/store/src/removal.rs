@@ -42,7 +42,8 @@ impl<T: Debug + Send + 'static> Removal<T> {
     /// The collected parts, if there are any.
     #[inline]
     pub fn finish(self) -> Option<Removed> {
-        let (count, (effort, bytes)) = (self.parts.len(), self.measured);
+        let count = self.parts.len();
+        let (effort, bytes) = self.measured;
         let estimate = |sum: usize| sum.saturating_mul(count) / count.min(MEASURED_MAX);
         (count > 0).then(|| Removed::new(self.parts, estimate(effort), estimate(bytes)))
     }

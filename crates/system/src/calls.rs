@@ -92,7 +92,8 @@ pub const MONTHS: [&str; 12] =
 pub fn long_time(unix_s: u64) -> String {
     const DAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
     let time = local_time(unix_s);
-    let (day, month) = (DAYS.get(time.weekday).unwrap_or(&"???"), MONTHS.get(time.month).unwrap_or(&"???"));
+    let day = DAYS.get(time.weekday).unwrap_or(&"???");
+    let month = MONTHS.get(time.month).unwrap_or(&"???");
     format!(
         "{day} {month} {:2} {:02}:{:02}:{:02} {}",
         time.day, time.hour, time.minute, time.second, time.year

@@ -34,8 +34,10 @@ fn limit_files(groups: &str, mounts: &str) -> Vec<PathBuf> {
     let groups = || groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
     let files_of = |line: &str| {
         let (mount, file_system) = line.split_once(" - ")?;
-        let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
-        let (root, top) = (mount.nth(3)?, Path::new(mount.next()?));
+        let mut mount = mount.split(' ');
+        let mut file_system = file_system.split(' ');
+        let root = mount.nth(3)?;
+        let top = Path::new(mount.next()?);
         let (name, (_, group)) = match (file_system.next()?, file_system.nth(1)?) {
             ("cgroup2", _) => ("memory.max", groups().find(|(controllers, _)| controllers.is_empty())?),
             ("cgroup", options) if has_memory(options) => {

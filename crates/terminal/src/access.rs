@@ -49,8 +49,9 @@ If the Sentinels have another login than the servers:
         sides: [&str; N],
     ) -> (Self, [Self; N], Vec<String>) {
         let words: Vec<Vec<u8>> = arguments.into_iter().map(OsString::into_encoded_bytes).collect();
-        let (mut common, mut own, mut others) =
-            (Self(Vec::new()), sides.map(|_| Self(Vec::new())), Vec::new());
+        let mut common = Self(Vec::new());
+        let mut own = sides.map(|_| Self(Vec::new()));
+        let mut others = Vec::new();
         let mut rest = words.as_slice();
         while let [word, ..] = rest {
             let of_side = sides.iter().zip(&mut own).find_map(|(side, own)| {
@@ -108,7 +109,8 @@ If the Sentinels have another login than the servers:
         let mut sentinel = Login::default();
         let mut flags = Vec::new();
         let words = self.0.concat();
-        let (mut given, mut rest) = (Given::default(), words.as_slice());
+        let mut given = Given::default();
+        let mut rest = words.as_slice();
         while let [name, tail @ ..] = rest {
             if let Some(count) = tls.take(rest, &mut given) {
                 rest = &rest[count..];

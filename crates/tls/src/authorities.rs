@@ -135,7 +135,8 @@ impl Authorities {
         now: UnixTime,
     ) -> Result<(), Error> {
         // A path goes up to a topmost authority, because its constraints apply to those below it.
-        let (mut topmost, mut lower) = (Vec::new(), Vec::new());
+        let mut topmost = Vec::new();
+        let mut lower = Vec::new();
         for (index, authority) in self.all.iter().enumerate() {
             let is_usable = if authority.der == *own { authority.is_root } else { authority.may_sign };
             if is_usable && self.is_trusted(index, purpose, now, INTERMEDIATES_MAX) {
@@ -167,7 +168,8 @@ impl Authorities {
 
     /// An authority also loses its trust together with the configured ones above it.
     fn is_trusted(&self, index: usize, purpose: Purpose, now: UnixTime, depth: usize) -> bool {
-        let (authority, signers) = (&self.all[index], &self.signers[index]);
+        let authority = &self.all[index];
+        let signers = &self.signers[index];
         authority.valid_unix_s.contains(&unix_s(now))
             && !authority.is_weak
             && authority.purposes.contains(&purpose)

@@ -85,7 +85,9 @@ fn choose(directive: &str, list: &str, known: &[Cipher], warnings: &mut Vec<Stri
     if list.is_empty() {
         return known.to_vec();
     }
-    let (mut chosen, mut available, mut unknown) = (Vec::new(), known.to_vec(), Vec::new());
+    let mut chosen = Vec::new();
+    let mut available = known.to_vec();
+    let mut unknown = Vec::new();
     let list = list.replace('@', ":@").replace('!', ":!");
     for word in list.split([':', ' ', ',', ';']).filter(|word| !word.is_empty()) {
         let (operator, name) = word.split_at(usize::from(word.starts_with(['-', '!', '+', '@'])));

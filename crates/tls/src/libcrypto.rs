@@ -107,8 +107,8 @@ impl Certificate {
         unix_s: i64,
     ) -> Option<Path> {
         let rules: &CStr = if purpose == Purpose::Server { c"ssl_server" } else { c"ssl_client" };
-        let (trusted, untrusted) =
-            (list([authority])?, list(configured.iter().copied().chain(intermediates))?);
+        let trusted = list([authority])?;
+        let untrusted = list(configured.iter().copied().chain(intermediates))?;
         // SAFETY: the context is dropped before the store, the lists and the certificates that it borrows.
         unsafe {
             let store = Owned::new(ffi::X509_STORE_new(), ffi::X509_STORE_free)?;

@@ -102,7 +102,8 @@ impl Tls {
         let identity = |identity: &Option<Identity>| {
             identity.as_ref().map(|identity| files::read_identity(identity, &authorities)).transpose()
         };
-        let (server, client) = (identity(&settings.server)?, identity(&settings.client)?);
+        let server = identity(&settings.server)?;
+        let client = identity(&settings.client)?;
         let facts = |identity: &Option<Identity>, key: &Option<CertifiedKey>| {
             CertificateFacts::read(&identity.as_ref()?.certificate_file, key.as_ref()?.cert.first()?)
         };

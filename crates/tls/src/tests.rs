@@ -52,7 +52,9 @@ fn connect(server: &Settings, client: &Settings) -> std::io::Result<Pair> {
 /// Sends bytes as an event loop does, and returns what arrives.
 fn transfer(pair: &mut Pair, bytes: &[u8]) -> Vec<u8> {
     let [server, client] = pair;
-    let (mut sent, mut received, mut buffer) = (0, Vec::new(), vec![0; 5000]);
+    let mut sent = 0;
+    let mut received = Vec::new();
+    let mut buffer = vec![0; 5000];
     while received.len() < bytes.len() {
         match client.write(&bytes[sent..]) {
             Ok(count) => sent += count,
@@ -181,7 +183,8 @@ fn damaged_files_have_an_explanation() {
     let (_other, foreign) = made();
     let wrong = directory.path().join("wrong");
     std::fs::write(&wrong, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();
-    let (own, foreign) = (settings.server.clone().unwrap(), foreign.server.unwrap());
+    let own = settings.server.clone().unwrap();
+    let foreign = foreign.server.unwrap();
     let wrong = wrong.to_string_lossy().into_owned();
     for (expected, identity) in [
         ("No such file", Identity { certificate_file: "/none".to_owned(), ..own.clone() }),

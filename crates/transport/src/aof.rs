@@ -349,14 +349,16 @@ impl AppendOnlyFiles for AofFiles {
 
     fn adopt_base(&mut self, process_id: u32, name: &str) -> Result<u64, String> {
         self.make_directory()?;
-        let (from, to) = (child_file(process_id), self.path(name));
+        let from = child_file(process_id);
+        let to = self.path(name);
         let attempt = || -> io::Result<u64> {
             self.disk.rename(&from, &to)?;
             self.disk.sync_directory(&self.directory)?;
             self.disk.size(&to)
         };
         attempt().map_err(|error| {
-            let (from, to) = (from.display(), to.display());
+            let from = from.display();
+            let to = to.display();
             format!(
                 "Error trying to rename the temporary AOF base file {from} into {to}: {}",
                 error_text(&error)

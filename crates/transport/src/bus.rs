@@ -130,7 +130,8 @@ impl BusHandle {
         for (index, listener) in listeners.tcp.iter_mut().enumerate() {
             poll.registry().register(listener, Token(FIRST_LISTENER + index), Interest::READABLE)?;
         }
-        let (random, config) = (Rng::new(settings.seed), Arc::new(settings.config));
+        let random = Rng::new(settings.seed);
+        let config = Arc::new(settings.config);
         let strangers = Strangers::new(listeners.security.clone(), Arc::clone(&log));
         let mut bus = Bus {
             machine: ClusterMachine::new(clock.now(), random, config, settings.saved.as_ref()),
@@ -538,7 +539,8 @@ impl Bus {
             let link = LinkId::accepted(self.next_accepted);
             self.next_accepted += 1;
             if self.add_link(stream, link, peer.ip(), None).is_ok() {
-                let (peer, local) = (peer.ip().to_canonical().to_string(), local.unwrap_or_default());
+                let peer = peer.ip().to_canonical().to_string();
+                let local = local.unwrap_or_default();
                 self.give(Input::Accepted { link, peer: peer.into(), local: local.into() });
             }
         }
@@ -653,7 +655,8 @@ impl Bus {
     fn take_link_messages(&mut self, token: usize) -> bool {
         loop {
             let Some(link) = self.links.get_mut(&token) else { return false };
-            let (id, before) = (link.id, link.decoder.waiting_bytes());
+            let id = link.id;
+            let before = link.decoder.waiting_bytes();
             match link.decoder.next_message() {
                 Ok(Some(message)) => {
                     self.shared.traffic().received.add(&message.body, before - link.decoder.waiting_bytes());

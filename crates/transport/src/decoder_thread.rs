@@ -20,8 +20,10 @@ pub fn start(decoder: Box<Decoder>) -> Result<Box<dyn DecoderThread>, Box<Decode
     if !std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1) {
         return Err(decoder);
     }
-    let ((hand_over, handed_over), arena) = (channel::<Box<Decoder>>(), process_stats::arena());
-    let ((pieces, queue), (done, results)) = (channel(), channel());
+    let (hand_over, handed_over) = channel::<Box<Decoder>>();
+    let arena = process_stats::arena();
+    let (pieces, queue) = channel();
+    let (done, results) = channel();
     let work = move || {
         run_as(Work::Requests);
         // In another arena, later writes could not reuse the places of deleted keys.

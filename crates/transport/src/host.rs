@@ -65,7 +65,8 @@ pub struct ShellHost {
 impl ShellHost {
     /// Replaces the listeners of one kind, unless another directive of the same CONFIG SET has done that.
     fn listen(&mut self, config: &Config, port: u16, is_tls: bool) -> Reconfigured {
-        let (bound, wanted) = (&mut self.bound[usize::from(is_tls)], (config.bind.0.clone(), port));
+        let bound = &mut self.bound[usize::from(is_tls)];
+        let wanted = (config.bind.0.clone(), port);
         if bound.take().as_ref() != Some(&wanted) {
             let replace = if is_tls { SharedListeners::replace_tls } else { SharedListeners::replace_tcp };
             let ports: Vec<u16> =

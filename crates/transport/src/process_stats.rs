@@ -114,7 +114,8 @@ pub fn purge_old() {
 /// (`MALLCTL_ARENAS_ALL`).
 #[allow(unsafe_code, reason = "facts of the system that only libc tells")]
 fn control(name: &CStr) {
-    let (none, length) = (std::ptr::null_mut(), std::ptr::null_mut());
+    let none = std::ptr::null_mut();
+    let length = std::ptr::null_mut();
     // SAFETY: the name ends with a zero byte, and the control has no input and no output.
     unsafe { tikv_jemalloc_sys::mallctl(name.as_ptr(), none, length, none, 0) };
 }

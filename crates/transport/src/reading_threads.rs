@@ -88,7 +88,8 @@ impl Shared {
 
     fn run(&self, job: Job) {
         let began = self.turns.begin();
-        let (mut turn_began, mut courtesy) = (began, Courtesy::default());
+        let mut turn_began = began;
+        let mut courtesy = Courtesy::default();
         (self.memory.count)(true);
         job.run(|| {
             let now = Instant::now();

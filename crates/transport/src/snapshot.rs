@@ -132,7 +132,8 @@ impl SnapshotWriter {
         self.report = ChildReport::new().ok();
         let path = PathBuf::from(&self.file_name);
         let parent = std::process::id();
-        let (began, forked_at) = (Instant::now(), SystemTime::now());
+        let began = Instant::now();
+        let forked_at = SystemTime::now();
         // The child only does what is allowed after a fork of a process with several threads. See the comment of this module.
         match fork().map_err(|error| error.to_string())? {
             Fork::Child => {
@@ -171,8 +172,9 @@ impl SnapshotWriter {
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String> {
         let (mut sender, receiver) = self.new_pipe(registry)?;
-        let (process_id, began_at, path) =
-            (std::process::id(), SystemTime::now(), Path::new(&self.file_name));
+        let process_id = std::process::id();
+        let began_at = SystemTime::now();
+        let path = Path::new(&self.file_name);
         let (temporary, path) = match target {
             SnapshotTarget::AofBase => (temporary_of(process_id, target, path), aof::child_file(process_id)),
             // DEBUG RELOAD can save under the usual name meanwhile.
@@ -180,8 +182,11 @@ impl SnapshotWriter {
         };
         // CONFIG SET can change the working directory meanwhile.
         let absolute = |path| std::path::absolute(path).map_err(|error| error.to_string());
-        let (temporary, path) = (absolute(temporary)?, absolute(path)?);
-        let (disk, context, paths) = (Arc::clone(&self.disk), context.clone(), (temporary.clone(), path));
+        let temporary = absolute(temporary)?;
+        let path = absolute(path)?;
+        let disk = Arc::clone(&self.disk);
+        let context = context.clone();
+        let paths = (temporary.clone(), path);
         let memory = context.options.memory.clone();
         let work = move |batches: &mut Batches, shared: &Shared| {
             run_as(work_of(target));
@@ -383,8 +388,8 @@ fn run_child(
     // The child does not handle the signals of the executor. SIGUSR1 has its default effect and ends the child.
     let process_id = std::process::id();
     let temporary = temporary_of(process_id, target, path);
-    let (job, snapshot) =
-        (Job { context, permit: &Permit::default(), progress }, Snapshot::new(keyspace, &context.options));
+    let job = Job { context, permit: &Permit::default(), progress };
+    let snapshot = Snapshot::new(keyspace, &context.options);
     let written = match target {
         SnapshotTarget::Stream | SnapshotTarget::Slots => job.write_stream(snapshot, pipe),
         SnapshotTarget::File => job.write_file(snapshot, disk, (&temporary, path)),
@@ -461,7 +466,8 @@ impl Job<'_> {
         disk: &dyn Disk,
         (temporary, path): (&Path, &Path),
     ) -> Result<u64, String> {
-        let (permit, sync_often) = (self.permit, self.context.sync_often);
+        let permit = self.permit;
+        let sync_often = self.context.sync_often;
         let attempt = || -> io::Result<u64> {
             let file = permit.run(|| disk.create(temporary))?;
             let mut unsynced = 0;
@@ -497,7 +503,8 @@ impl Job<'_> {
         writer: &mut dyn Write,
         mut written: impl FnMut(usize) -> io::Result<()>,
     ) -> io::Result<u64> {
-        let (mut result, mut keys) = (Ok(()), 0);
+        let mut result = Ok(());
+        let mut keys = 0;
         let outcome = snapshot.write_to(&mut |chunk| {
             let delay_us = self.context.key_delay_us.saturating_mul(chunk.keys - keys);
             keys = chunk.keys;

@@ -77,7 +77,8 @@ impl Iterator for Batches {
     fn next(&mut self) -> Option<Batch> {
         if let Some(weight) = self.last.take() {
             let backlog = &mut lock(&self.shared.state).backlog;
-            (backlog.weight, backlog.batches) = (backlog.weight - weight, backlog.batches + 1);
+            backlog.weight -= weight;
+            backlog.batches += 1;
             // Without the signal, the executor continues at its next tick.
             let _ = self.waker.wake();
         }
@@ -100,9 +101,10 @@ impl SnapshotThread {
         memory: Account,
         work: impl FnOnce(&mut Batches, &Shared) + Send + 'static,
     ) -> io::Result<Self> {
-        let ((sender, receiver), shared) = (channel(), Arc::<Shared>::default());
-        let (mut batches, of_thread) =
-            (Batches { receiver, last: None, shared: Arc::clone(&shared), waker }, Arc::clone(&shared));
+        let (sender, receiver) = channel();
+        let shared = Arc::<Shared>::default();
+        let mut batches = Batches { receiver, last: None, shared: Arc::clone(&shared), waker };
+        let of_thread = Arc::clone(&shared);
         let buffers = memory.claim(BUFFER_BYTES);
         std::thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
             work(&mut batches, &of_thread);

@@ -26,7 +26,8 @@ impl SpoolThread {
 impl Spool for SpoolThread {
     fn order(&mut self, order: SpoolOrder) {
         let (sender, _) = self.channels.get_or_insert_with(|| {
-            let ((sender, orders), (answers, receiver)) = (channel(), channel());
+            let (sender, orders) = channel();
+            let (answers, receiver) = channel();
             let waker = Arc::clone(&self.waker);
             // Without a thread, the channels are closed, and each order fails.
             let _ = std::thread::Builder::new()

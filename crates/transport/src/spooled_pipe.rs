@@ -57,7 +57,8 @@ impl<'a> SpooledPipe<'a> {
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
         poll.registry().register(pipe, Token(0), Interest::WRITABLE)?;
-        let (events, create) = (Events::with_capacity(1), Some(create));
+        let events = Events::with_capacity(1);
+        let create = Some(create);
         Ok(Self { pipe, poll, events, shared, create, file: None, unread: 0..0, unsent: Vec::new() })
     }
 
@@ -166,7 +167,9 @@ mod tests {
 
     #[test]
     fn the_file_takes_what_the_pipe_refuses_and_keeps_the_order() {
-        let ((mut sender, receiver), shared, bytes) = (pipe::new().unwrap(), Spooling::default(), bytes());
+        let (mut sender, receiver) = pipe::new().unwrap();
+        let shared = Spooling::default();
+        let bytes = bytes();
         let mut writer =
             SpooledPipe::new(&mut sender, &shared, || SpoolFile::create_in(&std::env::temp_dir())).unwrap();
         assert_eq!(shared.set(true), Ok(0));
@@ -179,7 +182,9 @@ mod tests {
 
     #[test]
     fn without_a_file_the_writer_waits_for_the_pipe() {
-        let ((mut sender, receiver), shared, bytes) = (pipe::new().unwrap(), Spooling::default(), bytes());
+        let (mut sender, receiver) = pipe::new().unwrap();
+        let shared = Spooling::default();
+        let bytes = bytes();
         let mut writer = SpooledPipe::new(&mut sender, &shared, || Err(io::Error::other("full"))).unwrap();
         assert_eq!(shared.set(true), Ok(0));
         assert!(!writer.store(b"refused"));

@@ -77,18 +77,21 @@ struct Filtered<'a> {
 impl Filtered<'_> {
     /// Considers only as many near elements as `FILTER-EF` nodes have links.
     fn nearby(&self) -> Searched {
-        let (graph, query) = (self.set.graph(), self.query);
+        let graph = self.set.graph();
+        let query = self.query;
         let considered = query.filter_ef.saturating_mul(2 * graph.m());
         let found = graph.nearest(&query.vector, considered, 0, None, &mut |work| self.budget.spend(work))?;
         Ok(found.into_iter().filter(|near| self.passes(near.node)).take(query.count).collect())
     }
 
     fn plan(&self, ef: usize) -> Searched {
-        let (graph, query) = (self.set.graph(), self.query);
+        let graph = self.set.graph();
+        let query = self.query;
         if graph.len() <= SAMPLE_SIZE {
             return self.scan(false);
         }
-        let (mut passing, mut refusing_ns) = (0, 0);
+        let mut passing = 0;
+        let mut refusing_ns = 0;
         for index in 0..SAMPLE_SIZE as u64 {
             let node = (((index.wrapping_mul(SAMPLE_STEP) >> 32) * graph.len() as u64) >> 32) as NodeId;
             match self.verdict(node) {
@@ -124,7 +127,8 @@ impl Filtered<'_> {
     }
 
     fn scan(&self, trusts_undecided: bool) -> Searched {
-        let (graph, block_ns) = (self.set.graph(), BLOCK_ROWS * self.sieve.row_ns());
+        let graph = self.set.graph();
+        let block_ns = BLOCK_ROWS * self.sieve.row_ns();
         let starts = (0..graph.id_limit()).step_by(BLOCK_ROWS).take_while(|_| self.budget.spend(block_ns));
         let nodes = starts.flat_map(|start| {
             let count = BLOCK_ROWS.min(graph.len() - start as usize);

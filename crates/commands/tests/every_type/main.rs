@@ -99,7 +99,8 @@ fn digest_of(fixture: &Fixture, key: &[u8]) -> Option<Digest> {
 
 #[track_caller]
 fn assert_same(one: &Fixture, other: &Fixture, name: &str) {
-    let (own, others) = (payloads(one), payloads(other));
+    let own = payloads(one);
+    let others = payloads(other);
     let differing = own.keys().chain(others.keys()).find(|key| own.get(*key) != others.get(*key));
     assert_eq!(differing.map(|key| key.escape_ascii().to_string()), None, "{name} differs in a key");
     assert_eq!(keyspace_digest(&one.keyspace), keyspace_digest(&other.keyspace), "{name}");
@@ -117,7 +118,8 @@ fn load(file: &[u8]) -> Fixture {
 fn rewritten(original: &Fixture) -> Fixture {
     let usual = SnapshotOptions::new(original.now(), original.options);
     let options = SnapshotOptions { as_commands: true, aof_base: true, checksum: false, ..usual };
-    let (mut fixture, mut decoder) = (empty(), Decoder::new());
+    let mut fixture = empty();
+    let mut decoder = Decoder::new();
     decoder.feed(&Snapshot::new(&original.keyspace, &options).to_vec());
     while let Some(request) = decoder.next_value().expect("it is RESP") {
         let words = request.as_elements().into_iter().flatten().filter_map(|word| word.as_bytes());
@@ -128,14 +130,21 @@ fn rewritten(original: &Fixture) -> Fixture {
 }
 
 fn a_replica_with_other_settings_gets_the_same_data(family: &Family) {
-    let (mut written, mut types) = (BTreeSet::new(), BTreeSet::new());
+    let mut written = BTreeSet::new();
+    let mut types = BTreeSet::new();
     for seed in 0..4 {
-        let (mut primary, mut replica) = (Primary::new(family, seed), empty());
-        (replica.access.from_primary, replica.rng, replica.now_ms) = (true, Rng::new(99), 5);
+        let mut primary = Primary::new(family, seed);
+        let mut replica = empty();
+        replica.access.from_primary = true;
+        replica.rng = Rng::new(99);
+        replica.now_ms = 5;
         let options = &mut replica.options;
-        (options.filters.bloom_capacity, options.filters.bloom_error_rate) = (7, 0.2);
-        (options.filters.cuckoo_capacity, options.filters.cuckoo_expansions_max) = (8, 1);
-        (options.series.retention_ms, options.series.duplicate_policy) = (3, "sum");
+        options.filters.bloom_capacity = 7;
+        options.filters.bloom_error_rate = 0.2;
+        options.filters.cuckoo_capacity = 8;
+        options.filters.cuckoo_expansions_max = 1;
+        options.series.retention_ms = 3;
+        options.series.duplicate_policy = "sum";
         for _ in 0..600 {
             let (words, _) = primary.run();
             let effects = &mut primary.fixture.effects;
@@ -190,7 +199,8 @@ fn copies_and_frozen_views_keep_their_value(family: &Family) {
         copies.extend([copy, restored].map(|name| (name, digest_of(&primary.fixture, &key))));
     }
     let before = keyspace_digest(&primary.fixture.keyspace);
-    let (census, mut batches) = (primary.fixture.keyspace.begin_walk(None), Vec::new());
+    let census = primary.fixture.keyspace.begin_walk(None);
+    let mut batches = Vec::new();
     primary.run_many(300);
     assert!(primary.fixture.keyspace.continue_walk(u64::MAX, &mut |batch| batches.push(batch)));
     primary.run_many(300);
@@ -209,7 +219,9 @@ fn memory_is_counted_and_large_values_are_shared(family: &Family) {
     for key in payloads(&fixture).into_keys() {
         let database = fixture.keyspace.database_mut(0);
         let entry = database.remove(database.find(&key).expect("it was listed"), true);
-        let (name, counted, estimate) = (key.escape_ascii(), entry.size_bytes(0), entry.size_bytes(5));
+        let name = key.escape_ascii();
+        let counted = entry.size_bytes(0);
+        let estimate = entry.size_bytes(5);
         assert!(estimate <= counted * 2 && counted <= estimate * 2, "{name}: {estimate} of {counted}");
         if counted >= LARGE_BYTES {
             let mut copy = None;
@@ -224,8 +236,10 @@ fn memory_is_counted_and_large_values_are_shared(family: &Family) {
 }
 
 fn defragmentation_changes_nothing(family: &Family) {
-    let (mut primary, twin) = (Primary::with_large_values(family), Primary::with_large_values(family));
-    let (mut twins, mut pass) = ([twin.fixture], Pass::default());
+    let mut primary = Primary::with_large_values(family);
+    let twin = Primary::with_large_values(family);
+    let mut twins = [twin.fixture];
+    let mut pass = Pass::default();
     let mut step = |fixture: &mut Fixture| {
         let pages = &mut DensePages::new(0);
         let mut mover = Mover::new(&Counting, pages);
@@ -244,10 +258,12 @@ fn defragmentation_changes_nothing(family: &Family) {
 
 fn a_damaged_payload_is_refused_or_gives_a_usable_value(family: &Family) {
     let mut primary = Primary::new(family, 5);
-    (primary.fixture.options.skip_checksum, primary.fixture.options.compress) = (true, false);
+    primary.fixture.options.skip_checksum = true;
+    primary.fixture.options.compress = false;
     primary.fixture.options.value_max_bytes = 1 << 24;
     primary.run_many(200);
-    let (originals, mut refused) = (Vec::from_iter(payloads(&primary.fixture)), 0);
+    let originals = Vec::from_iter(payloads(&primary.fixture));
+    let mut refused = 0;
     for _ in 0..400 {
         let (key, mut payload) = originals[primary.rng.below(originals.len() as u64) as usize].clone();
         // The sizes are at the beginning.

@@ -394,7 +394,8 @@ impl<L> Place<L> {
         readable: &mut VecDeque<Handle>,
         writable: &mut Vec<Handle>,
     ) {
-        let (is_writable, is_read_closed) = (event.is_writable(), event.is_read_closed());
+        let is_writable = event.is_writable();
+        let is_read_closed = event.is_read_closed();
         let is_readable = event.is_readable() || is_read_closed;
         match self {
             Self::Vacant => {}

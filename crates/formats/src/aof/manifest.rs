@@ -87,7 +87,9 @@ impl Manifest {
         if words.len() < 6 || !words.len().is_multiple_of(2) {
             return Err(INVALID);
         }
-        let (mut name, mut sequence, mut kind) = (None, None, None);
+        let mut name = None;
+        let mut sequence = None;
+        let mut kind = None;
         for pair in words.chunks_exact(2) {
             let value = std::str::from_utf8(&pair[1]).map_err(|_| INVALID)?;
             match pair[0].to_ascii_lowercase().as_slice() {

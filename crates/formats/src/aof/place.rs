@@ -28,7 +28,8 @@ impl ReplicationPlace {
         let mut words = line.strip_prefix(PREFIX)?.split(|&byte| byte == b' ');
         let id = words.next()?.try_into().ok()?;
         let mut number = || words.next().and_then(parse_i64).and_then(|number| u64::try_from(number).ok());
-        let (offset, database) = (number()?, number()?);
+        let offset = number()?;
+        let database = number()?;
         words.next().is_none().then_some(Self { id, offset, database })
     }
 }

@@ -495,7 +495,8 @@ impl Builder {
     }
 
     pub fn push(&mut self, element: Element<'_>) {
-        let (head, content) = (Encoded::of(element), content_of(element));
+        let head = Encoded::of(element);
+        let content = content_of(element);
         let length = head.as_slice().len() + content.len();
         // Single bytes are pushed, because a call to copy them takes longer.
         head.as_slice().iter().for_each(|byte| self.bytes.push(*byte));
@@ -629,11 +630,13 @@ fn visit_checked(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<usize, Ma
     if total as usize != bytes.len() || bytes[bytes.len() - 1] != END {
         return Err(Malformed);
     }
-    let (mut rest, mut count) = (&bytes[HEADER_BYTES..bytes.len() - 1], 0usize);
+    let mut rest = &bytes[HEADER_BYTES..bytes.len() - 1];
+    let mut count = 0usize;
     while !rest.is_empty() {
         let size = encoding::checked_short_size(rest).or_else(|| checked_size(rest)).ok_or(Malformed)?;
         visit(rest);
-        (rest, count) = (&rest[size..], count + 1);
+        rest = &rest[size..];
+        count += 1;
     }
     if stored != UNCOUNTED && usize::from(stored) != count {
         return Err(Malformed);

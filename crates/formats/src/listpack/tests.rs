@@ -136,7 +136,8 @@ fn step() -> impl Strategy<Value = Operation> {
 proptest! {
     #[test]
     fn a_listpack_does_what_a_list_does(steps in prop::collection::vec(step(), 0..120)) {
-        let (mut listpack, mut model) = (Listpack::new(), Vec::<Vec<u8>>::new());
+        let mut listpack = Listpack::new();
+        let mut model = Vec::<Vec<u8>>::new();
         for step in steps {
             match step {
                 Operation::Push(text) => {

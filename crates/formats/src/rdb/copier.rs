@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn keys_get_their_databases_and_the_layouts_of_the_new_file() {
-        let (redis, valkey) = (ValueLayout::TimedHash, ValueLayout::ValkeyTimedHash);
+        let redis = ValueLayout::TimedHash;
+        let valkey = ValueLayout::ValkeyTimedHash;
         for (version, read, written) in [(12, valkey, redis), (80, redis, valkey)] {
             let mut reader = RdbReader::new(true);
             let mut copier = RdbCopier::new(RdbWriter::new(version, true, true), |bytes| {

@@ -408,7 +408,8 @@ fn read_part(layout: ValueLayout, base_ms: u64, cursor: &mut Cursor<'_>) -> Resu
             Element::TimedField { name: read_span(cursor)?, value: read_span(cursor)?, expiry_ms }
         }
         ValueLayout::ValkeyTimedHash => {
-            let (name, value) = (read_span(cursor)?, read_span(cursor)?);
+            let name = read_span(cursor)?;
+            let value = read_span(cursor)?;
             // -1 means no expiry.
             let expiry_ms = u64::try_from(i64::from_le_bytes(cursor.array()?)).ok();
             Element::TimedField { name, value, expiry_ms }
@@ -469,7 +470,8 @@ fn read_id(cursor: &mut Cursor<'_>) -> Result<StreamId, Stop> {
 }
 
 fn read_meta(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<StreamMeta, Stop> {
-    let (length, last_id) = (read_length(cursor)?, read_id(cursor)?);
+    let length = read_length(cursor)?;
+    let last_id = read_id(cursor)?;
     let history = match layout {
         ValueLayout::Stream => None,
         _ => Some(StreamHistory {
@@ -482,8 +484,9 @@ fn read_meta(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<StreamMeta,
 }
 
 fn read_idempotence(cursor: &mut Cursor<'_>) -> Result<(Element<Span>, Phase), Stop> {
-    let (duration_s, records_max, producers) =
-        (read_length(cursor)?, read_length(cursor)?, read_length(cursor)?);
+    let duration_s = read_length(cursor)?;
+    let records_max = read_length(cursor)?;
+    let producers = read_length(cursor)?;
     Ok((Element::Idempotence { duration_s, records_max, producers }, Phase::Records { left: 0, producers }))
 }
 
@@ -497,16 +500,19 @@ fn read_producer_part(
         let record = Element::ProducerRecord { message: read_span(cursor)?, id: read_id(cursor)? };
         (record, Phase::Records { left: records - 1, producers })
     } else if producers > 0 {
-        let (name, records) = (read_span(cursor)?, read_length(cursor)?);
+        let name = read_span(cursor)?;
+        let records = read_length(cursor)?;
         (Element::Producer { name, records }, Phase::Records { left: records, producers: producers - 1 })
     } else {
-        let (added, duplicates) = (read_length(cursor)?, read_length(cursor)?);
+        let added = read_length(cursor)?;
+        let duplicates = read_length(cursor)?;
         (Element::IdempotenceCounters { added, duplicates }, Phase::Parts { left: 0 })
     })
 }
 
 fn read_group(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(Element<Span>, u64), Stop> {
-    let (name, last_id) = (read_span(cursor)?, read_id(cursor)?);
+    let name = read_span(cursor)?;
+    let last_id = read_id(cursor)?;
     let entries_read = match layout {
         ValueLayout::Stream => None,
         _ => Some(read_length(cursor)? as i64),

@@ -141,7 +141,9 @@ pub(super) fn write_field(
 /// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark. The result ends early at a damaged string, after
 /// 2^22 fields, or before 64 MiB of strings.
 pub fn aux_fields(data: &[u8]) -> Vec<ModuleField<Vec<u8>>> {
-    let (mut cursor, mut fields, mut room_bytes) = (Cursor::new(data, 0), Vec::new(), AUX_BYTES_MAX);
+    let mut cursor = Cursor::new(data, 0);
+    let mut fields = Vec::new();
+    let mut room_bytes = AUX_BYTES_MAX;
     while fields.len() < AUX_FIELDS_MAX {
         match read_field(&mut cursor, |cursor| copy_text(cursor, &mut room_bytes)) {
             Ok(ModuleField::End) | Err(_) => break,

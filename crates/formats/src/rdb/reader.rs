@@ -326,7 +326,8 @@ impl RdbReader {
             }
             _ => EntryNotes::default(),
         };
-        let (buffer, scratch) = (&self.buffer[..], &self.scratch);
+        let buffer = &self.buffer[..];
+        let scratch = &self.scratch;
         let bytes = |place: Place| place.bytes(buffer, scratch);
         match record {
             Record::Begin { version } => RdbEvent::Begin { version },
@@ -482,7 +483,8 @@ fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) ->
     }
     let code_start = cursor.position();
     read_string(cursor)?;
-    let (mut strings, mut code) = (cursor.at(start), Vec::new());
+    let mut strings = cursor.at(start);
+    let mut code = Vec::new();
     let mut text = |cursor: &mut Cursor<'_>, before: &str| -> Result<(), Stop> {
         let place = Place::of_text(cursor, scratch, 0)?;
         code.extend_from_slice(before.as_bytes());

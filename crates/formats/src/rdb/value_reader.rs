@@ -93,7 +93,8 @@ impl<'a> ValueReader<'a> {
                 self.at = cursor.position();
                 let Some(element) = element else { return Ok(Some(ValueEvent::Close)) };
                 self.state = state;
-                let (bytes, scratch) = (self.bytes, &self.scratch);
+                let bytes = self.bytes;
+                let scratch = &self.scratch;
                 Ok(Some(ValueEvent::Element(element.map(|place| place.bytes(bytes, scratch)))))
             }
         }

@@ -96,10 +96,13 @@ impl<'a> Reader<'a> {
             self.put("AS");
         }
         self.words.push(name.to_vec());
-        let (kind, mut options, _sort_position) = (self.number()?, self.number()?, self.number()?);
+        let kind = self.number()?;
+        let mut options = self.number()?;
+        let _sort_position = self.number()?;
         match kind {
             TEXT => {
-                let (_id, weight) = (self.number()?, self.double()?);
+                let _id = self.number()?;
+                let weight = self.double()?;
                 self.put(&format!("TEXT WEIGHT {weight}"));
             }
             NUMERIC => self.put("NUMERIC"),
@@ -129,11 +132,13 @@ impl<'a> Reader<'a> {
     }
 
     fn vector(&mut self) -> Option<()> {
-        let (vector_bytes, mut algorithm) = (self.number()?, self.number()?);
+        let vector_bytes = self.number()?;
+        let mut algorithm = self.number()?;
         if algorithm == BUFFERED {
             (algorithm, _) = (self.number()?, self.number()?);
         }
-        let (code, dimension) = (self.number()?, self.number()?);
+        let code = self.number()?;
+        let dimension = self.number()?;
         // The size confirms the code. It cannot do so for the smaller types, because each size has two.
         let element = match (code, vector_bytes.checked_div(dimension)?) {
             (0, 4) => "FLOAT32",
@@ -165,7 +170,9 @@ impl<'a> Reader<'a> {
     }
 
     fn graph_parameters(&mut self) -> Option<String> {
-        let (links, construction, runtime) = (self.number()?, self.number()?, self.number()?);
+        let links = self.number()?;
+        let construction = self.number()?;
+        let runtime = self.number()?;
         let parameters = format!(" M {links} EF_CONSTRUCTION {construction} EF_RUNTIME {runtime}");
         // EPSILON is the only parameter that is not an integer. FT.CREATE refuses 0, so that value means the default.
         Some(match self.double().filter(|epsilon| *epsilon != 0.0) {
@@ -185,7 +192,8 @@ impl<'a> Reader<'a> {
                 self.put_value(keyword, value);
             }
         }
-        let (score, language) = (self.double()?, self.number()?);
+        let score = self.double()?;
+        let language = self.number()?;
         self.put(&format!("SCORE {score}"));
         if self.version >= INDEX_ALL_SINCE && self.boolean()? {
             self.put("INDEXALL ENABLE");

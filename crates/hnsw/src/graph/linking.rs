@@ -72,7 +72,8 @@ impl Graph {
         if self.links.room(node, level) > 0 {
             return true;
         }
-        let (ranked, links) = (self.ranked_links(node, level), &self.links);
+        let ranked = self.ranked_links(node, level);
+        let links = &self.links;
         let longer = ranked.iter().rev().take_while(|link| link.distance() > above).map(|link| link.node());
         let spare = longer.filter(|other| links.of(*other, level).len() > links.capacity(level) / 4);
         let has_short_detour = |other: &NodeId| links.share_neighbour(*other, node, node, level);
@@ -148,7 +149,8 @@ impl Graph {
 
     /// Accepts the saved links of a node, and adds more if they are not enough. Returns the number of distances.
     fn settle(&mut self, node: NodeId) -> usize {
-        let (slot, neighbours) = (self.slots.item(node), self.links.of(node, 0).to_vec());
+        let slot = self.slots.item(node);
+        let neighbours = self.links.of(node, 0).to_vec();
         for &neighbour in &neighbours {
             if self.state(neighbour) == State::Restored {
                 self.set_state(neighbour, State::Reached);
@@ -170,8 +172,10 @@ impl Graph {
     /// Returns the nearest nodes on each level up to `top` that exists, and the number of distances.
     fn candidates(&self, node: NodeId, top: usize, predicate: Predicate<'_>) -> (Vec<Vec<Ranked>>, usize) {
         let Some(entry) = self.entry else { return (Vec::new(), 0) };
-        let (target, top) = (Target::Node(self.vectors.row(node)), top.min(self.top_level()));
-        let (mut levels, mut distances) = (vec![Vec::new(); top + 1], 0);
+        let target = Target::Node(self.vectors.row(node));
+        let top = top.min(self.top_level());
+        let mut levels = vec![Vec::new(); top + 1];
+        let mut distances = 0;
         let mut start = self.descend(target, entry, top);
         for level in (0..=top).rev() {
             let mut walk = Walk::new(self, target, self.ef_construction.max(self.m()), 0, predicate);
@@ -198,7 +202,8 @@ impl Graph {
             if chosen.len() == wanted {
                 break;
             }
-            let (other, distance) = (candidate.node(), candidate.distance());
+            let other = candidate.node();
+            let distance = candidate.distance();
             let above = if chosen.len() < wanted / 4 { f32::MIN } else { distance };
             let cosine = |from| self.space.cosine(self.vectors.row(from), self.vectors.row(other));
             let hides = |near: &NodeId| {
@@ -232,7 +237,8 @@ impl Graph {
 
     /// The neighbours of a node, from the nearest.
     pub(super) fn ranked_links(&self, node: NodeId, level: usize) -> Vec<Ranked> {
-        let (neighbours, mut distances) = (self.links.of(node, level), Vec::new());
+        let neighbours = self.links.of(node, level);
+        let mut distances = Vec::new();
         self.measure(Target::Node(self.vectors.row(node)), neighbours, &mut distances);
         let mut ranked: Vec<_> =
             neighbours.iter().zip(distances).map(|(other, distance)| Ranked::new(distance, *other)).collect();

@@ -61,7 +61,8 @@ impl Links {
     /// Frees the lists of a node above level 0. They must be empty.
     pub fn close(&mut self, node: NodeId, top: usize) {
         for level in (1..=top).rev() {
-            let (freed, last) = (self.number(node, level), self.rows[1].len() - 1);
+            let freed = self.number(node, level);
+            let last = self.rows[1].len() - 1;
             let owner = self.rows[1].row(last)[OWNER];
             let below = (0..super::LEVEL_MAX).find(|below| self.number(owner, below + 1) == last);
             self.row_mut(owner, below.expect("the owner has this row"))[ABOVE] = freed;

@@ -105,7 +105,8 @@ impl Graph {
         pairs.retain(|&(left, right)| groups[left] != groups[right]);
         pairs.sort_by_cached_key(|&(left, right)| Ranked::new(self.gap(nodes[left], nodes[right]), 0));
         for (left, right) in pairs {
-            let (node, other) = (nodes[left], nodes[right]);
+            let node = nodes[left];
+            let other = nodes[right];
             if groups[left] != groups[right]
                 && (self.force_link(node, other, level) || self.force_link(other, node, level))
             {
@@ -116,7 +117,8 @@ impl Graph {
 }
 
 fn merge(groups: &mut [usize], left: usize, right: usize) {
-    let (kept, ended) = (groups[left], groups[right]);
+    let kept = groups[left];
+    let ended = groups[right];
     if kept != ended {
         groups.iter_mut().filter(|group| **group == ended).for_each(|group| *group = kept);
     }

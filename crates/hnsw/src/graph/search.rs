@@ -145,7 +145,8 @@ impl Graph {
         best: &mut Best,
         spend: Spend<'_>,
     ) -> Result<(), Interrupted> {
-        let (mut batch, mut distances) = (Vec::new(), Vec::new());
+        let mut batch = Vec::new();
+        let mut distances = Vec::new();
         loop {
             batch.clear();
             batch.extend(nodes.by_ref().take(BATCH_NODES));

@@ -32,7 +32,8 @@ fn check(graph: &Graph) {
             }
         }
     }
-    let (mut reached, mut open) = (BTreeSet::new(), Vec::from_iter(graph.entry));
+    let mut reached = BTreeSet::new();
+    let mut open = Vec::from_iter(graph.entry);
     while let Some(node) = open.pop() {
         if reached.insert(node) {
             open.extend(graph.links.of(node, 0));

@@ -125,9 +125,12 @@ impl Visited {
     fn add(&mut self, nodes: &[NodeId]) -> &[NodeId] {
         let start = self.nodes.len();
         self.nodes.extend_from_slice(nodes);
-        let (words, fresh, mut count) = (&mut self.words[..], &mut self.nodes[start..], 0);
+        let words = &mut self.words[..];
+        let fresh = &mut self.nodes[start..];
+        let mut count = 0;
         for &node in nodes {
-            let (word, bit) = (&mut words[node as usize / 64], 1 << (node % 64));
+            let word = &mut words[node as usize / 64];
+            let bit = 1 << (node % 64);
             fresh[count] = node;
             count += usize::from(*word & bit == 0);
             *word |= bit;

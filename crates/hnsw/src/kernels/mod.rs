@@ -15,7 +15,8 @@ macro_rules! kernel {
     ($features:literal, $bytes:expr, $add:ident, $total:ident, $rest:expr, |$sum:ident, $left:ident, $right:ident| $step:expr) => {{
         #[target_feature(enable = $features)]
         fn run(left: &[u8], right: &[u8]) -> f64 {
-            let (length, mut at) = (left.len().min(right.len()), 0);
+            let length = left.len().min(right.len());
+            let mut at = 0;
             if length < $bytes {
                 return $rest(left, right);
             }

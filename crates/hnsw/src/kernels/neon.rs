@@ -32,7 +32,8 @@ pub(super) const NEON: Version = Version {
     i8: integers!(sum_i8, |at| vmovl_s8(vld1_s8(at.cast()))),
     u8: integers!(sum_u8, |at| vreinterpretq_s16_u16(vmovl_u8(vld1_u8(at)))),
     q8: kernel!("neon", 16, vaddq_s32, total_i32, portable::sum_i8::<false>, |sum, left, right| {
-        let (left, right) = (vld1q_s8(left.cast()), vld1q_s8(right.cast()));
+        let left = vld1q_s8(left.cast());
+        let right = vld1q_s8(right.cast());
         vpadalq_s16(sum, vmlal_high_s8(vmull_s8(vget_low_s8(left), vget_low_s8(right)), left, right))
     }),
     different_bits: portable::different_bits,

@@ -37,7 +37,8 @@ pub(super) const AVX2: Version = Version {
     u8: integers!(sum_u8, |at| _mm256_cvtepu8_epi16(_mm_loadu_si128(at.cast()))),
     // The instruction multiplies unsigned with signed bytes, so the left sign moves to the right.
     q8: kernel!("avx2", 32, _mm256_add_epi32, total_i32, portable::sum_i8::<false>, |sum, left, right| {
-        let (left, right) = (_mm256_loadu_si256(left.cast()), _mm256_loadu_si256(right.cast()));
+        let left = _mm256_loadu_si256(left.cast());
+        let right = _mm256_loadu_si256(right.cast());
         let products = _mm256_maddubs_epi16(_mm256_abs_epi8(left), _mm256_sign_epi8(right, left));
         multiply_add_i16(products, _mm256_set1_epi16(1), sum)
     }),
@@ -64,7 +65,8 @@ pub(super) const AVX512: Version = Version {
         total_i32,
         portable::sum_i8::<false>,
         |sum, left, right| {
-            let (left, right) = (_mm256_loadu_si256(left.cast()), _mm256_loadu_si256(right.cast()));
+            let left = _mm256_loadu_si256(left.cast());
+            let right = _mm256_loadu_si256(right.cast());
             _mm256_dpbusd_epi32(sum, _mm256_abs_epi8(left), _mm256_sign_epi8(right, left))
         }
     ),

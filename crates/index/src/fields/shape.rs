@@ -138,7 +138,8 @@ impl Shape {
     }
 
     fn intersects(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        let (surface, mut border) = (self.surface, Border::of(other));
+        let surface = self.surface;
+        let mut border = Border::of(other);
         for edge in self.edges() {
             if border.near(edge, budget)?.iter().copied().any(|second| {
                 surface.crosses(edge, second)
@@ -172,7 +173,9 @@ impl Shape {
 
     /// Whether a piece of the border is inside or outside the other shape.
     fn border_reaches(&self, place: Place, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        let (surface, mut border, mut free_end) = (self.surface, Border::of(other), None);
+        let surface = self.surface;
+        let mut border = Border::of(other);
+        let mut free_end = None;
         for edge in self.edges() {
             let near = border.near(edge, budget)?;
             if near.iter().any(|second| surface.crosses(edge, *second)) {
@@ -227,7 +230,8 @@ impl Shape {
 impl<'a> Border<'a> {
     fn of(shape: &'a Shape) -> Self {
         let runs = shape.rings.iter().flat_map(|ring| {
-            let (last, step) = (ring.len() - 1, ring.len().isqrt());
+            let last = ring.len() - 1;
+            let step = ring.len().isqrt();
             (0..last).step_by(step).map(move |first| &ring[first..=last.min(first + step)])
         });
         let surface = shape.surface;
@@ -271,7 +275,8 @@ impl Surface {
         let corner = |choose: fn(f64, f64) -> f64| -> Point {
             array::from_fn(|axis| ring.iter().map(|point| point[axis]).fold(ring[0][axis], choose))
         };
-        let (low, high) = (corner(f64::min), corner(f64::max));
+        let low = corner(f64::min);
+        let high = corner(f64::max);
         let margin = match (self, length(minus(high, low))) {
             (Self::Plane, _) => 0.0,
             // The sphere is at most this far above the convex hull of the corners.
@@ -306,7 +311,8 @@ impl Surface {
 
     /// The result is positive if the point is left of the edge, and 0 if it is on its line or great circle.
     fn side(self, [from, to]: Edge, point: Point) -> f64 {
-        let (along, aside) = (minus(to, from), minus(point, from));
+        let along = minus(to, from);
+        let aside = minus(point, from);
         if self == Self::Plane {
             return cross(along, aside)[2];
         }

@@ -41,7 +41,8 @@ pub fn encode(numbers: &[u32]) -> Vec<u8> {
 
 #[inline]
 pub fn decode(stream: &[u8]) -> impl Iterator<Item = u32> {
-    let (mut long, mut short) = (Long::of(stream), packed::decode(stream));
+    let mut long = Long::of(stream);
+    let mut short = packed::decode(stream);
     std::iter::from_fn(move || match &mut long {
         Some(Long(rest)) => varint::take(rest).map(|number| number as u32),
         None => short.next(),
@@ -51,7 +52,8 @@ pub fn decode(stream: &[u8]) -> impl Iterator<Item = u32> {
 #[inline]
 pub fn tokens(stream: &[u8]) -> impl Iterator<Item = Token> {
     let mut numbers = decode(stream);
-    let (mut position, mut field) = (0_u32, 0);
+    let mut position = 0_u32;
+    let mut field = 0;
     std::iter::from_fn(move || {
         loop {
             if let Some(word) = numbers.next()?.checked_sub(1) {
@@ -113,8 +115,11 @@ impl<'a> Long<'a> {
             starts.extend(own.map(|start| (start, word)));
         }
         starts.sort_unstable();
-        let (mut found, mut starts) = (Vec::with_capacity(starts.len()), starts.into_iter().peekable());
-        let (mut position, mut counted, mut previous) = (0_u32, 0, None);
+        let mut found = Vec::with_capacity(starts.len());
+        let mut starts = starts.into_iter().peekable();
+        let mut position = 0_u32;
+        let mut counted = 0;
+        let mut previous = None;
         for (field, value) in self.values() {
             position = position.saturating_add(previous.replace(field).map_or(0, |other| gap(other, field)));
             let end = counted + value.len();

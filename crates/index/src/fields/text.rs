@@ -137,14 +137,16 @@ impl Texts {
             }
             varint::push(&mut long_values, fingerprint);
         }
-        let (mut stream, old_ranges) = (Vec::with_capacity(old.len()), self.long_value_ranges(id));
+        let mut stream = Vec::with_capacity(old.len());
+        let old_ranges = self.long_value_ranges(id);
         let old_numbers = if old_ranges.is_empty() { Vec::new() } else { stream::decode(old).collect() };
         let mut old = tokens(old).peekable();
         for (field, text) in values {
             if *field > 0 || !stream.is_empty() {
                 stream.extend([0, u32::from(*field)]);
             }
-            let (text, start) = (text.as_ref(), stream.len());
+            let text = text.as_ref();
+            let start = stream.len();
             let fingerprint = (text.len() >= LONG_VALUE_BYTES).then(|| xxh3_64(text));
             if let Some(range) = fingerprint.and_then(|fingerprint| old_ranges.get(&fingerprint)) {
                 stream.extend_from_slice(&old_numbers[range.clone()]);
@@ -188,7 +190,8 @@ impl Texts {
             .as_ref()
             .map_or((0, 0), |[before, _]| (self.lengths.at(id) - length(before), self.peaks.at(id)));
         let [old, new] = part.unwrap_or_else(|| [old, new].map(|stream| rules.summary(stream)));
-        let (removed, added) = (difference(&old, &new), difference(&new, &old));
+        let removed = difference(&old, &new);
+        let added = difference(&new, &old);
         let is_small =
             old_language == language && (removed.len() + added.len()) * SMALL_CHANGE_RATIO < new.len();
         let related = is_small
@@ -197,8 +200,8 @@ impl Texts {
             [&old, &new].map(|words| Vec::from_iter(ids.iter().filter_map(|id| find(words, *id))))
         });
         let [before, after] = affected.as_ref().map_or([&old, &new], |lists| lists.each_ref());
-        let (old_links, new_links) =
-            (self.links(before, old_language, rules), self.links(after, language, rules));
+        let old_links = self.links(before, old_language, rules);
+        let new_links = self.links(after, language, rules);
         self.count_links(&new_links, &old_links, 1);
         self.count_links(&old_links, &new_links, -1);
         for word in added {
@@ -218,7 +221,8 @@ impl Texts {
     /// The old and new summaries of the words in the changed fields of a long document, and of the words that share a root with them.
     /// Returns `None` if much has changed, or if the length or the highest frequency needs all words.
     fn changed_part(&self, id: u32, [old, new]: [&[u8]; 2], rules: &TextRules) -> Option<[Vec<Posting>; 2]> {
-        let (streams, small_bytes) = ([Long::of(old)?, Long::of(new)?], new.len() / SMALL_CHANGE_RATIO);
+        let streams = [Long::of(old)?, Long::of(new)?];
+        let small_bytes = new.len() / SMALL_CHANGE_RATIO;
         let fields = streams[0].changed_fields(streams[1]);
         let parts = streams.map(|stream| stream.select(fields));
         let has_peak = old.len() >= LONG_STREAM_BYTES;
@@ -227,7 +231,8 @@ impl Texts {
         }
         let [removed, added] = parts.map(|part| rules.summary(&part));
         let changed = [&removed[..], &added].concat();
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         for word in self.related_words(&changed, self.languages.at(id), rules, small_bytes)? {
             let mut cursor = self.words.cursor(word);
             let stored = if cursor.seek(id) == id { cursor.posting } else { Posting::default() };

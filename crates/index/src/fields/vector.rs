@@ -140,7 +140,8 @@ impl VectorField {
     fn remove(&mut self, mut nodes: Vec<NodeId>) -> usize {
         // The descending order moves only nodes that stay. Such a node can move several times.
         nodes.sort_unstable();
-        let (mut old_ids, mut work_ns) = (BTreeMap::new(), 0);
+        let mut old_ids = BTreeMap::new();
+        let mut work_ns = 0;
         for node in nodes.into_iter().rev() {
             let last = self.graph.id_limit() - 1;
             work_ns += self.repair_ns(node);

@@ -22,7 +22,8 @@ impl Parser<'_> {
         }
         let mut forms = vec![clause.test.clone().into()];
         forms.extend(self.synonyms_of(word, *fields)?);
-        let (sounded, stemmed) = (fields & self.rules.sounded, fields & self.rules.stemmed);
+        let sounded = fields & self.rules.sounded;
+        let stemmed = fields & self.rules.stemmed;
         if sounded != 0 && *is_phonetic != Some(false) {
             forms.extend(language::sound(word).map(|sound| text(sounded, sound, Form::Sound)));
         }

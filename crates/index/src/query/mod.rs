@@ -219,7 +219,8 @@ impl Query {
             _ => None,
         });
         let [mut plain, mut stems, mut sounds] = [const { BTreeSet::<&str>::new() }; 3];
-        let (mut patterns, mut fuzzy) = (Vec::new(), Vec::new());
+        let mut patterns = Vec::new();
+        let mut fuzzy = Vec::new();
         for Term { text, form } in terms {
             match form {
                 Form::Word { .. } | Form::Quoted | Form::BareStem => _ = plain.insert(text),
@@ -262,7 +263,8 @@ impl Clause {
     }
 
     fn leaves(&self, with_negated: bool) -> Vec<&Test> {
-        let (mut leaves, mut pending) = (Vec::new(), vec![self]);
+        let mut leaves = Vec::new();
+        let mut pending = vec![self];
         while let Some(clause) = pending.pop() {
             match clause.children() {
                 [] => leaves.push(&clause.test),

@@ -265,7 +265,8 @@ impl Parser<'_> {
         }
         self.input.expect(":")?;
         let outer = (self.fields, self.is_in_field);
-        (self.fields, self.is_in_field) = (self.fields & fields, true);
+        self.fields &= fields;
+        self.is_in_field = true;
         let mut clauses = Vec::from_iter(self.unary()?);
         while self.input.is_old && self.input.accept_before_word("|") {
             clauses.extend(self.unary()?);

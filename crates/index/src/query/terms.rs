@@ -77,7 +77,8 @@ impl<'a> Parser<'a> {
         if language::split_once(term).is_none() {
             return Ok(clause_of(self, folded(term), is_open));
         }
-        let (mut clauses, mut rest) = (Vec::new(), term);
+        let mut clauses = Vec::new();
+        let mut rest = term;
         while !rest.is_empty() {
             self.count_clauses(1)?;
             let (part, later) = language::split_once(rest).unwrap_or((rest, &[]));
@@ -124,7 +125,8 @@ impl<'a> Parser<'a> {
             vec![self.plain_tag()?]
         };
         forms.dedup();
-        let (is_open, mut tags) = ([is_open_before, self.input.accept_adjacent("*")], Vec::new());
+        let is_open = [is_open_before, self.input.accept_adjacent("*")];
+        let mut tags = Vec::new();
         for text in forms.into_iter().map(|text| if keeps_case { text } else { fold_bytes(&text) }) {
             if is_open == [false; 2] {
                 tags.push(Tag { text, pattern: None });

@@ -46,7 +46,8 @@ impl Parser<'_> {
         let field = self.field(mention, "VECTOR")?.map(|at| (at, &self.definition.fields[at].kind));
         let Some((field, Kind::Vector(options))) = field else { return Err(self.input.syntax_error()) };
         let space = vector::space(options);
-        let (given, expected) = (vector.len(), space.vector_bytes());
+        let given = vector.len();
+        let expected = space.vector_bytes();
         if given != expected {
             return Err(bad_query(&format!(
                 "query vector blob size ({given}) does not match index's expected size ({expected})."

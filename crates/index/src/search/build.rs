@@ -186,7 +186,9 @@ impl<'a> Builder<'a> {
     }
 
     fn expand(&mut self, dictionary: &Dictionary, pattern: &Pattern, budget: &mut Budget) -> Work<Vec<u32>> {
-        let (names, prefix, mut terms) = (&dictionary.names, pattern.prefix(), Vec::new());
+        let names = &dictionary.names;
+        let prefix = pattern.prefix();
+        let mut terms = Vec::new();
         // A scan of all names is quicker in the order of the memory.
         let candidates: &mut dyn Iterator<Item = _> =
             if prefix.is_empty() { &mut names.by_id() } else { &mut names.with_prefix(&prefix) };

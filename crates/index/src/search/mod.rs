@@ -253,7 +253,8 @@ impl Reader<'_> {
         let vector_bytes =
             (vectors().map(VectorField::size_bytes).sum::<usize>() + self.index.saved.size_bytes()) as u64;
         let column_bytes = fields.iter().map(|field| field.column.size_bytes() as u64).sum();
-        let (table_bytes, total_bytes) = (self.index.table_bytes() as u64, self.index.size_bytes() as u64);
+        let table_bytes = self.index.table_bytes() as u64;
+        let total_bytes = self.index.size_bytes() as u64;
         Facts {
             documents: self.documents(),
             terms: (texts.words.names.len() + texts.roots.names.len()) as u64,
@@ -313,7 +314,8 @@ impl Reader<'_> {
     }
 
     fn count_hidden(&self, mut term: term::TermMatcher, budget: &mut Budget) -> Work<u64> {
-        let (mut count, mut hidden) = (0, &self.hidden[..]);
+        let mut count = 0;
+        let mut hidden = &self.hidden[..];
         while let Some(&id) = hidden.split_off_first() {
             budget.spend(ITEM_NS)?;
             let next = term.seek(id, budget)?;
@@ -326,7 +328,8 @@ impl Reader<'_> {
     /// The ids of the words in the scope within a distance, in the order of the words.
     fn similar_words(&self, word: &str, distance: usize, budget: &mut Budget) -> Work<Vec<u32>> {
         let texts = &self.index.texts;
-        let (mut speller, mut found) = (Speller::new(word), Vec::new());
+        let mut speller = Speller::new(word);
+        let mut found = Vec::new();
         let ids = if distance > 0 {
             0..texts.words.names.end()
         } else {

@@ -131,12 +131,15 @@ pub fn are_near(lists: &[Vec<u32>], nearness: Nearness, budget: &mut Budget) -> 
     let mut start = 0;
     loop {
         budget.spend(lists.len() * STEP_NS)?;
-        let (mut from, mut first, mut last) = (start, u32::MAX, 0);
+        let mut from = start;
+        let mut first = u32::MAX;
+        let mut last = 0;
         for list in lists {
             let Some(&position) = list.get(list.partition_point(|position| *position < from)) else {
                 return Ok(false);
             };
-            (first, last) = (first.min(position), last.max(position));
+            first = first.min(position);
+            last = last.max(position);
             from = if nearness.is_in_order { position.saturating_add(1) } else { start };
         }
         if last - first <= span_max {

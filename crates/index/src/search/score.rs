@@ -96,8 +96,10 @@ impl<'a> Scoring<'a> {
     /// The score of the present match.
     #[inline]
     pub fn score(&self, root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
-        let (index, norm) = (root.index, self.norm(root.index, id));
-        let (sum, own) = (self.sum(root, norm), document_score(index, id));
+        let index = root.index;
+        let norm = self.norm(root.index, id);
+        let sum = self.sum(root, norm);
+        let own = document_score(index, id);
         let score = match self.query.scorer {
             Scorer::Bm25 | Scorer::Bm25Normalised | Scorer::Bm25Tanh => self.standard_score(index, id, sum),
             Scorer::OldBm25 => sum * own / positions::penalty(root, id, budget)?,
@@ -139,8 +141,10 @@ impl<'a> Scoring<'a> {
     }
 
     pub fn explain(&self, root: &Matcher, id: u32, budget: &mut Budget) -> Work<Explanation> {
-        let (norm, own) = (self.norm(root.index, id), document_score(root.index, id));
-        let (sum, slop) = (self.sum(root, norm), positions::penalty(root, id, budget)?);
+        let norm = self.norm(root.index, id);
+        let own = document_score(root.index, id);
+        let sum = self.sum(root, norm);
+        let slop = positions::penalty(root, id, budget)?;
         let standard = format!("Final BM25 : words BM25 {sum:.2} * document score {own:.2}");
         let text = match self.query.scorer {
             Scorer::Bm25 | Scorer::Bm25Normalised => standard,
@@ -168,7 +172,8 @@ impl<'a> Scoring<'a> {
     }
 
     fn explain_clause(&self, clause: &Matcher, id: u32) -> Explanation {
-        let (sum, weight) = (self.sum(clause, self.norm(clause.index, id)), clause.weight);
+        let sum = self.sum(clause, self.norm(clause.index, id));
+        let weight = clause.weight;
         let clause = self.only_alternative(clause).unwrap_or(clause);
         let parts: Vec<_> = clause.matching().map(|child| self.explain_clause(child, id)).collect();
         let Some((frequency, rarity)) = self.factors(clause) else {
@@ -179,7 +184,8 @@ impl<'a> Scoring<'a> {
             };
             return Explanation { text, parts };
         };
-        let (length, average) = (clause.index.texts.lengths.at(id), self.average_length);
+        let length = clause.index.texts.lengths.at(id);
+        let average = self.average_length;
         let formula = match self.query.scorer {
             Scorer::DisMax => format!("Frequency {frequency}"),
             Scorer::TfIdf | Scorer::TfIdfByLength => format!("TF {frequency} * IDF {rarity:.2}"),
@@ -253,7 +259,8 @@ impl<'a> Scoring<'a> {
     }
 
     fn differing_bits(&self, index: &Index, id: u32) -> Option<u64> {
-        let (own, wanted) = (index.payloads.at(id), &self.query.payload);
+        let own = index.payloads.at(id);
+        let wanted = &self.query.payload;
         let bits = own.iter().zip(wanted).map(|(own, wanted)| u64::from((own ^ wanted).count_ones()));
         (own.len() == wanted.len() && !own.is_empty()).then(|| bits.sum())
     }

@@ -112,7 +112,8 @@ impl<'a> Sieve<'a> {
     }
 
     pub fn run(mut self, best: &mut Best, budget: &mut Budget, visit: &mut dyn FnMut(Hit)) -> Work {
-        let (ids, postings) = (self.reader.index.keys.end() as usize, self.postings());
+        let ids = self.reader.index.keys.end() as usize;
+        let postings = self.postings();
         let window = (ids * WINDOW_POSTINGS).div_ceil(postings).min(ids).min(WINDOW_MAX_IDS) as u32;
         self.entries.reserve(postings.min(2 * WINDOW_POSTINGS));
         // Rare words raise the floor quickly.
@@ -136,7 +137,8 @@ impl<'a> Sieve<'a> {
             Operator::Any(any) => (&any.children[..], clause.weight),
             _ => (std::slice::from_ref(clause), 1.0),
         };
-        let (first_term, first_word) = (self.terms.len(), self.words.len());
+        let first_term = self.terms.len();
+        let first_word = self.words.len();
         for child in children {
             let Operator::Term(term) = &child.operator else { return None };
             let is_usual =
@@ -144,7 +146,8 @@ impl<'a> Sieve<'a> {
             if !is_usual || !term.is_unconditional() || term.fields & !term.possible_fields != 0 {
                 return None;
             }
-            let (fields, possible_fields) = (term.fields as Fields, term.possible_fields as Fields);
+            let fields = term.fields as Fields;
+            let possible_fields = term.possible_fields as Fields;
             let mut words = 0;
             for cursor in term.cursors() {
                 let at = self.find_or_add_word(cursor, first_word)?;
@@ -199,7 +202,9 @@ impl<'a> Sieve<'a> {
             budget.spend(word.entries.len() * STEP_NS)?;
         }
         for at in (0..self.leaders.start).chain(self.leaders.end..self.words.len()) {
-            let (word, first, mut count) = (&mut self.words[at], self.entries.len(), 0);
+            let word = &mut self.words[at];
+            let first = self.entries.len();
+            let mut count = 0;
             word.cursor.for_each(ids.start..last + 1, |posting| {
                 count += 1;
                 if marks.has(posting.id) {
@@ -235,7 +240,8 @@ impl<'a> Sieve<'a> {
 
     /// Offers or counts the matches that have only this word.
     fn offer_single(&self, at: usize, marks: &Marks, best: &mut Best, budget: &mut Budget) -> Work {
-        let (index, word) = (self.reader.index, &self.words[at]);
+        let index = self.reader.index;
+        let word = &self.words[at];
         for &entry in &self.entries[word.entries.clone()] {
             if entry.fields & word.fields == 0 || !marks.has(entry.id) {
                 continue;
@@ -257,7 +263,8 @@ impl<'a> Sieve<'a> {
 
     /// The score of a document with these words, if it matches.
     fn score(&self, id: u32, present: WordSet, entry_of: impl Fn(usize) -> Entry) -> Option<f64> {
-        let (index, mut total) = (self.reader.index, 0.0);
+        let index = self.reader.index;
+        let mut total = 0.0;
         for clause in &self.clauses {
             let mut sum = None;
             for term in &self.terms[clause.terms.clone()] {
@@ -275,7 +282,9 @@ impl<'a> Sieve<'a> {
 impl Term {
     /// The frequency in a document with these words, if the term matches.
     fn frequency(&self, present: WordSet, entry_of: impl Fn(usize) -> Entry) -> Option<u32> {
-        let (mut words, mut frequency, mut fields) = (self.words & present, 0_u32, 0);
+        let mut words = self.words & present;
+        let mut frequency = 0_u32;
+        let mut fields = 0;
         while words != 0 {
             let entry = entry_of(words.trailing_zeros() as usize);
             if entry.fields & self.possible_fields != 0 {

@@ -31,7 +31,8 @@ struct Place {
 impl<'m, 'a> Sweep<'m, 'a> {
     /// Returns `None` if the fast path does not suit the query.
     pub fn of(root: &'m mut Matcher<'a>) -> Option<Self> {
-        let (windows, postings) = (root.index.keys.end() as usize / WINDOW, root.estimate);
+        let windows = root.index.keys.end() as usize / WINDOW;
+        let postings = root.estimate;
         let term = |child: &'m mut Matcher<'a>| match &mut child.operator {
             Operator::Term(term) => Some((term, child.weight)),
             _ => None,
@@ -53,8 +54,10 @@ impl<'m, 'a> Sweep<'m, 'a> {
         budget: &mut Budget,
         visit: &mut dyn FnMut(Hit),
     ) -> Work {
-        let (index, end) = (reader.index, reader.index.keys.end());
-        let (mut places, mut touched) = (vec![Place::default(); WINDOW.min(end as usize)], Vec::new());
+        let index = reader.index;
+        let end = reader.index.keys.end();
+        let mut places = vec![Place::default(); WINDOW.min(end as usize)];
+        let mut touched = Vec::new();
         for start in (0..end).step_by(WINDOW) {
             let mut matches = [0_u64; WINDOW / WORD_BITS];
             for (term, weight) in &mut self.terms {
@@ -83,7 +86,8 @@ impl<'m, 'a> Sweep<'m, 'a> {
                 while bits != 0 {
                     budget.spend(ITEM_NS)?;
                     let at = word * WORD_BITS + bits.trailing_zeros() as usize;
-                    let (id, sum) = (start + at as u32, self.weight * std::mem::take(&mut places[at].sum));
+                    let id = start + at as u32;
+                    let sum = self.weight * std::mem::take(&mut places[at].sum);
                     if reader.shows(id) {
                         visit(Hit { id, score: scoring.standard_score(index, id, sum), distances: &[] });
                     }

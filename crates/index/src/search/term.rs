@@ -51,7 +51,8 @@ impl<'a> TermMatcher<'a> {
 
     /// The term must not be a pattern or fuzzy. Returns `None` if no document has it.
     pub fn of(index: &'a Index, term: &'a Term, budget: &mut Budget) -> Work<Option<Self>> {
-        let (texts, rules) = (&index.texts, &index.schema.rules);
+        let texts = &index.texts;
+        let rules = &index.schema.rules;
         let mut matcher = Self::empty(index, term.sign(), &term.text);
         match &term.form {
             Form::Stem | Form::Sound => {
@@ -96,7 +97,9 @@ impl<'a> TermMatcher<'a> {
         if let Some(documents) = self.documents {
             return Ok(documents);
         }
-        let (mut copy, mut id, mut count) = (self.clone(), 0, 0);
+        let mut copy = self.clone();
+        let mut id = 0;
+        let mut count = 0;
         while id != END {
             let next = copy.seek(id, budget)?;
             count += u64::from(next == id);
@@ -109,7 +112,9 @@ impl<'a> TermMatcher<'a> {
     #[inline]
     pub fn seek(&mut self, id: u32, budget: &mut Budget) -> Work<u32> {
         budget.spend(self.words.len() * STEP_NS)?;
-        let (mut next, mut frequency, mut fields) = (END, 0_u32, 0);
+        let mut next = END;
+        let mut frequency = 0_u32;
+        let mut fields = 0;
         for word in &mut self.words {
             let found = word.cursor.seek(id);
             next = next.min(found);
@@ -143,7 +148,8 @@ impl<'a> TermMatcher<'a> {
         budget: &mut Budget,
         mut visit: impl FnMut(u32, u32, bool),
     ) -> Work {
-        let (fields, possible_fields) = (self.fields, self.possible_fields);
+        let fields = self.fields;
+        let possible_fields = self.possible_fields;
         for word in &mut self.words {
             budget.spend(STEP_NS)?;
             word.cursor.for_each(ids.clone(), |posting| {

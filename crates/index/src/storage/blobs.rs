@@ -39,7 +39,8 @@ struct Long(Box<[u8]>);
 impl Blobs {
     #[inline]
     pub fn at(&self, id: u32) -> &[u8] {
-        let (number, at) = (id as usize / PAGE_LENGTH, id as usize % PAGE_LENGTH);
+        let number = id as usize / PAGE_LENGTH;
+        let at = id as usize % PAGE_LENGTH;
         let short = self.short.page(number).map(|page| page.at(at)).filter(|bytes| !bytes.is_empty());
         short.or_else(|| self.long.page(number)?.at(at)).unwrap_or_default()
     }
@@ -49,7 +50,8 @@ impl Blobs {
         if old == bytes {
             return;
         }
-        let (number, at) = (id as usize / PAGE_LENGTH, id as usize % PAGE_LENGTH);
+        let number = id as usize / PAGE_LENGTH;
+        let at = id as usize % PAGE_LENGTH;
         let is_long = bytes.len() > SHORT_MAX_BYTES;
         if is_long || old.len() > SHORT_MAX_BYTES {
             self.set_long(number, at, is_long.then(|| Long(bytes.into())));
@@ -107,7 +109,8 @@ impl ShortPage {
 
     /// Moves strings between the blocks, until the first one is as full as possible.
     fn balance(&mut self) {
-        let (old_cut, total) = (self.front.len(), self.front.len() + self.back.len());
+        let old_cut = self.front.len();
+        let total = self.front.len() + self.back.len();
         let step = (total.next_power_of_two() / 2 / SIZES_PER_DOUBLING).max(1);
         let capacity = total / step * step;
         let cut = self.start(self.ends.partition_point(|end| usize::from(*end) <= capacity));

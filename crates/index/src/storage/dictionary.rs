@@ -83,15 +83,16 @@ impl Dictionary {
             !has_blocks || postings::decode(tail).next().is_some_and(|first| first.id <= posting.id);
         let (mut highest, block) = if is_in_tail { (END, tail) } else { self.block(term, posting.id) };
         let (mut block, was_present) = postings::with_posting(block, posting);
-        let (added, removed) = (u64::from(posting.frequency > 0), u64::from(was_present));
+        let added = u64::from(posting.frequency > 0);
+        let removed = u64::from(was_present);
         let count = u64::from(count) + added - removed;
         self.records = self.records + added - removed;
         if highest != END && block.len() < BLOCK_MIN_BYTES {
             self.blocks.remove((term, highest));
             has_blocks = self.block(term, 0).0 != END;
             let next = self.block(term, highest);
-            (highest, block) =
-                (next.0, postings::encode(postings::decode(&block).chain(postings::decode(next.1))));
+            highest = next.0;
+            block = postings::encode(postings::decode(&block).chain(postings::decode(next.1)));
         }
         if highest != END {
             if block.len() > BLOCK_MAX_BYTES {
@@ -145,19 +146,25 @@ impl<'a> Cursor<'a> {
     }
 
     fn move_to(&mut self, target: u32) {
-        let (mut rest, mut previous) = (self.rest, self.posting.id);
+        let mut rest = self.rest;
+        let mut previous = self.posting.id;
         if target < self.target || target > self.highest {
-            (rest, previous) = (self.enter_block(target), 0);
+            rest = self.enter_block(target);
+            previous = 0;
         }
         self.posting = loop {
             match Posting::take(&mut rest, previous) {
                 Some(posting) if posting.id >= target => break posting,
                 Some(posting) => previous = posting.id,
                 None if self.highest == END => break Posting::new(END, 0),
-                None => (rest, previous) = (self.enter_block(self.highest + 1), 0),
+                None => {
+                    rest = self.enter_block(self.highest + 1);
+                    previous = 0;
+                }
             }
         };
-        (self.rest, self.target) = (rest, target);
+        self.rest = rest;
+        self.target = target;
     }
 
     /// Returns the block to which an id belongs.
@@ -184,14 +191,17 @@ impl<'a> Cursor<'a> {
     pub fn for_each(&mut self, ids: Range<u32>, mut visit: impl FnMut(Posting)) {
         let mut target = ids.start;
         while self.seek(target) < ids.end {
-            let (mut rest, mut posting) = (self.rest, self.posting);
+            let mut rest = self.rest;
+            let mut posting = self.posting;
             while posting.id < ids.end {
                 visit(posting);
                 target = posting.id + 1;
                 let Some(next) = Posting::take(&mut rest, posting.id) else { break };
                 posting = next;
             }
-            (self.rest, self.posting, self.target) = (rest, posting, target.min(posting.id));
+            self.rest = rest;
+            self.posting = posting;
+            self.target = target.min(posting.id);
         }
     }
 

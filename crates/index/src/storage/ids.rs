@@ -30,12 +30,14 @@ impl Ids {
     /// The id must be in use.
     pub fn release(&mut self, id: u32) {
         self.used -= 1;
-        let (mut start, mut end) = (id, id + 1);
+        let mut start = id;
+        let mut end = id + 1;
         while let Some(&(neighbour, ())) = self.gaps.first(|gap| gap.1 < start)
             && neighbour.0 <= end
         {
             self.gaps.remove(neighbour);
-            (start, end) = (start.min(neighbour.0), end.max(neighbour.1));
+            start = start.min(neighbour.0);
+            end = end.max(neighbour.1);
         }
         if end == self.end {
             self.end = start;

@@ -27,7 +27,8 @@ impl Hint for u32 {
         const LETTER_BITS: u32 = 5;
         const BELOW_LETTERS: u8 = 0;
         const ABOVE_LETTERS: u8 = 27;
-        let (mut code, mut free_bits) = (0, u128::BITS);
+        let mut code = 0;
+        let mut free_bits = u128::BITS;
         let mut push = |value: u8, bits| {
             free_bits -= bits;
             code |= u128::from(value) << free_bits;

@@ -7,7 +7,8 @@ const CLASS_BITS: u32 = 3;
 const WIDTHS: [u32; 1 << CLASS_BITS] = [7, 9, 11, 12, 14, 16, 21, 32];
 /// The first number of each class.
 const STARTS: [u32; WIDTHS.len()] = {
-    let (mut starts, mut class) = ([0; WIDTHS.len()], 1);
+    let mut starts = [0; WIDTHS.len()];
+    let mut class = 1;
     while class < WIDTHS.len() {
         starts[class] = starts[class - 1] + (1 << WIDTHS[class - 1]);
         class += 1;
@@ -17,7 +18,8 @@ const STARTS: [u32; WIDTHS.len()] = {
 
 pub fn encode(numbers: &[u32]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(size_of_val(numbers));
-    let (mut pending, mut pending_bits) = (0, 0);
+    let mut pending = 0;
+    let mut pending_bits = 0;
     for number in numbers {
         let class = STARTS.partition_point(|start| start <= number) - 1;
         pending |= (u64::from(number - STARTS[class]) << CLASS_BITS | class as u64) << pending_bits;

@@ -58,17 +58,21 @@ pub fn decode(mut block: &[u8]) -> impl Iterator<Item = Posting> {
 }
 
 pub fn encode(postings: impl Iterator<Item = Posting>) -> Vec<u8> {
-    let (mut block, mut previous) = (Vec::new(), 0);
+    let mut block = Vec::new();
+    let mut previous = 0;
     postings.for_each(|posting| posting.push(&mut block, &mut previous));
     block
 }
 
 /// Returns the block with this posting, and whether it had the id before. The frequency 0 removes the id.
 pub fn with_posting(block: &[u8], new: Posting) -> (Vec<u8>, bool) {
-    let (mut rest, mut previous, mut kept) = (block, 0, 0);
+    let mut rest = block;
+    let mut previous = 0;
+    let mut kept = 0;
     let mut next = Posting::take(&mut rest, previous);
     while let Some(posting) = next.filter(|posting| posting.id < new.id) {
-        (previous, kept) = (posting.id, block.len() - rest.len());
+        previous = posting.id;
+        kept = block.len() - rest.len();
         next = Posting::take(&mut rest, previous);
     }
     let was_present = next.is_some_and(|posting| posting.id == new.id);

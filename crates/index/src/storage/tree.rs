@@ -96,7 +96,8 @@ impl<K: Copy + Ord, V: Value> Tree<K, V> {
 
     /// The number of items before the wanted place.
     pub fn rank(&self, is_before: impl Fn(&K) -> bool) -> usize {
-        let (mut rank, mut node) = (0, self.root.as_deref());
+        let mut rank = 0;
+        let mut node = self.root.as_deref();
         loop {
             match node {
                 None => return rank,
@@ -182,7 +183,8 @@ impl<K: Copy, V: Value> Node<K, V> {
         }
         fit(children, children.len());
         let child = &mut children[at];
-        (child.last, child.count) = (child.node.last().unwrap_or(child.last), child.node.count());
+        child.last = child.node.last().unwrap_or(child.last);
+        child.count = child.node.count();
     }
 
     fn split(&mut self, bytes: &mut usize) -> Option<Part<Self>> {

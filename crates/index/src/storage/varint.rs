@@ -28,7 +28,8 @@ pub fn take(bytes: &mut &[u8]) -> Option<u64> {
 
 #[inline(always)]
 pub fn take_wide(bytes: &mut &[u8]) -> Option<u128> {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     loop {
         let byte = *bytes.split_off_first()?;
         number |= u128::from(byte & !MORE).checked_shl(shift)?;

@@ -204,7 +204,8 @@ fn a_synonym_of_several_words_is_not_a_gap() {
         "t=cheap old nyc hotel",
     ];
     let synonyms = Synonyms::from_iter(["nyc", "new york"].map(|term| (term.into(), vec![("1".into(), 0)])));
-    let (index, options) = (index("SCHEMA t TEXT", &texts), options(""));
+    let index = index("SCHEMA t TEXT", &texts);
+    let options = options("");
     for text in ["cheap new york hotel", "cheap nyc hotel", "cheap (\"new york\"|paris|nyc) hotel"] {
         for (slop, expected) in [(0, "12"), (1, "1234")] {
             let text = format!("({text})=>{{$slop:{slop}}}");
@@ -264,7 +265,8 @@ fn forms_of_a_letter_are_equal() {
 fn queries_have_limits() {
     let nested = |depth| format!("{}red{}", "(zz|red ".repeat(depth), ")".repeat(depth));
     check(&shop(), &options(""), &format!("1 <- {}\nnested deeper <- {}", nested(127), nested(128)));
-    let (index, budget) = (shop(), &mut Budget::unlimited());
+    let index = shop();
+    let budget = &mut Budget::unlimited();
     for max_expansions in [1, 2] {
         let query = parse(&index, "sh*", &QueryOptions { max_expansions, ..options("") }).unwrap();
         let searched = index.reader(&Scope::default(), budget).unwrap().search(
@@ -295,14 +297,16 @@ fn all_work_of_the_parser_has_a_limit() {
 #[test]
 fn long_queries_work_with_many_synonyms() {
     let pairs = (0..20_000).map(|number| (format!("w{number}"), vec![((number / 2).to_string(), 0)]));
-    let (synonyms, index) = (Synonyms::from_iter(pairs), index("SCHEMA t TEXT", &["t=w1", "t=w2"]));
+    let synonyms = Synonyms::from_iter(pairs);
+    let index = index("SCHEMA t TEXT", &["t=w1", "t=w2"]);
     let query = Query::parse(&b"w0 ".repeat(1000), index.definition(), &synonyms, &options("")).unwrap();
     assert_eq!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().collect::<String>(), "1");
 }
 
 #[test]
 fn queries_and_fields_are_shown() {
-    let (index, budget) = (shop(), &mut Budget::unlimited());
+    let index = shop();
+    let budget = &mut Budget::unlimited();
     let query = parse(&index, "shoe -@t:\"red\" @n:[0 (9]", &options("")).unwrap();
     let expected = "INTERSECT {\n  UNION {\n    shoe\n    @u:<X(expanded)\n    +shoe(expanded)\n  }\n  NOT{\n    \
                     @t:red\n  }\n  NUMERIC {0.000000 <= @n < 9.000000}\n}\n";
@@ -527,7 +531,8 @@ fn damaged_inputs_cause_no_panic() {
             let mut query = [pick(&mut rng, &queries), pick(&mut rng, &queries)].join(" ").into_bytes();
             let mut definition = words(DEFINITION);
             for _ in 0..round % 3 {
-                let (at, other) = (rng.usize(..query.len()), rng.usize(..definition.len()));
+                let at = rng.usize(..query.len());
+                let other = rng.usize(..definition.len());
                 query[at] = if rng.bool() { rng.u8(..) } else { pick(&mut rng, &query) };
                 definition[other] = pick(&mut rng, &definition);
             }
@@ -553,7 +558,8 @@ fn places_at_longitude_180_are_found_from_both_sides() {
 #[test]
 fn a_large_field_is_read_again_only_after_its_change() {
     let tags = Vec::from_iter((0..3000).map(|number| format!("t{number}")));
-    let (mut hashes, text) = (index("SCHEMA a TAG n NUMERIC", &[]), tags.join(","));
+    let mut hashes = index("SCHEMA a TAG n NUMERIC", &[]);
+    let text = tags.join(",");
     let [first_ns, second_ns] =
         [b"1", b"2"].map(|n| hashes.update(&hash_entry(b"1", &[("a", text.as_bytes()), ("n", n)]), 0, 1));
     assert!(second_ns * 100 < first_ns, "{first_ns} {second_ns}");
@@ -591,7 +597,8 @@ fn large_polygons_do_not_compare_all_pairs_of_edges() {
         for (center, radius, is_within) in
             [(0.0, 9.0, true), (0.0, 5.0, true), (4.1, 9.0, false), (0.0, 4.0, false)]
         {
-            let (own, other) = (circle(0.0, 5.0), circle(center, radius));
+            let own = circle(0.0, 5.0);
+            let other = circle(center, radius);
             let relates = |relation| own.relates(relation, &other, &mut Budget::of_ns(80_000_000)).unwrap();
             assert_eq!([Relation::Within, Relation::Intersects].map(relates), [is_within, true]);
         }

@@ -64,7 +64,8 @@ fn parse(index: &Index, text: &str, options: &QueryOptions) -> Result<Query, Str
 }
 
 fn hits(index: &Index, query: &Query, scope: &Scope, scores: Scores) -> Hits {
-    let (mut hits, budget) = (Hits::new(), &mut Budget::unlimited());
+    let mut hits = Hits::new();
+    let budget = &mut Budget::unlimited();
     let searched = index.reader(scope, budget).unwrap().search(query, scores, budget, &mut |hit| {
         let key = String::from_utf8_lossy(index.key(hit.id)).into();
         assert!(hits.insert(key, (hit.score, hit.distances.first().copied())).is_none());

@@ -30,9 +30,11 @@ type Predicate = Box<dyn Fn(&Plain) -> bool>;
 #[test]
 fn queries_equal_a_plain_scan() {
     for mut rng in seeds(3) {
-        let (mut index, mut documents) = (index(SCHEMA, &[]), Documents::new());
+        let mut index = index(SCHEMA, &[]);
+        let mut documents = Documents::new();
         for removals_percent in [10, 70, 30] {
-            let (view, old) = (index.clone(), documents.clone());
+            let view = index.clone();
+            let old = documents.clone();
             (0..300).for_each(|_| change(&mut index, &mut documents, removals_percent, &mut rng));
             compare(&index, &documents, &mut rng);
             compare(&view, &old, &mut rng);
@@ -57,7 +59,8 @@ fn updates_keep_the_memory_and_copy_little() {
         index.size_bytes()
     });
     assert!(sizes[3] < sizes[0] * 11 / 10, "{sizes:?}");
-    let (_view, before) = (index.clone(), left_bytes());
+    let _view = index.clone();
+    let before = left_bytes();
     put(&mut index, 7, &document(40_007));
     assert_eq!(left_bytes(), before);
     put(&mut index, 7, &document(7));
@@ -121,7 +124,8 @@ fn an_explanation_does_not_depend_on_other_documents() {
 
 #[test]
 fn the_best_matches_equal_those_of_a_full_search() {
-    let (budget, mut omitted) = (&mut Budget::unlimited(), 0);
+    let budget = &mut Budget::unlimited();
+    let mut omitted = 0;
     for mut rng in seeds(4) {
         let mut index = index("SCORE_FIELD s SCHEMA t0 TEXT WEIGHT 3 t1 TEXT NOSTEM t2 TEXT", &[]);
         for key in 0..300 {
@@ -136,7 +140,8 @@ fn the_best_matches_equal_those_of_a_full_search() {
         let skipped_keys = (0..20).map(|_| rng.u32(..300).to_string().into()).collect();
         let reader = index.reader(&Scope { skipped_keys, ..Scope::default() }, budget).unwrap();
         for _ in 0..100 {
-            let (text, count) = (few_words(&mut rng), rng.usize(..30));
+            let text = few_words(&mut rng);
+            let count = rng.usize(..30);
             let query = parse(&index, &text, &options("")).unwrap();
             let mut best = Best::new(count);
             let [all, chosen] = [None, Some(&mut best)].map(|best| {
@@ -215,7 +220,8 @@ fn write(index: &mut Index, key: &str, plain: &Plain) {
 fn compare(index: &Index, documents: &Documents, rng: &mut Rng) {
     let mut slots = SlotSet::empty();
     slots.insert_range(0, pick(rng, &[9000, 16_383]));
-    let (now_ms, skipped) = (rng.u64(..3), rng.u32(..KEYS).to_string());
+    let now_ms = rng.u64(..3);
+    let skipped = rng.u32(..KEYS).to_string();
     let mut visible = documents.clone();
     visible.retain(|key, plain| {
         *key != skipped
@@ -248,7 +254,8 @@ fn compare(index: &Index, documents: &Documents, rng: &mut Rng) {
 }
 
 fn joined(shards: &[Index], query: &Query) -> Hits {
-    let (mut all, budget) = (Statistics::default(), &mut Budget::unlimited());
+    let mut all = Statistics::default();
+    let budget = &mut Budget::unlimited();
     for shard in shards {
         let own = shard.reader(&Scope::default(), budget).unwrap().statistics(query, budget).unwrap();
         all.documents += own.documents;
@@ -265,7 +272,8 @@ fn clause(rng: &mut Rng, depth: u8) -> (String, Predicate) {
     if depth == 0 || rng.u8(..3) == 0 {
         return leaf(rng);
     }
-    let ((left, first), (right, second)) = (clause(rng, depth - 1), clause(rng, depth - 1));
+    let (left, first) = clause(rng, depth - 1);
+    let (right, second) = clause(rng, depth - 1);
     match rng.u8(..7) {
         0 | 1 => (format!("({left} {right})"), Box::new(move |plain| first(plain) && second(plain))),
         2 | 3 => (format!("({left}|{right})"), Box::new(move |plain| first(plain) || second(plain))),
@@ -276,8 +284,12 @@ fn clause(rng: &mut Rng, depth: u8) -> (String, Predicate) {
 }
 
 fn leaf(rng: &mut Rng) -> (String, Predicate) {
-    let (word, other, field) = (pick(rng, &WORDS), pick(rng, &WORDS), rng.usize(..2));
-    let (min, max, radius) = (rng.i8(-9..5), rng.i8(-5..9), rng.u8(1..));
+    let word = pick(rng, &WORDS);
+    let other = pick(rng, &WORDS);
+    let field = rng.usize(..2);
+    let min = rng.i8(-9..5);
+    let max = rng.i8(-5..9);
+    let radius = rng.u8(1..);
     let is_form = move |own: &str, word: &str, field| own == word || field == 0 && own[..4] == word[..4];
     let has =
         move |plain: &Plain, field: usize| plain.texts[field].iter().any(|own| is_form(own, word, field));
@@ -336,7 +348,8 @@ fn keys_are_ordered_by_length_and_then_by_bytes() {
 fn a_small_change_does_not_index_a_long_text_again() {
     let schema = "SCHEMA t0 TEXT PHONETIC dm:en t1 TEXT t2 TEXT NOSTEM";
     let long = String::from_iter((0..500).map(|number| format!("w{number} "))) + "walks fish";
-    let (mut changed, mut rng) = (index(schema, &[]), Rng::with_seed(1));
+    let mut changed = index(schema, &[]);
+    let mut rng = Rng::with_seed(1);
     let empty_bytes = changed.size_bytes();
     let mut first_ns = None;
     for _ in 0..20 {
@@ -374,7 +387,8 @@ fn changes_of_short_values_beside_a_long_one_equal_a_new_index() {
         "ON JSON SCHEMA $.a AS t0 TEXT PHONETIC dm:en $.b AS t1 TEXT $.c[*] AS t2 TEXT WEIGHT 3 NOSTEM";
     for mut rng in seeds(4) {
         let long = String::from_iter((0..900).map(|number| format!("w{number} "))) + "walks fish fish";
-        let (mut changed, mut texts) = (index(schema, &[]), [const { String::new() }; 3]);
+        let mut changed = index(schema, &[]);
+        let mut texts = [const { String::new() }; 3];
         for _ in 0..40 {
             let count = rng.usize(..4);
             texts[rng.usize(..3)] = Vec::from_iter((0..count).map(|_| pick(&mut rng, &WORDS))).join(" ");
@@ -383,7 +397,8 @@ fn changes_of_short_values_beside_a_long_one_equal_a_new_index() {
             put(&mut changed, 1, &document);
             let fresh = index(schema, &[&document]);
             let figures = |index: &Index| {
-                let (texts, stream) = (&index.texts, index.stream(0));
+                let texts = &index.texts;
+                let stream = index.stream(0);
                 (
                     texts.total_length,
                     texts.peak(0, stream, &index.schema.rules),
@@ -407,7 +422,8 @@ fn changes_of_short_values_beside_a_long_one_equal_a_new_index() {
 
 #[test]
 fn an_unchanged_long_text_is_not_split_again() {
-    let (mut index, values) = (index(SCHEMA, &[]), [(0, "the moon ".repeat(300))]);
+    let mut index = index(SCHEMA, &[]);
+    let values = [(0, "the moon ".repeat(300))];
     let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
     // Without stop words, a second split would find more words.
     let second =
@@ -417,7 +433,8 @@ fn an_unchanged_long_text_is_not_split_again() {
 
 #[test]
 fn many_unchanged_short_texts_are_not_split_again() {
-    let (mut index, values) = (index(SCHEMA, &[]), [(0, "the moon"); 300]);
+    let mut index = index(SCHEMA, &[]);
+    let values = [(0, "the moon"); 300];
     let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
     assert_eq!(index.texts.stream(0, &values, &first, &crate::language::StopWords::NONE), first);
 }
@@ -459,7 +476,8 @@ fn phrases_do_not_decode_long_documents() {
         ("(w197 red)=>{$slop: 2}", 1),
         ("(w197 red)=>{$slop: 1}", 0),
     ] {
-        let (query, mut found) = (parse(&index, text, &options("")).unwrap(), 0);
+        let query = parse(&index, text, &options("")).unwrap();
+        let mut found = 0;
         reader.search(&query, Scores::Local, &mut Budget::of_ns(50_000), &mut |_| found += 1).expect(text);
         assert_eq!(found, expected, "{text}");
     }
@@ -476,7 +494,8 @@ fn a_search_in_a_long_stream_equals_decoding() {
             numbers.extend([0, pick(&mut rng, &[0, 1, 2, 127])]);
             numbers.extend((0..rng.usize(..9)).map(|_| pick(&mut rng, &NUMBERS)));
         }
-        let (stream, words) = (encode(&numbers), rng.choose_multiple(NUMBERS.map(|number| number - 1), 2));
+        let stream = encode(&numbers);
+        let words = rng.choose_multiple(NUMBERS.map(|number| number - 1), 2);
         let expected = Vec::from_iter(tokens(&stream).filter(|token| words.contains(&token.word)));
         assert_eq!(Long::of(&stream).unwrap().tokens_of(&words), expected);
     }
@@ -485,8 +504,10 @@ fn a_search_in_a_long_stream_equals_decoding() {
 #[test]
 fn the_best_matches_skip_postings_far_from_the_rarest_word() {
     let index = index(SCHEMA, &[&["t0=moon"; 900][..], &["t0=moon fish"; 30]].concat());
-    let (query, mut found) = (parse(&index, "moon fish", &options("")).unwrap(), 0);
-    let (mut best, budget) = (Best::new(1), &mut Budget::of_ns(25_000));
+    let query = parse(&index, "moon fish", &options("")).unwrap();
+    let mut found = 0;
+    let mut best = Best::new(1);
+    let budget = &mut Budget::of_ns(25_000);
     let reader = index.reader(&Scope::default(), budget).unwrap();
     reader.search_best(&query, Scores::Local, Some(&mut best), budget, &mut |_| found += 1).unwrap();
     assert_eq!(found, 30);

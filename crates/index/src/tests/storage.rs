@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 fn a_tree_equals_an_ordered_set() {
     for mut rng in seeds(2) {
         // Wide keys give a deep tree.
-        let (mut tree, mut set) = (Tree::<[u128; 8]>::default(), BTreeSet::new());
+        let mut tree = Tree::<[u128; 8]>::default();
+        let mut set = BTreeSet::new();
         for inserts_percent in [90, 50, 10, 70] {
-            let (view, old) = (tree.clone(), set.clone());
+            let view = tree.clone();
+            let old = set.clone();
             for _ in 0..2000 {
                 let key = [rng.u128(..2000); 8];
                 if rng.u8(..100) < inserts_percent {
@@ -34,12 +36,14 @@ fn a_tree_equals_an_ordered_set() {
 #[test]
 fn postings_equal_an_ordered_map() {
     for mut rng in seeds(2) {
-        let (mut dictionary, mut map) = (Dictionary::default(), BTreeMap::new());
+        let mut dictionary = Dictionary::default();
+        let mut map = BTreeMap::new();
         for inserts_percent in [90, 5, 50, 0, 80] {
             for _ in 0..2000 {
                 let frequency = if rng.u8(..100) < inserts_percent { rng.u32(1..3) } else { 0 };
                 let fields = if rng.u8(..8) == 0 { 1 << rng.u8(..128) } else { 1 };
-                let (name, posting) = (rng.u8(..2), Posting { id: rng.u32(..500) * 40, frequency, fields });
+                let name = rng.u8(..2);
+                let posting = Posting { id: rng.u32(..500) * 40, frequency, fields };
                 let term = dictionary.intern(&[name]);
                 dictionary.set(term, posting);
                 map.insert((name, posting.id), posting);
@@ -61,7 +65,8 @@ fn postings_equal_an_ordered_map() {
 #[test]
 fn blobs_equal_a_list() {
     for mut rng in seeds(2) {
-        let (mut blobs, mut list) = (Blobs::default(), vec![Vec::new(); 200]);
+        let mut blobs = Blobs::default();
+        let mut list = vec![Vec::new(); 200];
         for length_max in [3, 40, 700, 320, 1] {
             for _ in 0..1000 {
                 let id = rng.usize(..list.len());
@@ -86,7 +91,8 @@ fn packed_numbers_keep_their_values() {
 #[test]
 fn names_keep_their_order_and_get_the_lowest_free_id() {
     for mut rng in seeds(2) {
-        let (mut names, mut map) = (Names::<u32>::default(), BTreeMap::new());
+        let mut names = Names::<u32>::default();
+        let mut map = BTreeMap::new();
         let mut free = BTreeSet::from_iter(0..3000);
         for _ in 0..3000 {
             let mut name = vec![b'm'; rng.usize(..8)];

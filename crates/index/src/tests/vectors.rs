@@ -132,9 +132,11 @@ fn removed_vectors_return_their_memory() {
 #[test]
 fn moved_vectors_stay_with_their_documents() {
     let mut index = index("ON JSON SCHEMA $.v AS v VECTOR HNSW 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2", &[]);
-    let (mut rng, mut expected) = (Rng::with_seed(1), Hits::new());
+    let mut rng = Rng::with_seed(1);
+    let mut expected = Hits::new();
     for _ in 0..300 {
-        let (key, vectors) = (rng.u64(1..9), Vec::from_iter((0..rng.usize(..20)).map(|_| [rng.u32(..30)])));
+        let key = rng.u64(1..9);
+        let vectors = Vec::from_iter((0..rng.usize(..20)).map(|_| [rng.u32(..30)]));
         put(&mut index, key, &format!(r#"{{"v":{vectors:?}}}"#));
         index.work(&mut Budget::of_ns(pick(&mut rng, &[0, 0, 50_000])));
         match vectors.iter().min() {
@@ -162,7 +164,8 @@ fn adoption_follows_moved_vectors() {
 
 #[test]
 fn a_walk_to_distant_matches_is_abandoned() {
-    let (mut index, mut rng) = (index(SCHEMA, &[]), Rng::with_seed(1));
+    let mut index = index(SCHEMA, &[]);
+    let mut rng = Rng::with_seed(1);
     let vectors = Vec::from_iter((0..3000).map(|key| (key, vector(&mut rng))));
     let is_near = |vector: &str| vector.bytes().map(usize::from).sum::<usize>() < 300;
     for (key, vector) in &vectors {

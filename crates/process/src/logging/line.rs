@@ -25,7 +25,8 @@ pub(super) struct Line<'a> {
 impl Line<'_> {
     /// The line with its end.
     pub fn text(&self, format: LogFormat, time_format: LogTimestampFormat) -> String {
-        let (process, time) = (self.process, time_text(self.time, time_format));
+        let process = self.process;
+        let time = time_text(self.time, time_format);
         let message = &self.message[..self.message.floor_char_boundary(MESSAGE_MAX_BYTES)];
         let (letter, role) = match self.role {
             Role::Child => ('C', "RDB/AOF"),
@@ -67,8 +68,8 @@ fn time_text(time: Duration, format: LogTimestampFormat) -> String {
             format!("{:02} {month} {} {clock}", local.day, local.year)
         }
         LogTimestampFormat::Iso8601 => {
-            let (sign, minutes) =
-                (if local.offset_minutes < 0 { '-' } else { '+' }, local.offset_minutes.abs());
+            let sign = if local.offset_minutes < 0 { '-' } else { '+' };
+            let minutes = local.offset_minutes.abs();
             let date = format!("{}-{:02}-{:02}", local.year, local.month + 1, local.day);
             format!("{date}T{clock}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
         }

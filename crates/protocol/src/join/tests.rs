@@ -112,7 +112,8 @@ fn replies_of_all_servers_are_joined() {
 
 #[test]
 fn nodes_that_fail_are_left_out() {
-    let (failed, not_busy) = ("-LOADING\r\n", "-NOTBUSY no script\r\n");
+    let failed = "-LOADING\r\n";
+    let not_busy = "-NOTBUSY no script\r\n";
     for (kind, replies, expected) in [
         (JoinKind::Union, [&*list("b a"), failed, &list("a c")], &*list("a b c")),
         (JoinKind::UnionSize, [":1\r\n", &list("a"), &list("a b")], ":2\r\n"),

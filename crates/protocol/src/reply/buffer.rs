@@ -111,7 +111,8 @@ impl OutputBuffer {
     /// Lets the first held bytes leave.
     pub fn release(&mut self, count: usize) {
         let count = count.min(self.held);
-        (self.approved, self.held) = (self.approved + count, self.held - count);
+        self.approved += count;
+        self.held -= count;
     }
 
     /// The number of pending blocks, as `CLIENT LIST` shows it.
@@ -275,7 +276,8 @@ impl OutputBuffer {
         if other.sealed.is_empty() {
             // The fast path for short replies. Both buffers keep their memory.
             self.extend(&other.tail[other.sent..]);
-            (other.sent, other.approved) = (0, 0);
+            other.sent = 0;
+            other.approved = 0;
             other.tail.clear();
             return;
         }
@@ -299,7 +301,8 @@ impl OutputBuffer {
     /// Discards all pending bytes, but keeps the memory of short replies.
     pub fn recycle(&mut self) {
         if self.sealed.is_empty() {
-            (self.sent, self.approved) = (0, 0);
+            self.sent = 0;
+            self.approved = 0;
             self.recycle_tail();
         } else {
             self.clear();
@@ -402,14 +405,16 @@ impl OutputBuffer {
     pub fn slices(&self, limit: usize) -> Vec<IoSlice<'_>> {
         let sealed = self.sealed.iter().take_while(|block| !matches!(block, Block::Gap | Block::Withheld(_)));
         let blocks = sealed.map(Block::bytes).chain((!self.has_gap()).then_some(self.tail.as_slice()));
-        let (mut skip, mut left) = (self.sent, if self.held > 0 { self.approved } else { usize::MAX });
+        let mut skip = self.sent;
+        let mut left = if self.held > 0 { self.approved } else { usize::MAX };
         let mut slices = Vec::new();
         for block in blocks.take(limit) {
             let count = block.len().saturating_sub(skip).min(left);
             if count > 0 {
                 slices.push(IoSlice::new(&block[skip..skip + count]));
             }
-            (skip, left) = (0, left - count);
+            skip = 0;
+            left -= count;
         }
         slices
     }

@@ -37,7 +37,8 @@ impl Ahead {
         if !self.found.is_empty() {
             self.found.clear();
             self.places.clear();
-            (self.taken, self.taken_words) = (0, 0);
+            self.taken = 0;
+            self.taken_words = 0;
         }
     }
 
@@ -67,7 +68,8 @@ impl Ahead {
         let end = self.taken_words + found.words as usize;
         places.clear();
         places.extend_from_slice(&self.places[self.taken_words..end]);
-        (self.taken, self.taken_words) = (self.taken + 1, end);
+        self.taken += 1;
+        self.taken_words = end;
         if self.taken == self.found.len() {
             self.clear();
         }

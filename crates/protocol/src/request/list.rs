@@ -120,17 +120,20 @@ mod tests {
 
     #[test]
     fn requests_and_their_parts_keep_their_words_on_both_sides_of_the_limit() {
-        let (medium, large) = ("m".repeat(9000), "l".repeat(RANGES_MAX_BYTES));
+        let medium = "m".repeat(9000);
+        let large = "l".repeat(RANGES_MAX_BYTES);
         let requests = [vec!["PING"], vec!["", "a", ""], vec!["SET", "k", &medium], vec!["SET", &large, "v"]];
         // Without the last request, the list has no blocks until it is full.
         for kinds in [3, 4] {
-            let (mut list, mut expected) = (RequestList::default(), Vec::new());
+            let mut list = RequestList::default();
+            let mut expected = Vec::new();
             for (count, words) in requests[..kinds].iter().cycle().take(40).enumerate() {
-                let (mut reader, mut bytes) = (RequestReader::new(), Vec::new());
+                let mut reader = RequestReader::new();
+                let mut bytes = Vec::new();
                 encode_request(words, &mut bytes);
                 reader.feed(&bytes);
-                let (request, first) =
-                    (reader.next(&Limits::default()).unwrap().unwrap(), count % words.len());
+                let request = reader.next(&Limits::default()).unwrap().unwrap();
+                let first = count % words.len();
                 expected.push((list.push(request), &words[..]));
                 expected.push((list.push_words(request, first..words.len()), &words[first..]));
                 check(&list, &expected);
@@ -141,7 +144,9 @@ mod tests {
 
     fn check(list: &RequestList, expected: &[(ListedRequest, &[&str])]) {
         for (listed, words) in expected {
-            let (request, mut output, mut bytes) = (list.get(*listed), OutputBuffer::new(), Vec::new());
+            let request = list.get(*listed);
+            let mut output = OutputBuffer::new();
+            let mut bytes = Vec::new();
             assert!(request.iter().eq(words.iter().map(|word| word.as_bytes())));
             request.write_to(&mut output);
             request.write_words_to(&mut output);

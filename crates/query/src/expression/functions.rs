@@ -94,7 +94,8 @@ impl Function {
         if self.counts.contains(&count) {
             return Ok(());
         }
-        let (min, max) = (self.counts.start(), self.counts.end());
+        let min = self.counts.start();
+        let max = self.counts.end();
         let expected = if min == max { min.to_string() } else { format!("between {min} and {max}") };
         Err(format!("SEARCH_EXPR Function '{}' expects {expected} arguments, but got {count}", self.name)
             .into())

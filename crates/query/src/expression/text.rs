@@ -58,7 +58,8 @@ pub fn format(call: &mut Call<'_>) -> Computed {
 pub fn split(call: &mut Call<'_>) -> Computed {
     let separators: BTreeSet<_> = characters(call.text_or(1, b",")?).collect();
     let padding: BTreeSet<_> = characters(call.text_or(2, b" ")?).collect();
-    let (mut rest, mut parts) = (call.text(0)?, Vec::new());
+    let mut rest = call.text(0)?;
+    let mut parts = Vec::new();
     call.meter.work(rest.len() * SPLIT_BYTE_NS);
     while !rest.is_empty() {
         let skipped = characters(rest).take_while(|next| separators.contains(next) || padding.contains(next));

@@ -129,7 +129,8 @@ impl Row {
     /// Rows with NaN, and then those without a value, are last in both directions.
     pub fn compare(&self, other: &Self, keys: &[SortKey]) -> Ordering {
         for key in keys {
-            let (left, right) = (self.value(key.slot), other.value(key.slot));
+            let left = self.value(key.slot);
+            let right = other.value(key.slot);
             let gaps = |value: &Value| (value.is_absent(), value.is_nan());
             let order = gaps(left).cmp(&gaps(right)).then_with(|| key.direct(left.cmp(right)));
             if order.is_ne() {

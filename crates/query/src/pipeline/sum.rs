@@ -33,7 +33,8 @@ impl Sum {
     /// The nearest double.
     pub fn rounded(&self) -> f64 {
         let mut parts = self.0.iter().rev();
-        let (mut total, mut error) = (parts.next().copied().unwrap_or(0.0), 0.0);
+        let mut total = parts.next().copied().unwrap_or(0.0);
+        let mut error = 0.0;
         while error == 0.0 {
             let Some(part) = parts.next() else { return total };
             (total, error) = add_exactly(total, *part);

@@ -186,7 +186,9 @@ impl Summary {
 impl Writer<'_> {
     /// Copies a part of the text, with tags around its matches.
     fn copy(&mut self, range: Range<usize>) -> Outcome {
-        let (text, marks, mut start) = (self.text, self.marks, range.start);
+        let text = self.text;
+        let marks = self.marks;
+        let mut start = range.start;
         let first = marks.partition_point(|mark| mark.start < start);
         for mark in marks[first..].iter().take_while(|mark| mark.end <= range.end) {
             if let Some((before, word)) = text.get(start..mark.start).zip(text.get(mark.clone())) {

@@ -34,7 +34,9 @@ enum Clause<'a> {
 pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<Listing>, ErrorReply> {
     let text = words.word()?;
     let mut clauses = Clauses::default();
-    let (mut cursor, mut adds_scores, mut no_content) = (None, false, false);
+    let mut cursor = None;
+    let mut adds_scores = false;
+    let mut no_content = false;
     while !words.is_empty() {
         if words.keyword("WITHCURSOR") {
             cursor = Some(take_cursor(&mut words, options)?);

@@ -52,7 +52,8 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
         window: similarity.nearest.unwrap_or(0).max(DEFAULT_WINDOW),
         alias: None,
     };
-    let (mut clauses, mut cursor) = (Clauses::default(), None);
+    let mut clauses = Clauses::default();
+    let mut cursor = None;
     while !words.is_empty() {
         if words.keyword("COMBINE") {
             combination.take(&mut words)?;
@@ -63,7 +64,8 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
         }
     }
     let mut layout = Layout::new(options);
-    let (text_slot, vector_slot) = (layout.add(Origin::Computed)?, layout.add(Origin::Computed)?);
+    let text_slot = layout.add(Origin::Computed)?;
+    let vector_slot = layout.add(Origin::Computed)?;
     let score_slot = layout.add(Origin::Computed)?;
     layout.score = Some(score_slot);
     if !clauses.has_load() {
@@ -228,7 +230,9 @@ impl<'a> Combination<'a> {
             return Err(words.bad("Expected RRF or LINEAR"));
         }
         let mut list = if words.clone().integer().is_ok() { words.list()? } else { Words::new(&[]) };
-        let (mut constant, mut alpha, mut beta) = (DEFAULT_CONSTANT, None, None);
+        let mut constant = DEFAULT_CONSTANT;
+        let mut alpha = None;
+        let mut beta = None;
         while !list.is_empty() {
             if list.keyword("WINDOW") {
                 self.window = list.positive()?;

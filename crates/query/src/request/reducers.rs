@@ -44,7 +44,9 @@ impl<'a> GroupClause<'a> {
             names.push(call.alias.map_or_else(|| call.generated_name(), <[u8]>::to_vec));
             grouping.reducers.push(call.compile(layout, seed)?);
         }
-        (layout.shown, layout.group_width, layout.score) = (Vec::new(), Some(0), None);
+        layout.shown = Vec::new();
+        layout.group_width = Some(0);
+        layout.score = None;
         for name in names {
             if layout.find(&name).is_some() {
                 return Err(ErrorReply::with_words(
@@ -80,7 +82,8 @@ impl Call<'_> {
             b"TOLIST" => Reducer::List(layout.take_all_values(words)?),
             b"QUANTILE" => quantile(words, layout)?,
             b"FIRST_VALUE" => {
-                let (slot, mut page) = (layout.take_property(words)?, Page { count: 1, ..Page::ALL });
+                let slot = layout.take_property(words)?;
+                let mut page = Page { count: 1, ..Page::ALL };
                 if words.keyword("BY") {
                     page.keys.push(SortKey {
                         slot: layout.take_property(words)?,
@@ -90,7 +93,8 @@ impl Call<'_> {
                 Reducer::Pick(Pick::new(page, Picked::First(slot)))
             }
             b"RANDOM_SAMPLE" => {
-                let (slot, count) = (layout.take_property(words)?, words.count()?);
+                let slot = layout.take_property(words)?;
+                let count = words.count()?;
                 limits::check(count, SAMPLE_MAX, "values in a sample")?;
                 Reducer::Pick(Pick::new(Page::lowest(slot, count), Picked::Sample { slot, seed }))
             }
@@ -107,7 +111,8 @@ impl Call<'_> {
 }
 
 fn quantile(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, ErrorReply> {
-    let (slot, share) = (layout.take_all_values(words)?, words.number()?);
+    let slot = layout.take_all_values(words)?;
+    let share = words.number()?;
     if !(0.0..=1.0).contains(&share) {
         return Err("SEARCH_PARSE_ARGS Percentage must be between 0.0 and 1.0".into());
     }
@@ -119,7 +124,10 @@ fn quantile(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, E
 }
 
 fn collect(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, ErrorReply> {
-    let (mut page, mut properties, mut takes_all, mut is_distinct) = (Page::ALL, Vec::new(), false, false);
+    let mut page = Page::ALL;
+    let mut properties = Vec::new();
+    let mut takes_all = false;
+    let mut is_distinct = false;
     loop {
         if words.keyword("SORTBY") {
             page.keys = layout.sort_keys(words.list()?)?;

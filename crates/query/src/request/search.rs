@@ -59,7 +59,8 @@ impl<'a> Search<'a> {
         if words.keyword("LIMIT") {
             self.limit = Some(take_limit(words, options.header.settings.max_search_results)?);
         } else if words.keyword("RETURN") {
-            let (mut list, returned) = (words.list()?, self.returned.get_or_insert_default());
+            let mut list = words.list()?;
+            let returned = self.returned.get_or_insert_default();
             while !list.is_empty() {
                 let name = list.word()?;
                 let alias = list

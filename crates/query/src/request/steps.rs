@@ -42,7 +42,8 @@ impl Steps {
         self.page.take_if(|(_, page)| page.is_unlimited() && !needs_order);
         self.close_page();
         self.list.push(Step::Group(grouping));
-        (self.order, self.has_limit) = (None, false);
+        self.order = None;
+        self.has_limit = false;
     }
 
     /// Equal rows keep the order of an earlier sort.
@@ -60,7 +61,9 @@ impl Steps {
 
     pub fn limit(&mut self, offset: usize, count: usize) {
         let (_, page) = self.page.get_or_insert((self.list.len(), Page::ALL));
-        (page.offset, page.count, self.has_limit) = (offset, count, true);
+        page.offset = offset;
+        page.count = count;
+        self.has_limit = true;
     }
 
     /// A reply of SORTBY or FT.HYBRID has `default_count` rows, unless the command has given a limit.

@@ -31,7 +31,8 @@ impl<'a> Words<'a> {
     pub fn keyword(&mut self, keyword: &'static str) -> bool {
         let is_next = self.rest.first().is_some_and(|word| word.eq_ignore_ascii_case(keyword.as_bytes()));
         if is_next {
-            (self.rest, self.option) = (&self.rest[1..], keyword);
+            self.rest = &self.rest[1..];
+            self.option = keyword;
         }
         is_next
     }

@@ -39,11 +39,14 @@ impl Candidates {
         let reader = context.index.reader(context.scope, budget)?;
         let length = query.distance_names().len();
         *self = Self { record_length: length, ..Self::default() };
-        let (index, portion) = (context.index, context.question.portion());
+        let index = context.index;
+        let portion = context.question.portion();
         let after = portion.and_then(|portion| portion.after.as_ref());
-        let (mut top, mut record, capacity) =
-            (Top::default(), 0, portion.map_or(page.end(), |portion| portion.matches_max));
-        let (mut undecided, mut last_record) = (Vec::new(), 0);
+        let mut top = Top::default();
+        let mut record = 0;
+        let capacity = portion.map_or(page.end(), |portion| portion.matches_max);
+        let mut undecided = Vec::new();
+        let mut last_record = 0;
         let is_by_score = page.keys.first().is_some_and(|key| {
             key.is_descending && matches!(context.selection.origins[key.slot], Origin::Score)
         });

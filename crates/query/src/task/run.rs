@@ -311,7 +311,8 @@ impl Context<'_> {
         row: &Row,
         entry: &Entry,
     ) -> Result<Value, ErrorReply> {
-        let (mut terms, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut terms = Vec::new();
+        let mut seen = BTreeSet::new();
         for (field, part) in fields {
             let value = part.read(entry, self.scope.now_ms, self.meter)?;
             let text = String::from_utf8_lossy(value.as_text().unwrap_or_default());

@@ -8,7 +8,8 @@ use shoal_index::Budget;
 #[test]
 fn unfinished_scans_and_cut_expansions() {
     let mut world = World::new("SCHEMA t TEXT", &["HSET a t 'abc abd abe'"]);
-    (world.is_resp3, world.settings.max_expansions) = (true, 2);
+    world.is_resp3 = true;
+    world.settings.max_expansions = 2;
     world.check(Search, "ab* -> -..search-max-prefix-expansions..");
     world.condition.scanned = Some(0.25);
     world.check(Search, "* -> -..still being built (25 %)..");
@@ -32,7 +33,8 @@ fn timeouts() {
         &world.task(plan.question().unwrap()).unwrap().time_out().unwrap_err().to_string(),
         "..search-timeout..",
     );
-    (world.is_resp3, world.settings.allows_partial) = (true, true);
+    world.is_resp3 = true;
+    world.settings.allows_partial = true;
     for total in [0, 4] {
         let mut plan = world.plan(Search, "*", true).unwrap();
         let mut task = world.task(plan.question().unwrap()).unwrap();

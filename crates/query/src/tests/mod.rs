@@ -105,7 +105,10 @@ impl World {
             };
             match result {
                 Ok(Need::Nothing) => return Ok(task.into_answer()),
-                Ok(Need::Documents) => (is_loading, budget_ns) = (!is_loading, 1),
+                Ok(Need::Documents) => {
+                    is_loading = !is_loading;
+                    budget_ns = 1;
+                }
                 Err(Stop::Exhausted) => budget_ns = budget_ns.saturating_mul(8),
                 Err(Stop::Error(error)) => return Err(error),
             }

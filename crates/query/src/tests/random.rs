@@ -92,7 +92,8 @@ pub fn damage(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
 
 /// Returns the documents in the order of their stamps and keys.
 fn populate(rng: &mut Rng) -> (World, Vec<Document>) {
-    let (is_json, sortable) = (rng.bool(), if rng.bool() { "SORTABLE" } else { "" });
+    let is_json = rng.bool();
+    let sortable = if rng.bool() { "SORTABLE" } else { "" };
     let schema = format!(
         "SCHEMA $.t AS t TEXT $.g AS g TAG {sortable} $.n AS n NUMERIC $.v AS v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2"
     );
@@ -101,8 +102,9 @@ fn populate(rng: &mut Rng) -> (World, Vec<Document>) {
     let mut documents = Vec::new();
     for key in (0..rng.usize(..40)).map(|number| format!("k{number:02}")) {
         let words: Vec<_> = (0..rng.usize(1..5)).map(|_| rng.choice(WORDS).unwrap()).collect();
-        let (group, number, position) =
-            (rng.u8(..4), (rng.u8(..5) > 0).then(|| rng.i32(-3..9)), rng.i32(48..68));
+        let group = rng.u8(..4);
+        let number = (rng.u8(..5) > 0).then(|| rng.i32(-3..9));
+        let position = rng.i32(48..68);
         let text = words.join(" ");
         let line = if is_json {
             let number = number.map_or(String::new(), |number| format!(r#","n":{number}"#));
@@ -120,7 +122,8 @@ fn populate(rng: &mut Rng) -> (World, Vec<Document>) {
 }
 
 fn query<'a>(documents: &'a [Document], rng: &mut Rng) -> (String, Vec<&'a Document>) {
-    let (word, group) = (rng.choice(WORDS).unwrap(), rng.u8(..4));
+    let word = rng.choice(WORDS).unwrap();
+    let group = rng.u8(..4);
     let (text, passes): (String, &dyn Fn(&&Document) -> bool) = match rng.u8(..4) {
         0 => ("*".to_owned(), &|_| true),
         1 => (format!("{word} ~bl*"), &|document| document.words.contains(&word)),
@@ -140,7 +143,9 @@ fn query<'a>(documents: &'a [Document], rng: &mut Rng) -> (String, Vec<&'a Docum
 }
 
 fn compare_with_scan(world: &World, query: &str, mut matches: Vec<&Document>, rng: &mut Rng) {
-    let (offset, count, field) = (rng.usize(..4), rng.usize(1..12), rng.choice(["n", "g"]).unwrap());
+    let offset = rng.usize(..4);
+    let count = rng.usize(1..12);
+    let field = rng.choice(["n", "g"]).unwrap();
     let (direction, sign) = rng.choice([("ASC", 1), ("DESC", -1)]).unwrap();
     matches.sort_by_key(|document| {
         let value = if field == "n" { document.number } else { Some(document.group.into()) };
@@ -166,7 +171,9 @@ fn compare_with_scan(world: &World, query: &str, mut matches: Vec<&Document>, rn
 /// Runs sorts and limits one after the other, with a filter between each two.
 fn compare_steps_with_scan(world: &World, query: &str, mut rows: Vec<&Document>, rng: &mut Rng) {
     let mut line = format!("{query} LOAD 2 @__key @g");
-    let (mut total, mut is_sorted, mut is_limited) = (rows.len(), false, false);
+    let mut total = rows.len();
+    let mut is_sorted = false;
+    let mut is_limited = false;
     for position in 0..rng.usize(1..4) {
         if position > 0 {
             let group = rng.u8(..4);
@@ -183,7 +190,8 @@ fn compare_steps_with_scan(world: &World, query: &str, mut rows: Vec<&Document>,
             rows.sort_by_key(|row| sign * i32::from(row.group));
         }
         if rng.bool() {
-            let (offset, count) = (rng.usize(..3), rng.usize(1..20));
+            let offset = rng.usize(..3);
+            let count = rng.usize(1..20);
             line += &format!(" LIMIT {offset} {count}");
             rows = rows.into_iter().skip(offset).take(count).collect();
             is_limited = true;
@@ -203,14 +211,16 @@ fn compare_steps_with_scan(world: &World, query: &str, mut rows: Vec<&Document>,
 }
 
 fn commands(query: &str, rng: &mut Rng) -> [(Kind, String); 3] {
-    let (scorer, word) = (rng.choice(SCORERS).unwrap(), rng.choice(WORDS).unwrap());
+    let scorer = rng.choice(SCORERS).unwrap();
+    let word = rng.choice(WORDS).unwrap();
     let steps = [(); 3].map(|()| rng.choice(STEPS).unwrap()).join(" ");
     let load = rng.choice(["", "LOAD *", "LOAD 3 @__key @n @t"]).unwrap();
     let extra = rng
         .choice(["", "NOCONTENT", "EXPLAINSCORE", "HIGHLIGHT SUMMARIZE LEN 3", "SORTBY t WITHSORTKEYS"])
         .unwrap();
     let vector = rng.choice(["KNN 2 K 4", "RANGE 2 RADIUS 200", "FILTER @g:{g1}"]).unwrap();
-    let (method, dialect) = (rng.choice(["RRF", "LINEAR"]).unwrap(), rng.u8(2..=4));
+    let method = rng.choice(["RRF", "LINEAR"]).unwrap();
+    let dialect = rng.u8(2..=4);
     [
         (Kind::Search, format!("{query} WITHSCORES SCORER {scorer} LIMIT 1 4 {extra} DIALECT {dialect}")),
         (Kind::Aggregate, format!("{query} ADDSCORES SCORER {scorer} {load} {steps} DIALECT {dialect}")),

@@ -75,7 +75,8 @@ impl Candidate {
             if !can_win || epoch <= promised || !voter.promise(epoch, disk) {
                 return Verdict::Wait;
             }
-            (self.wanted, own.promised) = (Some((members.shard, epoch)), epoch);
+            self.wanted = Some((members.shard, epoch));
+            own.promised = epoch;
         }
         let verdict = self.judge(&Poll { own: &own, others, members: &members });
         if matches!(verdict, Verdict::Fetch(..)) {
@@ -85,7 +86,8 @@ impl Candidate {
     }
 
     fn judge(&self, poll: &Poll<'_>) -> Verdict {
-        let (own, epoch) = (poll.own, poll.own.promised);
+        let own = poll.own;
+        let epoch = poll.own.promised;
         let has_voted = |report: &Report| report.promised == epoch;
         let is_certain = poll.is_certain(has_voted);
         if !is_certain && !poll.is_exhausted(has_voted) {

@@ -51,7 +51,8 @@ impl Leader {
 
     /// Begins a new shard with the data of this node, which is its only member.
     pub fn found(shard: u64, name: &str, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
-        let (id, name) = (voter.id(), name.to_owned());
+        let id = voter.id();
+        let name = name.to_owned();
         let epoch = Epoch { number: voter.saved().promised.number.saturating_add(1), leader: id };
         let members = Members { shard, epoch, current: vec![Member { id, name }], ..Members::default() };
         Self::begin(&Victory { members, resigned: None, is_certain: true }, voter, facts, disk)
@@ -141,7 +142,8 @@ impl Leader {
             let joint = Members { previous: new.current.clone(), current: next, ..new.clone() };
             // A change that cannot complete would only make the majority harder to reach.
             if shard.has_reached(&joint, (0, 0)) {
-                (new, change) = (joint, (old.version.saturating_add(1), facts.offset.unwrap_or(0)));
+                new = joint;
+                change = (old.version.saturating_add(1), facts.offset.unwrap_or(0));
             }
         }
         if new == *old {

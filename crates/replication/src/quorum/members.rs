@@ -140,8 +140,9 @@ fn is_name_character(character: char) -> bool {
 impl fmt::Display for Members {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { shard, epoch, version, current, previous, needs_disk, open_slots } = self;
-        let (current, previous, open_slots) =
-            (List(&current[..]), List(&previous[..]), List(&open_slots[..]));
+        let current = List(&current[..]);
+        let previous = List(&previous[..]);
+        let open_slots = List(&open_slots[..]);
         write!(
             formatter,
             "shard {shard} epoch {epoch} version {version} members {current} previous {previous} disk {needs_disk} \

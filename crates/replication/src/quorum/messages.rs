@@ -145,7 +145,9 @@ impl fmt::Display for Report {
         let Self {
             id, name, process, promised, members, is_complete, has_file, is_leaving, hands_over, ..
         } = self;
-        let (position, ack, granted) = (Maybe(self.position), Maybe(self.ack), Maybe(self.granted));
+        let position = Maybe(self.position);
+        let ack = Maybe(self.ack);
+        let granted = Maybe(self.granted);
         write!(
             formatter,
             "{id} {name} {process} {promised} {position} {is_complete} {ack} {granted} {has_file} {is_leaving} {hands_over} {}",

@@ -89,7 +89,9 @@ impl fmt::Display for Stored {
 
 impl Saved {
     fn read(words: &mut Words<'_>) -> Option<Self> {
-        let (id, promised, floor) = (words.named("id")?, words.named("promised")?, words.named("floor")?);
+        let id = words.named("id")?;
+        let promised = words.named("promised")?;
+        let floor = words.named("floor")?;
         let data: String = words.named("data")?;
         let (data, _) = DATA_WORDS.into_iter().find(|(_, word)| *word == data)?;
         let members = if words.named("accepted")? { Some(Members::read(words)?) } else { None };

@@ -47,7 +47,8 @@ fn a_new_leader_is_accepted_after_the_grant_or_the_resignation_of_the_old_one() 
     for (now_ms, resigned, is_accepted) in
         [(1499, None, false), (1500, None, true), (1001, Some(1), true), (1001, Some(3), false)]
     {
-        let (mut voter, new) = (follower(2, &old), Lead { resigned, ..new.clone() });
+        let mut voter = follower(2, &old);
+        let new = Lead { resigned, ..new.clone() };
         assert_eq!(voter.grant(&old, Monotonic::from_ms(1000)), Some(old.beat.0));
         voter.hear(&Notice::Leading(Box::new(new.clone())), &mut |_| true);
         voter.follow(&new, at(now_ms, 100), &mut |_| true);
@@ -58,7 +59,8 @@ fn a_new_leader_is_accepted_after_the_grant_or_the_resignation_of_the_old_one() 
 
 #[test]
 fn a_lease_begins_when_its_heartbeat_is_sent() {
-    let (lead, mut voter) = (lead(members(3)), Voter::new(1));
+    let lead = lead(members(3));
+    let mut voter = Voter::new(1);
     let victory = Victory { members: members(3), resigned: None, is_certain: true };
     let mut leader = Leader::begin(&victory, &mut voter, at(0, 100), &mut |_| true).unwrap();
     leader.observe(&voter, at(1300, 150), &[]);
@@ -94,7 +96,8 @@ fn a_restarted_member_counts_only_with_proof_of_its_data() {
 
 #[test]
 fn nothing_is_promised_or_acknowledged_without_the_disk() {
-    let (lead, mut voter) = (lead(members(3)), Voter::new(2));
+    let lead = lead(members(3));
+    let mut voter = Voter::new(2);
     voter.follow(&lead, at(0, 100), &mut |_| false);
     assert_eq!(voter.acknowledge(&lead, at(0, 100)), None);
     let mut voter = follower(2, &lead);

@@ -155,7 +155,9 @@ impl Writer {
 
 /// Returns the length of the table on the top, if its keys are the integers from 1 without a gap.
 fn array_length(stack: &mut Stack) -> Result<Option<usize>, Fault> {
-    let (mut count, mut largest, mut is_array) = (0, 0, true);
+    let mut count = 0;
+    let mut largest = 0;
+    let mut is_array = true;
     stack.each_while(-1, |stack| {
         let key = stack.number(-2).unwrap_or_default();
         is_array = key > 0.0 && f64::from(key as i32) == key;

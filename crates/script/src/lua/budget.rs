@@ -107,7 +107,8 @@ impl Budget {
     /// Whether these further bytes stay below the ceiling. Requests a check if they exceed the limit.
     #[inline]
     pub fn allows(&self, bytes: usize) -> bool {
-        let (wanted, limit) = (self.counted_bytes().saturating_add(bytes), self.limit_bytes.get());
+        let wanted = self.counted_bytes().saturating_add(bytes);
+        let limit = self.limit_bytes.get();
         if wanted <= limit {
             return true;
         }

@@ -347,7 +347,8 @@ impl Interpreter {
 
     fn start(&mut self, run: impl FnOnce(*mut ffi::lua_State) -> End + 'static) {
         let Some(stack) = self.idle_stack.take() else { panic!("a script is running") };
-        let (state, context) = (self.state, ptr::from_ref::<Context>(&self.context));
+        let state = self.state;
+        let context = ptr::from_ref::<Context>(&self.context);
         // SAFETY: the hook is a function of this crate.
         unsafe {
             ffi::lua_sethook(state, Some(sandbox::pause), ffi::LUA_MASKCOUNT, INSTRUCTIONS_PER_PAUSE);
@@ -474,7 +475,8 @@ unsafe extern "C-unwind" fn set_up(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: `lua_cpcall` calls this with the pointer from `new`.
     unsafe {
         let setup = &mut *ffi::lua_touserdata(state, 1).cast::<Setup<'_>>();
-        let (environment, version) = (setup.environment, setup.redis_version);
+        let environment = setup.environment;
+        let version = setup.redis_version;
         ffi::lua_settop(state, 0);
         ffi::lua_pushcclosure(state, sandbox::describe_error, 0);
         let error_handler = ffi::luaL_ref(state, ffi::LUA_REGISTRYINDEX);

@@ -329,7 +329,8 @@ impl Stack {
     /// Pushes an empty table with room for `elements` array elements and `fields` other fields.
     pub fn push_table(&mut self, elements: usize, fields: usize) {
         self.use_slot();
-        let (elements, fields) = (elements.min(MOST_PREPARED), fields.min(MOST_PREPARED));
+        let elements = elements.min(MOST_PREPARED);
+        let fields = fields.min(MOST_PREPARED);
         // SAFETY: there is room.
         unsafe { ffi::lua_createtable(self.state, elements as c_int, fields as c_int) }
     }
@@ -486,7 +487,8 @@ impl Stack {
         let table = self.absolute(table);
         self.reserve(ENTRY_SLOTS)?;
         self.push_nil();
-        let (key, floor) = (self.top(), self.floor);
+        let key = self.top();
+        let floor = self.floor;
         loop {
             self.use_slot();
             // SAFETY: `table` is a table, and there is room. The key is the last one from this table, because `floor` protects

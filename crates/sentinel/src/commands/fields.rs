@@ -46,7 +46,9 @@ fn is_disconnected(common: &Common, link: LinkKey) -> bool {
 }
 
 pub(super) fn master_fields(common: &Common, group: &Group) -> Fields {
-    let (now, master, settings) = (common.now.monotonic, &group.master, &group.settings);
+    let now = common.now.monotonic;
+    let master = &group.master;
+    let settings = &group.settings;
     let is_failing_over = group.failover.phase != Phase::None;
     let flags = flags(&[
         (master.down_since.is_some(), "s_down"),
@@ -82,7 +84,8 @@ pub(super) fn master_fields(common: &Common, group: &Group) -> Fields {
 }
 
 pub(super) fn replica_fields(common: &Common, group: &Group, server: &Server) -> Fields {
-    let (now, report) = (common.now.monotonic, &server.replica);
+    let now = common.now.monotonic;
+    let report = &server.replica;
     let flags = flags(&[
         (server.down_since.is_some(), "s_down"),
         (true, "slave"),

@@ -139,14 +139,16 @@ fn master(call: &mut Call<'_, '_>) -> Result<Handled> {
 }
 
 fn replicas(call: &mut Call<'_, '_>) -> Result<Handled> {
-    let (common, group) = (&call.sentinel.common, call.group()?);
+    let common = &call.sentinel.common;
+    let group = call.group()?;
     let announced = group.replicas.values().filter(|server| server.replica.is_announced);
     let list = announced.map(|server| replica_fields(common, group, server)).collect();
     call.write_all(list)
 }
 
 fn sentinels(call: &mut Call<'_, '_>) -> Result<Handled> {
-    let (common, group) = (&call.sentinel.common, call.group()?);
+    let common = &call.sentinel.common;
+    let group = call.group()?;
     let list = group.peers.iter().map(|(id, peer)| peer_fields(common, group, id, peer)).collect();
     call.write_all(list)
 }
@@ -211,7 +213,8 @@ fn quorum_report(common: &Common, group: &Group) -> Result<String> {
         );
         return Ok(text);
     }
-    let (missing, down) = (missing.join(". "), list("Down", Peer::is_absent));
+    let missing = missing.join(". ");
+    let down = list("Down", Peer::is_absent);
     Err(ErrorReply::from(format!("NOQUORUM {usable} usable Sentinels. {missing}{down}{unsaved}")))
 }
 
@@ -386,7 +389,8 @@ impl Sentinel {
                 (None, None) => "ok",
             };
             let address = common.shown(&group.master.address);
-            let (replicas, sentinels) = (group.replicas.len(), group.peers.len() + 1);
+            let replicas = group.replicas.len();
+            let sentinels = group.peers.len() + 1;
             text.push_str(&format!(
                 "master{index}:name={},status={status},address={},slaves={replicas},sentinels={sentinels}\r\n",
                 list_value(&group.name),

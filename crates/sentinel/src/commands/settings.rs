@@ -26,7 +26,8 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Result<Handled> {
         if index + values >= call.words.len() {
             return Err(unknown("SET", &option));
         }
-        let (value, second) = (call.text(index + 1)?, call.text(index + values)?);
+        let value = call.text(index + 1)?;
+        let second = call.text(index + values)?;
         if !set_option(call, &mut settings, &name, &value, &second)? {
             return Err(unknown("SET", &option));
         }
@@ -147,7 +148,8 @@ fn flag(value: bool) -> String {
 }
 
 fn set_flag(flag: &mut bool, text: &str) -> bool {
-    let (is_yes, is_no) = (text.eq_ignore_ascii_case("yes"), text.eq_ignore_ascii_case("no"));
+    let is_yes = text.eq_ignore_ascii_case("yes");
+    let is_no = text.eq_ignore_ascii_case("no");
     *flag = is_yes;
     is_yes || is_no
 }

@@ -89,7 +89,8 @@ impl SentinelServer {
                 names.iter().for_each(|name| reply.bulk(name.as_bytes()));
             }
             CommandId::Publish => {
-                let (channel, message) = (arguments.take()?, arguments.take()?);
+                let channel = arguments.take()?;
+                let message = arguments.take()?;
                 if channel != CHANNEL.as_bytes() {
                     return Err(ErrorReply::new(
                         "ERR Only HELLO messages are accepted by Sentinel instances.",

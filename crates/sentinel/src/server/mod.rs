@@ -403,7 +403,8 @@ impl ClientService for SentinelServer {
         identity: Identity,
     ) -> Option<Handle> {
         let ip = |address: &str| host_of(address).to_owned();
-        let (peer_ip, local_ip) = (ip(&identity.address), ip(&identity.local_address));
+        let peer_ip = ip(&identity.address);
+        let local_ip = ip(&identity.local_address);
         let mut session = self.core.new_session(now, identity);
         session.kind = ClientKind::Server;
         session.is_authenticated = true;

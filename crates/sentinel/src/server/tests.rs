@@ -168,7 +168,8 @@ fn info_has_the_sections_of_a_sentinel() {
 #[test]
 fn a_change_is_answered_after_it_is_saved() {
     let mut fixture = Fixture::new(Config::default());
-    let (client, listener) = (fixture.connect(), fixture.connect());
+    let client = fixture.connect();
+    let listener = fixture.connect();
     fixture.call(listener, &["PSUBSCRIBE", "*"]);
     fixture.server.take_actions();
     let status = fixture.send(client, &["SENTINEL", "SET", "mymaster", "quorum", "3"]);
@@ -216,7 +217,8 @@ fn saved_users(fixture: &mut Fixture) -> Vec<String> {
 #[test]
 fn users_have_rights_and_are_saved() {
     let mut fixture = Fixture::new(Config::default());
-    let (admin, guest) = (fixture.connect(), fixture.connect());
+    let admin = fixture.connect();
+    let guest = fixture.connect();
     let rules = ["ACL", "SETUSER", "guest", "on", ">p", "+sentinel|masters", "+subscribe", "&+switch-master"];
     fixture.server.take_actions();
     assert_eq!(text(&fixture.call(admin, &rules)), "OK");

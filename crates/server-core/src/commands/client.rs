@@ -32,7 +32,8 @@ pub(super) fn setname(context: &mut ConnectionContext<'_>, mut arguments: Argume
 }
 
 pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (option, value) = (arguments.take()?, arguments.take()?);
+    let option = arguments.take()?;
+    let value = arguments.take()?;
     let (name, field) = match option.to_ascii_lowercase().as_slice() {
         b"lib-name" => ("lib-name", &mut context.session.library.name),
         b"lib-ver" => ("lib-ver", &mut context.session.library.version),

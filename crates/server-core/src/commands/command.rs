@@ -286,7 +286,8 @@ pub(super) fn list(context: &mut ConnectionContext<'_>, mut arguments: Arguments
         if arguments.remaining() != 3 || !arguments.take_keyword("filterby") {
             return Err(errors::SYNTAX);
         }
-        let (kind, word) = (arguments.take()?, arguments.take()?);
+        let kind = arguments.take()?;
+        let word = arguments.take()?;
         filter = match kind.to_ascii_lowercase().as_slice() {
             b"module" => Filter::Module(word),
             b"aclcat" => Filter::Category(word),

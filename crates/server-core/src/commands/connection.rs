@@ -113,7 +113,8 @@ pub fn hello(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) 
 }
 
 fn reply_greeting(context: &mut ConnectionContext<'_>) {
-    let (mode, role) = (context.core.mode_for(context.session), context.core.role);
+    let mode = context.core.mode_for(context.session);
+    let role = context.core.role;
     let protocol = if context.session.is_resp3 { 3 } else { 2 };
     let id = context.session.id.cast_signed();
     let mut reply = context.session.reply();

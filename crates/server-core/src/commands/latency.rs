@@ -62,7 +62,8 @@ pub(super) fn graph(context: &mut ConnectionContext<'_>, mut arguments: Argument
 /// the age of the sample.
 fn draw(name: &str, event: &LatencyEvent, now_s: u64) -> String {
     let delays = || event.samples.iter().map(|&(_, delay_ms)| delay_ms);
-    let (low, high) = (delays().min().unwrap_or(0), delays().max().unwrap_or(0));
+    let low = delays().min().unwrap_or(0);
+    let high = delays().max().unwrap_or(0);
     let mut text = format!(
         "{name} - high {high} ms, low {low} ms (all time high {} ms)\n{}\n",
         event.worst_ms,

@@ -36,7 +36,8 @@ impl BackupPages {
 
 impl Pages for BackupPages {
     fn metrics(&mut self, _: IpAddr) -> Answer {
-        let (status, read) = (&self.status, |number: &AtomicU64| number.load(Ordering::Relaxed) as f64);
+        let status = &self.status;
+        let read = |number: &AtomicU64| number.load(Ordering::Relaxed) as f64;
         let gauges = [
             ("age_seconds", "The age of the newest time that the target can restore.", self.age_s()),
             ("newest_timestamp_seconds", "That time, or 0.", read(&status.newest_ms) / 1000.0),

@@ -198,7 +198,8 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
         set_aside_max: matches.get_one("set-aside").copied().unwrap_or(usual.set_aside_max),
         ..usual
     };
-    let (target, status) = (target(matches)?, Arc::new(Status::default()));
+    let target = target(matches)?;
+    let status = Arc::new(Status::default());
     for signal in [SIGINT, SIGTERM] {
         // The second signal ends the process at once.
         signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&status.must_stop))

@@ -111,7 +111,8 @@ fn run_options(program: &str, arguments: Vec<OsString>) -> Result<RunOptions, i3
 fn read_config(run: &RunOptions) -> Result<Config, i32> {
     let mut config = Config::default();
     if run.mode == Mode::Sentinel {
-        (config.port, config.protected_mode) = (SENTINEL_PORT, false);
+        config.port = SENTINEL_PORT;
+        config.protected_mode = false;
     }
     config.dir.0 = env::current_dir().map(|path| path.to_string_lossy().into_owned()).unwrap_or_default();
     let mut file = Vec::new();

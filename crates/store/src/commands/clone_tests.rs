@@ -23,17 +23,22 @@ fn check_random_clones(first: Templates<'_>, templates: Templates<'_>) {
         let new_fixture = || {
             let mut fixture = Fixture::new(Layout::Single);
             let limits = &mut fixture.options.limits;
-            (limits.list_max_listpack_size, limits.list_compress_depth) = (4, seed % 2);
-            (limits.quicklist_packed_threshold_bytes, limits.stream_node_max_entries) =
-                (60, 1 + seed as usize);
-            (limits.hash_max_listpack_entries, limits.zset_max_listpack_entries) = (2, 2);
-            (limits.set_max_intset_entries, limits.set_max_listpack_entries) = (2, 2);
+            limits.list_max_listpack_size = 4;
+            limits.list_compress_depth = seed % 2;
+            limits.quicklist_packed_threshold_bytes = 60;
+            limits.stream_node_max_entries = 1 + seed as usize;
+            limits.hash_max_listpack_entries = 2;
+            limits.zset_max_listpack_entries = 2;
+            limits.set_max_intset_entries = 2;
+            limits.set_max_listpack_entries = 2;
             fixture
         };
-        let (mut rng, mut fixture) = (Rng::new(seed.into()), new_fixture());
+        let mut rng = Rng::new(seed.into());
+        let mut fixture = new_fixture();
         let mut histories: [Vec<(String, String)>; 4] = Default::default();
         for step in 0..1000 {
-            let (key, other) = (if step < 300 { 0 } else { rng.index(4) }, rng.index(4));
+            let key = if step < 300 { 0 } else { rng.index(4) };
+            let other = rng.index(4);
             if rng.chance(1, 8) && fixture.run(&format!("COPY k{key} k{other} REPLACE")) == ":1" {
                 histories[other] = histories[key].clone();
             }
@@ -117,11 +122,12 @@ fn clones_of_a_stream_are_independent() {
 
 /// A fixture after `count` rounds of the commands.
 fn large(templates: Templates<'_>, count: usize) -> Fixture {
-    let (mut fixture, mut rng) = (Fixture::new(Layout::Single), Rng::new(0));
+    let mut fixture = Fixture::new(Layout::Single);
+    let mut rng = Rng::new(0);
     // The fixture checks a small dataset after each command, which takes long.
     (0..1000).for_each(|number| _ = fixture.run(&format!("SET {number} 0")));
-    (fixture.options.limits.list_max_listpack_size, fixture.options.limits.stream_node_max_entries) =
-        (10, 10);
+    fixture.options.limits.list_max_listpack_size = 10;
+    fixture.options.limits.stream_node_max_entries = 10;
     for step in 1..=count {
         templates.iter().for_each(|template| _ = fixture.run(&fill(template, step, &mut rng)));
     }

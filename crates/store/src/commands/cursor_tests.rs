@@ -40,7 +40,8 @@ impl Scanned {
 
     /// Runs one call. Returns the next cursor and the elements.
     fn page(&self, fixture: &mut Fixture, cursor: u64, count: u64) -> (u64, Vec<String>) {
-        let (cursor, count) = (cursor.to_string(), count.to_string());
+        let cursor = cursor.to_string();
+        let count = count.to_string();
         let words: Vec<&str> = self.scan.split(' ').chain([cursor.as_str(), "COUNT", &count]).collect();
         let mut decoder = Decoder::new();
         decoder.feed(&fixture.run_words(&words));
@@ -75,7 +76,8 @@ fn iterate(scanned: &Scanned, layout: Layout, seed: u64) {
     scanned.add(&mut fixture, &lasting);
     let mut missing: BTreeSet<&String> = lasting.iter().collect();
     // The passing elements `first..end` are present. Both bounds only grow.
-    let (mut first, mut end) = (0, 0);
+    let mut first = 0;
+    let mut end = 0;
     let mut is_growing = rng.chance(1, 2);
     let mut cursor = 0;
     for _ in 0..CALLS_MAX {

@@ -129,6 +129,7 @@ fn string_length(context: &KeyContext<'_, '_>, found: Option<Found>) -> Result<O
 fn index_range(first: i64, last: i64, length: usize) -> Range<usize> {
     let length = length as i64;
     let from_start = |index: i64| if index < 0 { index.saturating_add(length) } else { index };
-    let (first, last) = (from_start(first).max(0), from_start(last).min(length - 1));
+    let first = from_start(first).max(0);
+    let last = from_start(last).min(length - 1);
     if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }

@@ -41,7 +41,8 @@ pub(super) fn first_found<'q, T: Collection>(
 
 /// Blocks the client until one of the keys holds this type.
 pub(super) fn wait(context: &mut KeyContext<'_, '_>, kind: Type, keys: &[&[u8]], timeout_ms: u64) {
-    let (keys, on_timeout) = (keys.iter().map(|key| key.to_vec()).collect(), TimeoutReply::NullArray);
+    let keys = keys.iter().map(|key| key.to_vec()).collect();
+    let on_timeout = TimeoutReply::NullArray;
     context.block(Block {
         keys,
         kind,

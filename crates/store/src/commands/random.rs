@@ -28,7 +28,8 @@ impl RandomCount {
     /// Reads the count, and whether `keyword` follows. It asks for two values per element, so the count has a lower limit.
     pub fn take_with(mut arguments: Arguments<'_>, keyword: &str) -> Result<(Self, bool), ErrorReply> {
         const PAIRS_MAX: u64 = i64::MAX as u64 / 2;
-        let (count, has_pairs) = (Self::take(&mut arguments)?, arguments.take_keyword(keyword));
+        let count = Self::take(&mut arguments)?;
+        let has_pairs = arguments.take_keyword(keyword);
         arguments.finish()?;
         let (Self::Distinct(number) | Self::Repeated(number)) = count;
         if has_pairs && number > PAIRS_MAX { Err(errors::OUT_OF_RANGE) } else { Ok((count, has_pairs)) }

@@ -193,7 +193,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[inline]
     fn use_as(&mut self, found: Found, wanted: Type) -> Result<Found, ErrorReply> {
         let entry = self.database().entry(found);
-        let (kind, access) = (entry.kind(), entry.access());
+        let kind = entry.kind();
+        let access = entry.access();
         self.record_access_from(found, access);
         if kind == wanted { Ok(found) } else { Err(errors::WRONG_TYPE) }
     }
@@ -338,7 +339,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     }
 
     fn remove_due_fields(&mut self, found: Found, limit: usize) -> Vec<Vec<u8>> {
-        let (now_ms, settings, mut gone) = (self.fields_now_ms(), self.settings(), Vec::new());
+        let now_ms = self.fields_now_ms();
+        let settings = self.settings();
+        let mut gone = Vec::new();
         let remove =
             |hash: &mut Hash| hash.remove_due(now_ms, limit, settings, |name| gone.push(name.to_vec()));
         self.database_mut().edit(found, remove);
@@ -460,7 +463,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if let Some(found) = found {
             let mut entry = self.database_mut().entry_mut(found);
             if let Some(shared) = entry.shared_mut() {
-                let (before, edited, after) = (shared.len(), edit(Arc::make_mut(shared)), shared.len());
+                let before = shared.len();
+                let edited = edit(Arc::make_mut(shared));
+                let after = shared.len();
                 drop(entry);
                 self.database_mut().record_length(before, after);
                 self.record(key, edited?);

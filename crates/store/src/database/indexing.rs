@@ -120,7 +120,8 @@ impl Indexing {
     pub(super) fn lend<T: Indexes + Default, R>(&mut self, run: impl FnOnce(&mut T, &mut Self) -> R) -> R {
         let mut indexes = self.indexes.take().unwrap_or_else(|| Box::<T>::default());
         let own = (&mut *indexes as &mut dyn Any).downcast_mut().expect("one crate has indexes");
-        let (since, result) = (Since::now(), run(own, self));
+        let since = Since::now();
+        let result = run(own, self);
         self.charge(since.left_bytes());
         self.indexes = Some(indexes);
         result

@@ -13,7 +13,8 @@ impl Database {
 
     /// The other keys that links connect with a key, also through further keys. They can be expired.
     pub fn linked_keys(&self, key: &[u8]) -> Vec<Vec<u8>> {
-        let (mut linked, mut visited) = (self.direct_links(key), 0);
+        let mut linked = self.direct_links(key);
+        let mut visited = 0;
         while let Some(next) = linked.get(visited) {
             let mut further = self.direct_links(next);
             further.retain(|other| other != key && !linked.contains(other));

@@ -170,7 +170,9 @@ impl Tally {
 /// Compares the tally of a database with a full count.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn assert_tally(database: &super::Database) {
-    let (kept, mut counted, mut memory) = (database.tally(), Tally::default(), Histogram::default());
+    let kept = database.tally();
+    let mut counted = Tally::default();
+    let mut memory = Histogram::default();
     let mut labels = super::Labels::default();
     database.for_each(|entry| {
         labels.add(entry);

@@ -59,7 +59,8 @@ fn repeated_look_ups_find_the_current_position() {
     for layout in [Layout::Single, Layout::PerSlot] {
         let mut rng = shoal_state_machine::Rng::new(7);
         let mut database = filled(layout, 50);
-        let (mut repeats, mut next) = (0, 50);
+        let mut repeats = 0;
+        let mut next = 50;
         for _ in 0..20_000 {
             let key = format!("key:{}", rng.below(next));
             // Look up the same key several times. Insert and remove other keys in between, and sometimes the key itself.

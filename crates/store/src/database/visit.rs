@@ -45,7 +45,8 @@ impl Database {
         mut visit: impl FnMut(&Entry),
     ) -> Option<(u16, u64)> {
         let next_from = |slot| self.next_visible(slot).filter(|&next| next <= usize::from(last));
-        let (mut slot, mut left) = (usize::from(first), count.max(1));
+        let mut slot = usize::from(first);
+        let mut left = count.max(1);
         while let Some(occupied) = next_from(slot) {
             if occupied != slot {
                 hash_cursor = 0;

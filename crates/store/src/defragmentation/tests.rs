@@ -70,7 +70,9 @@ fn moves_change_no_reply_and_no_value() {
             fixture.options.limits.list_compress_depth = seed as u32;
             fixture.check("XGROUP CREATE stream group 0 MKSTREAM", "+OK");
         }
-        let (heap, mut pass, mut passes) = (Restless { wants_all: seed == 0 }, Pass::default(), 0);
+        let heap = Restless { wants_all: seed == 0 };
+        let mut pass = Pass::default();
+        let mut passes = 0;
         for number in 0..6000 {
             let words = random_words(&mut rng);
             assert_eq!(moved.run_words(&words), still.run_words(&words), "seed {seed}, command {number}");
@@ -81,7 +83,8 @@ fn moves_change_no_reply_and_no_value() {
                 50,
                 &mut KeyCounts::default(),
             ) {
-                (pass, passes) = (Pass::default(), passes + 1);
+                pass = Pass::default();
+                passes += 1;
             }
         }
         assert!(passes > 5, "seed {seed}: {passes} passes");
@@ -99,8 +102,9 @@ fn a_large_collection_is_moved_completely_in_short_steps() {
             &[command, "key"].map(String::from).into_iter().chain(elements.flatten()).collect::<Vec<_>>(),
         );
         let dense_pages = &mut DensePages::new(0);
-        let (mut pass, mut mover, mut before) =
-            (Pass::default(), Mover::new(&Restless { wants_all: true }, dense_pages), 0);
+        let mut pass = Pass::default();
+        let mut mover = Mover::new(&Restless { wants_all: true }, dense_pages);
+        let mut before = 0;
         while pass.step(&mut fixture.keyspace, &mut mover, 100, &mut KeyCounts::default()) {
             assert!(mover.moved - before < 400, "{command}");
             before = mover.moved;

@@ -8,8 +8,10 @@ fn text(entry: &Entry) -> String {
 
 #[test]
 fn every_kind_keeps_key_value_and_expiry() {
-    let (long, shared) = ("x".repeat(INLINE_MAX_BYTES + 1), "s".repeat(APART_MAX_BYTES + 1));
-    let (apart, in_place) = ("a".repeat(510), "b".repeat(512));
+    let long = "x".repeat(INLINE_MAX_BYTES + 1);
+    let shared = "s".repeat(APART_MAX_BYTES + 1);
+    let apart = "a".repeat(510);
+    let in_place = "b".repeat(512);
     let long_key = "k".repeat(70_000);
     for key in ["", "k", "a longer key than eight", &long_key] {
         for expiry_ms in [None, Some(7)] {

@@ -136,7 +136,9 @@ impl Adaptive {
         let length = (keys / TICKS_PER_TURNOVER).max(TICK_MIN_EVICTIONS);
         let slowdown = if self.hits >= length / EVICTIONS_PER_HIT { 1 } else { SLOWDOWN_MAX };
         if self.evictions >= length * slowdown {
-            (self.tick, self.evictions, self.hits) = (self.tick.wrapping_add(1), 0, 0);
+            self.tick = self.tick.wrapping_add(1);
+            self.evictions = 0;
+            self.hits = 0;
             self.learn(length as f32 * WEIGHT_PER_EVICTION);
         }
     }
@@ -190,7 +192,8 @@ mod tests {
 
     /// The misses of a client that sets each key that it does not find.
     fn misses(ranking: Ranking, trace: &[usize]) -> usize {
-        let (mut fixture, mut pool) = (Fixture::default(), EvictionPool::default());
+        let mut fixture = Fixture::default();
+        let mut pool = EvictionPool::default();
         fixture.options.lfu = ranking != Ranking::LeastRecentlyUsed;
         fixture.options.lfu_decay_minutes = 0;
         fixture.keyspace.adaptive = (ranking == Ranking::Adaptive).then(Box::default);
@@ -242,7 +245,8 @@ mod tests {
 
     #[test]
     fn counters_are_halved_across_the_end_of_the_clock() {
-        let (mut adaptive, mut rng) = (Adaptive { tick: u16::MAX, ..Adaptive::default() }, Rng::new(1));
+        let mut adaptive = Adaptive { tick: u16::MAX, ..Adaptive::default() };
+        let mut rng = Rng::new(1);
         let access = adaptive.clock(12);
         for (tick, count) in [(u16::MAX, 13), (0, 7), (512, 4), (30_000, 1)] {
             adaptive.tick = tick;

@@ -107,7 +107,8 @@ impl Point {
     /// The mean of several points. It is the direction of the sum of their vectors from the center of the earth, as in Valkey 9.
     pub fn mean(points: &[Self]) -> Self {
         let sum = points.iter().fold([0.0; 3], |[x, y, z], point| {
-            let (longitude, latitude) = (radians(point.longitude), radians(point.latitude));
+            let longitude = radians(point.longitude);
+            let latitude = radians(point.latitude);
             [x + latitude.cos() * longitude.cos(), y + latitude.cos() * longitude.sin(), z + latitude.sin()]
         });
         let [x, y, z] = sum.map(|sum| sum / points.len() as f64);
@@ -120,7 +121,8 @@ impl Point {
         if half_longitude == 0.0 {
             return latitude_distance_m(self.latitude, other.latitude);
         }
-        let (from, to) = (radians(self.latitude), radians(other.latitude));
+        let from = radians(self.latitude);
+        let to = radians(other.latitude);
         let half_latitude = ((to - from) / 2.0).sin();
         let square = half_latitude * half_latitude + from.cos() * to.cos() * half_longitude * half_longitude;
         2.0 * EARTH_RADIUS_M * square.sqrt().asin()

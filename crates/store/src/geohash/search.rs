@@ -46,7 +46,8 @@ impl Area {
         match &self.shape {
             Shape::Circle { radius_m } => (self.bounds(*radius_m, *radius_m), self.center, *radius_m),
             Shape::Box { width_m, height_m } => {
-                let (half_width_m, half_height_m) = (width_m / 2.0, height_m / 2.0);
+                let half_width_m = width_m / 2.0;
+                let half_height_m = height_m / 2.0;
                 let reach_m = (half_width_m * half_width_m + half_height_m * half_height_m).sqrt();
                 (self.bounds(half_width_m, half_height_m), self.center, reach_m)
             }

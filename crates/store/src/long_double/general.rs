@@ -50,7 +50,8 @@ pub fn of_double(value: f64) -> LongDouble {
 /// The mantissa of a finite double, and the exponent of its last bit.
 pub(super) fn split(value: f64) -> (u64, i64) {
     let bits = value.abs().to_bits();
-    let (fraction, exponent) = (bits & ((1 << 52) - 1), (bits >> 52) as i64);
+    let fraction = bits & ((1 << 52) - 1);
+    let exponent = (bits >> 52) as i64;
     if exponent == 0 { (fraction, -1074) } else { (fraction | 1 << 52, exponent - 1075) }
 }
 

@@ -86,12 +86,15 @@ impl Interval {
         let (mantissa, exponent) = split(value);
         // Below a power of two, the next double is nearer.
         let shift = (2 * mantissa + 1).leading_zeros();
-        let (middle, half) = (mantissa << (shift + 1), 1 << shift);
-        let (lower, upper) = (middle - if mantissa == 1 << 52 { half / 2 } else { half }, middle + half);
+        let middle = mantissa << (shift + 1);
+        let half = 1 << shift;
+        let lower = middle - if mantissa == 1 << 52 { half / 2 } else { half };
+        let upper = middle + half;
         let exponent = exponent - 1 - i64::from(shift);
 
         let estimate = (-(exponent + POWER_COUNT) as f64 * std::f64::consts::LOG10_2) as i64;
-        let (powers, mut step) = (&*POWERS, ((estimate - FIRST_POWER) / POWER_STEP) as usize);
+        let powers = &*POWERS;
+        let mut step = ((estimate - FIRST_POWER) / POWER_STEP) as usize;
         let bits = loop {
             match -(exponent + powers[step].1 + 64) {
                 bits if bits > *FRACTION_BITS.end() => step += 1,
@@ -115,21 +118,27 @@ impl Interval {
         let enough = || (1_u64 << (self.bits - self.width.ilog2())).ilog10() + 1;
         let mut places = if is_whole { 0 } else { i64::from(enough()) };
         let factor = u128::from(POWERS_OF_TEN[places as usize]);
-        let (upper, width) = (u128::from(self.upper) * factor, u128::from(self.width) * factor);
-        let (mut digits, mut rest) = ((upper >> self.bits) as u64, upper & (unit - 1));
+        let upper = u128::from(self.upper) * factor;
+        let width = u128::from(self.width) * factor;
+        let mut digits = (upper >> self.bits) as u64;
+        let mut rest = upper & (unit - 1);
         // Only a whole number may be on the lower border.
         let end = width + u128::from(is_whole);
         for (step, count) in [(1_000_000, 6), (10, 1)] {
             while let more = rest + u128::from(digits % step) * unit
                 && more < end
             {
-                (digits, rest, unit, places) = (digits / step, more, unit * u128::from(step), places - count);
+                digits /= step;
+                rest = more;
+                unit *= u128::from(step);
+                places -= count;
             }
         }
         // Lower the last digit while that brings the number nearer to the double.
         let distance = u128::from(self.distance) * factor;
         while rest < distance && width - rest >= unit && 2 * rest + unit < 2 * distance {
-            (digits, rest) = (digits - 1, rest + unit);
+            digits -= 1;
+            rest += unit;
         }
         (digits, places)
     }
@@ -150,20 +159,25 @@ mod tests {
     /// The method of the paper.
     fn digit_by_digit(Interval { upper, width, distance, bits, .. }: Interval) -> (u64, i64) {
         let [mut rest, mut width, mut distance] = [upper, width, distance].map(u128::from);
-        let (mut digits, mut power) = (0, i64::from((upper >> bits).checked_ilog10().unwrap_or(0)));
+        let mut digits = 0;
+        let mut power = i64::from((upper >> bits).checked_ilog10().unwrap_or(0));
         let unit = loop {
             let unit = 10_u128.pow(power.max(0) as u32) << bits;
-            (digits, rest) = (digits * 10 + (rest / unit) as u64, rest % unit);
+            digits = digits * 10 + (rest / unit) as u64;
+            rest %= unit;
             if rest < width || rest == width && power >= 0 {
                 break unit;
             }
             if power <= 0 {
-                (rest, width, distance) = (rest * 10, width * 10, distance * 10);
+                rest *= 10;
+                width *= 10;
+                distance *= 10;
             }
             power -= 1;
         };
         while rest < distance && width - rest >= unit && 2 * rest + unit < 2 * distance {
-            (digits, rest) = (digits - 1, rest + unit);
+            digits -= 1;
+            rest += unit;
         }
         (digits, -power)
     }

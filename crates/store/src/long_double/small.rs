@@ -10,7 +10,8 @@ const EXPONENT_BOUND: i64 = 1000;
 
 /// The powers that fit into 64 bits.
 pub const POWERS_OF_TEN: [u64; FRACTION_DIGITS_MAX + 1] = {
-    let (mut powers, mut at) = ([1; FRACTION_DIGITS_MAX + 1], 1);
+    let mut powers = [1; FRACTION_DIGITS_MAX + 1];
+    let mut at = 1;
     while at < powers.len() {
         (powers[at], at) = (10 * powers[at - 1], at + 1);
     }
@@ -35,8 +36,10 @@ fn decimal(number: u128, decimals: usize) -> Option<Kind> {
         return Some(finite(number, 0));
     }
     // Two divisions give more than 65 bits. A last bit for the remainder then decides a tie correctly.
-    let (power, first) = (u128::from(10_u64.checked_pow(decimals as u32)?), number.leading_zeros());
-    let (upper, rest) = ((number << first) / power, (number << first) % power);
+    let power = u128::from(10_u64.checked_pow(decimals as u32)?);
+    let first = number.leading_zeros();
+    let upper = (number << first) / power;
+    let rest = (number << first) % power;
     let second = upper.leading_zeros().min(63);
     let quotient =
         (upper << second) | ((rest << second) / power) | u128::from(!(rest << second).is_multiple_of(power));
@@ -50,8 +53,10 @@ pub(super) fn short_decimal(number: u64, decimals: usize) -> Option<Kind> {
     if number == 0 {
         return Some(finite(0, 0));
     }
-    let (up, down) = (number.leading_zeros(), power.leading_zeros());
-    let (number, power) = (number << up, power << down);
+    let up = number.leading_zeros();
+    let down = power.leading_zeros();
+    let number = number << up;
+    let power = power << down;
     // With this shift, the quotient has exactly 64 bits.
     let shift = 63 + u32::from(number < power);
     let shifted = u128::from(number) << shift;
@@ -71,7 +76,8 @@ pub(super) fn sum(left: &LongDouble, right: &LongDouble) -> Option<LongDouble> {
         }
         _ => None,
     };
-    let (left, right) = (parts(left)?, parts(right)?);
+    let left = parts(left)?;
+    let right = parts(right)?;
     let (high, low) = if left.1 < right.1 { (right, left) } else { (left, right) };
     let shift = (high.1 - low.1) as u32;
     if shift + 2 > u64::BITS + high.0.leading_zeros() {
@@ -88,7 +94,8 @@ pub fn binary_fraction(digits: u64, decimals: usize) -> Option<u64> {
     /// For each power of five: its inverse modulo `2^64`, and the greatest quotient. They replace a division.
     const INVERSES: [(u64, u64); POWERS_OF_TEN.len()] = {
         const INVERSE_OF_FIVE: u64 = 0xCCCC_CCCC_CCCC_CCCD;
-        let (mut inverses, mut at) = ([(1_u64, u64::MAX); POWERS_OF_TEN.len()], 1);
+        let mut inverses = [(1_u64, u64::MAX); POWERS_OF_TEN.len()];
+        let mut at = 1;
         while at < inverses.len() {
             inverses[at] = (inverses[at - 1].0.wrapping_mul(INVERSE_OF_FIVE), inverses[at - 1].1 / 5);
             at += 1;
@@ -112,7 +119,8 @@ pub(super) fn round(number: u128, exponent: i64) -> (u64, i64) {
         return (0, 0);
     }
     let zeros = number.leading_zeros();
-    let (upper, lower) = (((number << zeros) >> 64) as u64, (number << zeros) as u64);
+    let upper = ((number << zeros) >> 64) as u64;
+    let lower = (number << zeros) as u64;
     let exponent = exponent + 64 - i64::from(zeros);
     match upper.checked_add(u64::from(lower > (1 << 63) - (upper & 1))) {
         Some(mantissa) => (mantissa, exponent),
@@ -136,7 +144,8 @@ mod tests {
 
         #[test]
         fn inverses_divide(number: u64, factors in 0..20_u32, decimals in 0..=FRACTION_DIGITS_MAX) {
-            let (number, fives) = (number - number % 5_u64.pow(factors), 5_u64.pow(decimals as u32));
+            let number = number - number % 5_u64.pow(factors);
+            let fives = 5_u64.pow(decimals as u32);
             prop_assert_eq!(binary_fraction(number, decimals), number.is_multiple_of(fives).then_some(number / fives));
         }
 

@@ -53,7 +53,8 @@ impl Aside {
         reply: &mut Reply<'_>,
     ) -> Progress {
         if let Some(moment) = self.moment.take() {
-            let (request, is_resp3) = (OwnedRequest::copy(&request.as_request()), reply.is_resp3());
+            let request = OwnedRequest::copy(&request.as_request());
+            let is_resp3 = reply.is_resp3();
             // The account gets the memory of the reply. Until then, the shell counts what the job allocates.
             let account = keys.view_memory().clone();
             let (job, answer) = Job::new(move |elapsed_us| {
@@ -88,7 +89,8 @@ impl Moment {
                 database.insert(database.hashed(entry.key()), entry);
             }
         }
-        let (mut output, mut effects) = (OutputBuffer::new(), Effects::default());
+        let mut output = OutputBuffer::new();
+        let mut effects = Effects::default();
         effects.skip_propagation = true;
         let mut context = KeyContext {
             now,

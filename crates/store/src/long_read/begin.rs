@@ -25,7 +25,8 @@ pub fn read_value_in_steps(
     mut step: impl FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send + 'static,
 ) {
     let entry = context.keyspace.database(context.database_index).entry(found);
-    let (access, reply) = (context.access, &mut *context.reply);
+    let access = context.access;
+    let reply = &mut *context.reply;
     let first_bytes = match (access.slice_bytes, access.reply_max_bytes) {
         (0, 0) => usize::MAX,
         (0, max_bytes) => max_bytes,
@@ -109,7 +110,8 @@ pub fn sets_aside<'q>(
 
 #[inline(never)]
 fn set_aside(context: &mut KeyContext<'_, '_>, keys: &mut dyn Iterator<Item = &[u8]>) {
-    let (mut views, mut entries) = (Vec::new(), Vec::new());
+    let mut views = Vec::new();
+    let mut entries = Vec::new();
     for key in keys {
         let is_live = |found: &Found| !context.is_expired(context.database().entry(*found).expiry_ms());
         let Some(found) = context.database().find(key).filter(is_live) else { continue };

@@ -20,7 +20,8 @@ impl Job {
         let pending = Pending(Arc::default());
         let place = Arc::downgrade(&pending.0);
         let run = move |stopwatch_us: Stopwatch<'_>| {
-            let (began_us, is_wanted) = (stopwatch_us(), || place.strong_count() > 0);
+            let began_us = stopwatch_us();
+            let is_wanted = || place.strong_count() > 0;
             let result = is_wanted()
                 .then(|| work(&mut || is_wanted().then(|| stopwatch_us().saturating_sub(began_us))));
             if let Some(place) = place.upgrade() {

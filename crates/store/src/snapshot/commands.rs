@@ -193,7 +193,8 @@ impl Commands<'_> {
     }
 
     fn list(&mut self, key: &[u8], list: &List) {
-        let (length, mut index) = (list.len(), 0);
+        let length = list.len();
+        let mut index = 0;
         list.visit_range(0, length, End::Tail, |text| {
             if index % ELEMENTS_PER_COMMAND == 0 {
                 let count = (length - index).min(ELEMENTS_PER_COMMAND);

@@ -11,7 +11,8 @@ const KEYS: u64 = 3000;
 
 /// A file whose small keys come after the start of the thread. `last` writes its last records.
 fn file(last: impl FnOnce(&mut RdbWriter)) -> Vec<u8> {
-    let (mut writer, none) = (RdbWriter::new(11, false, true), EntryNotes::default());
+    let mut writer = RdbWriter::new(11, false, true);
+    let none = EntryNotes::default();
     writer.select_database(0);
     writer.entry(b"long", none, text(&vec![b'x'; THREAD_FROM_BYTES as usize]));
     for number in 0..KEYS {

@@ -267,7 +267,8 @@ impl Loader {
     /// # Errors
     /// See [`LoadError`]. Do not use the loader after an error.
     pub fn feed(&mut self, keyspace: &mut Keyspace, bytes: &[u8]) -> Result<bool, LoadError> {
-        let (shape, target) = (Shape::of(keyspace), &mut self.target);
+        let shape = Shape::of(keyspace);
+        let target = &mut self.target;
         if let Some(rest) = &mut target.rest {
             rest.extend_from_slice(bytes);
             return Ok(true);
@@ -342,7 +343,8 @@ impl Target {
             CheckedRecord::Key(key) => self.settling.push(key),
             CheckedRecord::Select(index) => {
                 self.settle(keyspace)?;
-                (self.database, self.announced) = (index, None);
+                self.database = index;
+                self.announced = None;
             }
             step => self.remark(keyspace, step),
         }
@@ -406,7 +408,10 @@ impl Target {
         let Progress { offset, rest } = end?;
         match &mut self.rest {
             Some(earlier) => earlier.extend(rest.unwrap_or_default()),
-            None => (self.offset, self.rest) = (offset, rest),
+            None => {
+                self.offset = offset;
+                self.rest = rest;
+            }
         }
         Ok(())
     }

@@ -231,7 +231,8 @@ impl<'a> Snapshot<'a> {
                 }
             }
             (Source::Batches(batches), slots) => {
-                let (mut selected, mut keys) = (slots.as_ref().map(|_| 0), 0);
+                let mut selected = slots.as_ref().map(|_| 0);
+                let mut keys = 0;
                 while !out.has_stopped()
                     && let Some(batch) = batches.next()
                 {
@@ -319,7 +320,8 @@ impl SavedWithoutAof {
     pub fn read(start: &[u8]) -> Option<Self> {
         let mut reader = RdbReader::new(false);
         reader.feed(start);
-        let (mut at_us, mut old_files) = (None, None);
+        let mut at_us = None;
+        let mut old_files = None;
         while let Ok(Some(event)) = reader.next() {
             let RdbEvent::Aux { name, value } = event else { continue };
             let number = || std::str::from_utf8(value).ok()?.parse().ok().map(i64::cast_unsigned);

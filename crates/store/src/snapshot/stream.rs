@@ -119,7 +119,8 @@ fn emit_idempotence(records: Option<&Idempotence>, default_window: Window, sink:
 }
 
 fn emit_group(name: &[u8], group: &Group, has_pending: &dyn Fn(StreamId) -> bool, sink: &mut impl ValueSink) {
-    let (last_id, entries_read) = (group.last_id, group.entries_read);
+    let last_id = group.last_id;
+    let entries_read = group.entries_read;
     let pending = || group.pending_from(StreamId::MIN).filter(|(id, _)| has_pending(*id));
     sink.element(&Element::Group { name, last_id, entries_read, pending: pending().count() as u64 });
     for (id, Pending { delivered_ms, deliveries, .. }) in pending() {
@@ -164,7 +165,8 @@ struct OpenGroup {
 
 impl Builder {
     pub(super) fn new(options: &BuildOptions) -> Self {
-        let (default_window, hasher) = (options.limits.stream_idmp, options.hasher);
+        let default_window = options.limits.stream_idmp;
+        let hasher = options.hasher;
         Self { log: Log::default(), stream: None, group: None, producer: Vec::new(), default_window, hasher }
     }
 
@@ -216,7 +218,8 @@ impl Builder {
             }
             (Element::IdempotenceCounters { added, duplicates }, Some(stream), _) => {
                 let records = stream.idempotence_mut().as_mut().ok_or(WRONG_PART)?;
-                (records.added, records.duplicates) = (added, duplicates);
+                records.added = added;
+                records.duplicates = duplicates;
                 // Redis writes these parts for all streams. An ordinary stream must stay readable for older servers.
                 if records.window() == self.default_window && records.record_count() == 0 && added == 0 {
                     *stream.idempotence_mut() = None;

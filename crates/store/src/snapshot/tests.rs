@@ -157,7 +157,9 @@ fn large_values_are_written_in_chunks() {
         fixture.run(&format!("ZADD zset {number} member:{number}"));
     }
     let options = SnapshotOptions::new(fixture.now(), fixture.options);
-    let (mut bytes, mut longest, mut pieces) = (Vec::new(), 0, 0);
+    let mut bytes = Vec::new();
+    let mut longest = 0;
+    let mut pieces = 0;
     let written = Snapshot::new(&fixture.keyspace, &options).write_to(&mut |chunk| {
         longest = longest.max(chunk.bytes.len());
         pieces += 1;

@@ -67,8 +67,8 @@ fn filled(layout: Layout, rng: &mut Rng) -> Fixture {
 
 /// Writes the batches as a file and loads it.
 fn load(fixture: &Fixture, census: Census, batches: Vec<Batch>) -> Result<Keyspace, Stopped> {
-    let (mut keyspace, mut options) =
-        (fixture.keyspace.empty_like(), SnapshotOptions::new(fixture.now(), fixture.options));
+    let mut keyspace = fixture.keyspace.empty_like();
+    let mut options = SnapshotOptions::new(fixture.now(), fixture.options);
     options.now.unix_us = 0;
     let mut loader =
         Loader::new(LoadOptions::new(options.now, BuildOptions::new(&fixture.options, keyspace.hasher())));
@@ -88,7 +88,8 @@ fn the_file_has_the_keys_of_its_first_moment() {
         let mut fixture = filled(if seed % 3 == 0 { Layout::PerSlot } else { Layout::Single }, &mut rng);
         // The second walk shows that the first has left no marks, also if it was abandoned.
         for is_abandoned in [seed % 2 == 0, false] {
-            let (expected, census) = (keyspace_digest(&fixture.keyspace), fixture.keyspace.begin_walk(None));
+            let expected = keyspace_digest(&fixture.keyspace);
+            let census = fixture.keyspace.begin_walk(None);
             let mut batches = Vec::new();
             while !fixture.keyspace.continue_walk(rng.index(2000) as u64, &mut |batch| batches.push(batch)) {
                 (0..rng.index(20)).for_each(|_| run_random(&mut fixture, &mut rng));

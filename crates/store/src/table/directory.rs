@@ -357,7 +357,8 @@ mod tests {
         /// Assigns a range of `depth` bits to another segment.
         fn set(&mut self, depth: u32) {
             self.random = self.random.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(0x1405_7B7E_F767_814F);
-            let (hash, place) = (self.random, (self.random >> 8) as u32 % 4);
+            let hash = self.random;
+            let place = (self.random >> 8) as u32 % 4;
             self.directory.set(hash, depth, place, self.segments[place as usize].shortcut());
             let width = (2 * AHEAD_MIN) >> depth;
             let first = (hash >> (64 - depth)) as usize * width;

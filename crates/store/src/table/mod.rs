@@ -562,7 +562,8 @@ impl<T: Item> Table<T> {
         }
         let other_hash = hash ^ (1 << (64 - depth));
         let Some(other) = self.directory.place(other_hash) else { return };
-        let (ours, theirs) = (&self.segments[index as usize], &self.segments[other as usize]);
+        let ours = &self.segments[index as usize];
+        let theirs = &self.segments[other as usize];
         if theirs.depth() != depth || !ours.should_merge(theirs) {
             return;
         }

@@ -568,7 +568,8 @@ impl<T: Item> Segment<T> {
         }
         if self.capacity() <= usize::from(wanted) * 2 {
             let at = (random % self.capacity() as u64) as usize;
-            let (bucket, slot) = ((at / SLOTS) as u8, (at % SLOTS) as u8);
+            let bucket = (at / SLOTS) as u8;
+            let slot = (at % SLOTS) as u8;
             let fits = self.buckets[usize::from(bucket)].is_occupied(slot)
                 && (!marked_only || self.is_marked(bucket, slot));
             return fits.then_some((bucket, slot));
@@ -637,7 +638,8 @@ impl<T: Item + Clone> Segment<T> {
         self.each_address(prefetch);
         let mut buckets = Buckets::of(self.buckets.iter().cloned().collect());
         self.each_slot(|bucket, slot| {
-            let (item, bucket) = (self.item(bucket, slot), &mut buckets[usize::from(bucket)]);
+            let item = self.item(bucket, slot);
+            let bucket = &mut buckets[usize::from(bucket)];
             let pointer = T::clone(&item).into_pointer();
             if bucket.swap(slot, pointer) != Some(pointer) {
                 // SAFETY: the slot holds the clone.

@@ -15,7 +15,8 @@ impl<T: Item> Table<T> {
     #[inline]
     pub fn visit_from<'a>(&'a self, at: &mut usize, mut visit: impl FnMut(ItemRef<'a, T>) -> bool) -> bool {
         while let Some(segment) = self.segments.get(*at / MAX_SLOTS) {
-            let (first, start) = (*at % MAX_SLOTS, *at / MAX_SLOTS * MAX_SLOTS);
+            let first = *at % MAX_SLOTS;
+            let start = *at / MAX_SLOTS * MAX_SLOTS;
             for index in first..segment.capacity() {
                 if index % SLOTS == 0 && self.length >= PREFETCH_MIN_ITEMS {
                     self.prefetch_ahead(start / MAX_SLOTS, index / SLOTS);

@@ -281,7 +281,8 @@ impl Field {
             *self = Self::new(self.key(), value);
             return;
         }
-        let (old, new) = (layout_for(before.length()), layout_for(after.length()));
+        let old = layout_for(before.length());
+        let new = layout_for(after.length());
         if old.size() != new.size() {
             // SAFETY: the block was allocated with the old layout, and the new size is not zero.
             let moved = unsafe { realloc(self.block.as_ptr(), old, new.size()) };

@@ -45,7 +45,8 @@ proptest! {
         let rng = &mut Rng::new(seed);
         let bytes = random_bytes(rng, 0xff);
         for_all_places(rng, |version, range, rng| {
-            let (byte, run) = (rng.next_u64() as u8, rng.index(range.len() + 1));
+            let byte = rng.next_u64() as u8;
+            let run = rng.index(range.len() + 1);
             let mut same = vec![byte; range.end + 1];
             // SAFETY: the versions are available.
             unsafe {
@@ -61,7 +62,8 @@ proptest! {
     #[test]
     fn versions_combine_alike(seed: u64) {
         let rng = &mut Rng::new(seed);
-        let (left, right) = (random_bytes(rng, 0xff), random_bytes(rng, 0xff));
+        let left = random_bytes(rng, 0xff);
+        let right = random_bytes(rng, 0xff);
         for_all_places(rng, |version, range, rng| {
             let (logic, operation) = OPERATIONS[rng.index(OPERATIONS.len())];
             let right = &right[rng.index(ALIGNMENTS)..][..range.len()];
@@ -69,7 +71,8 @@ proptest! {
             for (left, right) in expected[range.clone()].iter_mut().zip(right) {
                 *left = operation(*left, *right);
             }
-            let (mut combined, mut appended) = (left.clone(), left[..range.start].to_vec());
+            let mut combined = left.clone();
+            let mut appended = left[..range.start].to_vec();
             // SAFETY: the version is available.
             unsafe {
                 (version.combine)(logic, &mut combined[range.start..], right);
@@ -83,14 +86,18 @@ proptest! {
     #[test]
     fn versions_treat_registers_alike(seed: u64) {
         let rng = &mut Rng::new(seed);
-        let (registers, packed) = (random_bytes(rng, 0x3f), random_bytes(rng, 0xff));
+        let registers = random_bytes(rng, 0x3f);
+        let packed = random_bytes(rng, 0xff);
         let few_values: Vec<u8> = registers.iter().map(|value| [17, 18, 20][usize::from(value % 3)]).collect();
         for_all_places(rng, |version, range, rng| {
-            let (groups, start) = (range.len() / 4, rng.index(ALIGNMENTS));
-            let (unpacked_part, packed_part) = (range.start..range.start + groups * 4, start..start + groups * 3);
+            let groups = range.len() / 4;
+            let start = rng.index(ALIGNMENTS);
+            let unpacked_part = range.start..range.start + groups * 4;
+            let packed_part = start..start + groups * 3;
             let counted = if rng.chance(1, 20) { &registers[range.clone()] } else { &few_values[range.clone()] };
             let results = |version: Version| {
-                let (mut raised, mut written) = (registers.clone(), packed.clone());
+                let mut raised = registers.clone();
+                let mut written = packed.clone();
                 // SAFETY: the versions are available.
                 unsafe {
                     (version.raise_registers)(&mut raised[unpacked_part.clone()], &packed[packed_part.clone()]);

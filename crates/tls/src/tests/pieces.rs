@@ -60,7 +60,8 @@ impl Write for Socket {
 
 /// A server and a client. Only the client has certainly finished its handshake.
 fn begin(tls: &Tls) -> [TlsStream<Socket>; 2] {
-    let (input, output) = (Rc::default(), Rc::default());
+    let input = Rc::default();
+    let output = Rc::default();
     let mut server = tls.accept(Socket { input: Rc::clone(&output), output: Rc::clone(&input) }).unwrap();
     let mut client = tls.connect(Socket { input, output }, "localhost").unwrap();
     while !client.handshake().unwrap() {

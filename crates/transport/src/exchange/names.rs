@@ -63,7 +63,8 @@ impl TargetNames {
         if let Ok(ip) = name.parse() {
             return Ok(vec![SocketAddr::new(ip, port)]);
         }
-        let (began, limit) = (Instant::now(), Duration::from_millis(self.left_ms(now, name, timeout_ms)));
+        let began = Instant::now();
+        let limit = Duration::from_millis(self.left_ms(now, name, timeout_ms));
         loop {
             if let Some(Lookup::Ended { answer, .. }) = self.lookups.get(name) {
                 return answer.addresses(port);

@@ -128,7 +128,8 @@ impl Server {
     /// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key. A negative value means keys per
     /// microsecond.
     fn delay_loading(&mut self, keys: usize) {
-        let (delay_us, keys) = (self.node.core().config.key_load_delay_us, keys as u64);
+        let delay_us = self.node.core().config.key_load_delay_us;
+        let keys = keys as u64;
         let per_unit = u64::from(delay_us.unsigned_abs());
         match delay_us {
             0 => {}

@@ -11,8 +11,10 @@ use shoal_store::sample::distinct_indices;
 use std::ops::{Bound, RangeBounds};
 
 pub(crate) fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, first, last, count) =
-        (arguments.take()?, arguments.take()?, arguments.take()?, arguments.take_optional());
+    let key = arguments.take()?;
+    let first = arguments.take()?;
+    let last = arguments.take()?;
+    let count = arguments.take_optional();
     arguments.finish().map_err(|_| errors::wrong_arity("vrange"))?;
     let count = usize::try_from(count.map_or(Some(-1), parse_i64).ok_or("ERR invalid COUNT value")?)
         .unwrap_or(usize::MAX);
@@ -38,7 +40,8 @@ pub(crate) fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 }
 
 pub(crate) fn random(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, count) = (arguments.take()?, arguments.take_optional());
+    let key = arguments.take()?;
+    let count = arguments.take_optional();
     arguments.finish().map_err(|_| errors::wrong_arity("vrandmember"))?;
     let parse =
         |word| parse_i64(word).filter(|count| *count > i64::MIN).ok_or("ERR COUNT value is not an integer");
@@ -49,7 +52,8 @@ pub(crate) fn random(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         context.reply.or_null(count, |reply, _| reply.array(0));
         return Ok(());
     };
-    let (mut rng, mut wanted) = (context.rng.fork(), count.map_or(1, |count| count.unsigned_abs() as usize));
+    let mut rng = context.rng.fork();
+    let mut wanted = count.map_or(1, |count| count.unsigned_abs() as usize);
     if count > Some(0) {
         wanted = wanted.min(available);
         if !sets_aside(context, wanted, [key]) {

@@ -44,7 +44,8 @@ fn take_numbers(arguments: &mut Arguments<'_>) -> Option<Vec<f32>> {
 }
 
 fn project(projection: &Projection, numbers: &[f32]) -> Result<Vec<f32>, ErrorReply> {
-    let (given, expected) = (numbers.len(), projection.inputs());
+    let given = numbers.len();
+    let expected = projection.inputs();
     if given == expected {
         return Ok(projection.apply(numbers));
     }

@@ -43,7 +43,8 @@ pub(crate) fn info(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 }
 
 pub(crate) fn is_member(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
     let node = read_set(context, key, |set, _| set.find(name))?.flatten();
     context.reply.boolean(node.is_some());
     Ok(())
@@ -56,7 +57,9 @@ pub(crate) fn attributes(context: &mut KeyContext<'_, '_>, mut arguments: Argume
 }
 
 pub(crate) fn vector(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, is_raw) = (arguments.take()?, arguments.take()?, !arguments.is_empty());
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let is_raw = !arguments.is_empty();
     if !arguments.rest().all(|word| word.eq_ignore_ascii_case(b"RAW")) {
         return Err("ERR invalid option".into());
     }
@@ -65,7 +68,8 @@ pub(crate) fn vector(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
             reply.array(set.space().dimension());
             return set.numbers(node).into_iter().for_each(|number| reply.double(number.into()));
         }
-        let (vector, has_range) = (set.vector(node), set.space().element() == Element::Q8);
+        let vector = set.vector(node);
+        let has_range = set.space().element() == Element::Q8;
         reply.array(3 + usize::from(has_range));
         reply.simple(quantisation(set));
         reply.bulk(&set.space().to_bytes(&vector));
@@ -77,8 +81,9 @@ pub(crate) fn vector(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn links(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, with_scores) =
-        (arguments.take()?, arguments.take()?, arguments.take_keyword("WITHSCORES"));
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let with_scores = arguments.take_keyword("WITHSCORES");
     arguments.finish().map_err(|_| errors::wrong_arity("vlinks"))?;
     read_element(context, key, name, |set, node, reply| {
         let vector = set.vector(node);

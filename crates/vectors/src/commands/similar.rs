@@ -75,7 +75,9 @@ impl<'a> Request<'a> {
             filter_ef: usize::MAX,
             is_exact: false,
         };
-        let (mut epsilon, mut with_scores, mut with_attributes) = (1.0, false, false);
+        let mut epsilon = 1.0;
+        let mut with_scores = false;
+        let mut with_attributes = false;
         while !arguments.is_empty() {
             if arguments.take_option("COUNT") {
                 query.count = take_in(&mut arguments, 1..=usize::MAX).ok_or("ERR invalid COUNT")?;

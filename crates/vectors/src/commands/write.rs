@@ -44,7 +44,9 @@ pub(crate) fn remove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn set_attributes(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, attributes) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let attributes = arguments.take()?;
     let Some((found, node)) = find_and_reply(context, key, name)? else { return Ok(()) };
     context.edit_module(found, key, |set: &mut VectorSet, _| {
         set.set_attributes(node, attributes);
@@ -84,8 +86,10 @@ impl<'a> Addition<'a> {
             .filter(|numbers| reduced <= Some(numbers.len()))
             .ok_or(BAD_VECTOR)?;
         let name = arguments.take_optional().ok_or_else(|| errors::wrong_arity("vadd"))?;
-        let (mut element, mut m, mut ef, mut attributes) =
-            (Element::Q8, DEFAULT_M, DEFAULT_EF_CONSTRUCTION, None);
+        let mut element = Element::Q8;
+        let mut m = DEFAULT_M;
+        let mut ef = DEFAULT_EF_CONSTRUCTION;
+        let mut attributes = None;
         while !arguments.is_empty() {
             if let Some(chosen) = arguments.take_choice(QUANTISATIONS) {
                 element = chosen;

@@ -116,7 +116,8 @@ fn take_raw<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 fn bracketed_length(text: &[u8], closing: u8) -> Option<usize> {
-    let (mut at, mut depth) = (1, 1_usize);
+    let mut at = 1;
+    let mut depth = 1_usize;
     while depth > 0 {
         let byte = *text.get(at)?;
         depth = depth + usize::from(byte == text[0]) - usize::from(byte == closing);

@@ -93,7 +93,8 @@ impl<'a> Parser<'a> {
         if precedence > POWER {
             return self.operand(depth);
         }
-        let (first, mut rest) = (self.chain(precedence + 1, depth)?, Vec::new());
+        let first = self.chain(precedence + 1, depth)?;
+        let mut rest = Vec::new();
         while let Some(&Token::Sign(Sign::Binary(operator, own))) = self.tokens.last()
             && own == precedence
         {

@@ -94,7 +94,8 @@ impl<'a> Test<'a> {
             (Expression::Constant(constant), Expression::Field(field)) => (fields[*field], constant, true),
             _ => return None,
         };
-        let (number, alone) = (constant.number(), std::slice::from_ref(constant));
+        let number = constant.number();
+        let alone = std::slice::from_ref(constant);
         Some(match (operator, is_mirrored, constant) {
             (_, _, Value::Null) => return None,
             (Operator::Equal, ..) => Self::one_of(field, alone),

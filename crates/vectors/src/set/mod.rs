@@ -225,7 +225,8 @@ impl ModuleValue for VectorSet {
 /// The memory of a list of parts. With `samples` above 0, only about that many are measured.
 fn parts_bytes<T: Contents>(parts: &Vec<Part<T>>, samples: usize) -> usize {
     let measured = parts.iter().step_by(parts.len().checked_div(samples).unwrap_or(1).max(1));
-    let (count, bytes) = (measured.len().max(1), measured.map(|part| part.clone_bytes()).sum::<usize>());
+    let count = measured.len().max(1);
+    let bytes = measured.map(|part| part.clone_bytes()).sum::<usize>();
     size_class(parts.capacity() * size_of::<Part<T>>()) + bytes / count * parts.len()
 }
 

@@ -73,7 +73,8 @@ impl Records {
 
     /// Replaces a record, or appends the next one. Returns the old record.
     pub(super) fn put(&mut self, node: NodeId, record: Record) -> Record {
-        let (index, row) = (node as usize / PAGE_ROWS, node as usize % PAGE_ROWS);
+        let index = node as usize / PAGE_ROWS;
+        let row = node as usize % PAGE_ROWS;
         if index == self.pages.len() {
             self.pages.push(Part::default());
         }

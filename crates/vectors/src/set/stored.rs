@@ -36,11 +36,13 @@ impl VectorSet {
             let length = projection.inputs() * self.space().dimension() * size_of::<f32>();
             fields.text_in_pieces(length, |write| projection.write(write));
         }
-        let (count, entry) = (self.graph.id_limit(), self.graph.entry().unwrap_or_default());
+        let count = self.graph.id_limit();
+        let entry = self.graph.entry().unwrap_or_default();
         let id = |node: NodeId| ENTRY_ID + u64::from((node + count - entry) % count);
         let pack = |high: f32, low: u32| (u64::from(high.to_bits()) << 32) | u64::from(low);
         for node in 0..count {
-            let (record, vector) = (self.record(node), self.vector(node));
+            let record = self.record(node);
+            let vector = self.vector(node);
             fields.text(record.name());
             if self.records.attribute_count() > 0 {
                 fields.text(record.attributes());
@@ -65,17 +67,20 @@ impl VectorSet {
 }
 
 fn load(_version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue> {
-    let (dimension, count) = (fields.unsigned()? as usize, fields.count()?);
-    let (settings, flags) = (fields.unsigned()? as usize, fields.unsigned()?);
-    let (m, kind) = (settings / 256, KINDS.get(settings % 256).ok_or(BAD_HEADER)?);
+    let dimension = fields.unsigned()? as usize;
+    let count = fields.count()?;
+    let settings = fields.unsigned()? as usize;
+    let flags = fields.unsigned()?;
+    let m = settings / 256;
+    let kind = KINDS.get(settings % 256).ok_or(BAD_HEADER)?;
     let space = Space::new(*kind, Metric::InnerProduct, dimension).ok_or(BAD_HEADER)?;
     if !M_RANGE.contains(&m) || flags > HAS_PROJECTION + HAS_ATTRIBUTES || count > NODES_MAX {
         return Err(BAD_HEADER);
     }
     let projection = (flags & HAS_PROJECTION != 0).then(|| load_projection(fields, dimension)).transpose()?;
     let mut set = VectorSet::new(space, m, projection);
-    let (mut ids, mut numbers) =
-        (Ids { low: vec![NodeId::MAX; 2 * count + 1], high: BTreeMap::new() }, Vec::new());
+    let mut ids = Ids { low: vec![NodeId::MAX; 2 * count + 1], high: BTreeMap::new() };
+    let mut numbers = Vec::new();
     for _ in 0..count {
         let name = fields.text()?;
         let attributes = if flags & HAS_ATTRIBUTES != 0 { fields.text()? } else { &[] };
@@ -89,7 +94,8 @@ fn load(_version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue>
         if bytes.len() != space.vector_bytes() || ids.node(id) != NodeId::MAX {
             return Err(BAD_ELEMENT);
         }
-        let (range, norm) = (f32::from_bits((scales >> 32) as u32), f32::from_bits(scales as u32));
+        let range = f32::from_bits((scales >> 32) as u32);
+        let norm = f32::from_bits(scales as u32);
         let vector = space.from_quantised(bytes, range).ok().filter(|_| norm.is_finite());
         let normalised =
             vector.map_or_else(|| Normalised::zero(&space), |vector| Normalised { vector, norm });
@@ -103,7 +109,8 @@ fn load(_version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue>
 }
 
 fn load_projection(fields: &mut FieldReader<'_>, outputs: usize) -> Result<Projection, BadValue> {
-    let (inputs, (weights, rest)) = (fields.unsigned()? as usize, fields.text()?.as_chunks());
+    let inputs = fields.unsigned()? as usize;
+    let (weights, rest) = fields.text()?.as_chunks();
     if !(1..=DIMENSION_MAX).contains(&inputs) || weights.len() != inputs * outputs || !rest.is_empty() {
         return Err(BAD_HEADER);
     }

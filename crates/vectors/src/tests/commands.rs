@@ -114,7 +114,8 @@ fn only_long_reads_are_set_aside() {
 
 #[test]
 fn a_payload_of_redis_has_the_same_data_as_its_commands() {
-    let (mut loaded, mut built) = (fixture(), fixture());
+    let mut loaded = fixture();
+    let mut built = fixture();
     let payload = include_bytes!("../../testdata/redis-8.8.dump");
     assert_eq!(loaded.run_words(&[b"RESTORE", &b"k"[..], b"0", payload]), b"+OK\r\n");
     for rest in [r#"1 2 3 a SETATTR {"n":1}"#, "3 -2 1 b", "0 5 1 c"] {
@@ -126,7 +127,8 @@ fn a_payload_of_redis_has_the_same_data_as_its_commands() {
 
 #[test]
 fn a_large_projection_of_a_query_is_set_aside() {
-    let (mut fixture, vector) = (fixture(), format!("VALUES 256{}", " 1".repeat(256)));
+    let mut fixture = fixture();
+    let vector = format!("VALUES 256{}", " 1".repeat(256));
     call(&mut fixture, &format!("VADD k REDUCE 256 {vector} a"));
     fixture.access.slice_bytes = 512;
     for (query, is_long) in [("ELE a", false), (&vector, true)] {

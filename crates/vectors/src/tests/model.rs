@@ -29,7 +29,8 @@ fn product(left: [f64; 3], right: [f64; 3]) -> f64 {
 
 fn compare(fixture: &mut Fixture, model: &Model, rng: &mut Rng) {
     assert!(texts(&call(fixture, "VRANGE k - +")).iter().eq(model.keys()));
-    let (mut hits, mut all) = (0, 0);
+    let mut hits = 0;
+    let mut all = 0;
     for (filter, passes) in FILTERS.repeat(5) {
         let query @ [x, y, z] = direction(rng);
         let passing = model.iter().filter(|(_, (_, number))| passes(*number));
@@ -48,11 +49,14 @@ fn compare(fixture: &mut Fixture, model: &Model, rng: &mut Rng) {
 
 #[test]
 fn searches_agree_with_a_scan_also_after_deletions() {
-    let (fixture, mut model, rng) = (&mut fixture(), Model::new(), &mut Rng::with_seed(3));
+    let fixture = &mut fixture();
+    let mut model = Model::new();
+    let rng = &mut Rng::with_seed(3);
     for (steps, removal_percent) in [(1200, 5), (2500, 95)] {
         for _ in 0..steps {
-            let (name, number, vector @ [x, y, z]) =
-                (format!("e{}", rng.u32(..NAMES)), rng.u32(..100), direction(rng));
+            let name = format!("e{}", rng.u32(..NAMES));
+            let number = rng.u32(..100);
+            let vector @ [x, y, z] = direction(rng);
             let attributes = format!(r#"{{"n":{number},"word":"w{number}"}}"#);
             let (line, expected) = if rng.u32(..100) < removal_percent {
                 (format!("VREM k {name}"), model.remove(&name).is_some())

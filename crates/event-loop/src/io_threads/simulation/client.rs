@@ -113,7 +113,8 @@ impl Client {
     }
 
     fn request_about_own_keys(&mut self, rng: &mut Rng) {
-        let (counter, value) = (self.key("counter"), self.key("value"));
+        let counter = self.key("counter");
+        let value = self.key("value");
         match rng.below(5) {
             0 => {
                 self.counter += 1;
@@ -222,7 +223,8 @@ impl Client {
             None => self.is_monitor,
             Some(Expected::End) => false,
         };
-        let (expected, value) = (shown(&expected), shown(&value));
+        let expected = shown(&expected);
+        let value = shown(&value);
         assert!(is_right, "client {} expects {expected}, not {value}", self.number);
     }
 
@@ -231,7 +233,8 @@ impl Client {
     }
 
     pub fn missing(&self) -> Option<String> {
-        let (next, count) = (shown(&self.expected.front()), self.expected.len());
+        let next = shown(&self.expected.front());
+        let count = self.expected.len();
         let unsent = self.unsent.len();
         let text = format!("client {}: {next}, {count} replies, {unsent} unsent bytes", self.number);
         (!self.has_everything()).then_some(text)

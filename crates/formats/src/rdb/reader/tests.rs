@@ -217,7 +217,8 @@ fn libraries_of_previews_become_code() {
 fn values_of_unknown_modules_are_copied_byte_for_byte() {
     let value = b"\xfc\x01\0\0\0\0\0\0\0\x07\x01k\x05\x01\x07\x02\x09\x03abcd\x04abcdefgh\x05\x02ab\x00";
     let file = [b"REDIS0011\xfe\x00", &value[..], b"\x00\x01a\x01b\xff\0\0\0\0\0\0\0\0"].concat();
-    let (mut reader, mut copy) = (RdbReader::new(true).with_foreign_modules(), Vec::new());
+    let mut reader = RdbReader::new(true).with_foreign_modules();
+    let mut copy = Vec::new();
     let mut copier = crate::rdb::RdbCopier::new(RdbWriter::new(11, false, false), |bytes| {
         copy.extend_from_slice(bytes);
         Ok::<_, ()>(())

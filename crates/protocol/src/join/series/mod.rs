@@ -63,7 +63,8 @@ pub fn join(words: &[&[u8]], replies: &[&[u8]]) -> Option<Vec<u8>> {
 
 /// The keys in the reply of a shard to [`part_words`].
 pub fn keys_in<'a>(words: &[&[u8]], reply: &'a [u8]) -> Option<Vec<&'a [u8]>> {
-    let (kind, mark) = (Kind::of_command(words.first()?)?, *reply.first()?);
+    let kind = Kind::of_command(words.first()?)?;
+    let mark = *reply.first()?;
     let key = |element| Reported::read(element, kind, mark == b'%').map(|series| series.key);
     elements(reply, mark)?.into_iter().map(key).collect()
 }

@@ -160,7 +160,8 @@ impl<'a> Reader<'a> {
     fn enter(&mut self, stack: &mut Stack, slots: usize) -> Result<(), Fault> {
         self.depth += 1;
         if self.depth > self.depth_max || stack.reserve(slots).is_err() {
-            let (depth, position) = (self.depth, self.position);
+            let depth = self.depth;
+            let position = self.position;
             let text = format!("Found too many nested data structures ({depth}) at character {position}");
             return Err(Fault::message(text));
         }

@@ -118,7 +118,9 @@ impl Writer {
 
     /// Returns the largest index of the table on the top, if the table is written as an array.
     fn array_length(&self, stack: &mut Stack) -> Result<Option<i32>, Fault> {
-        let (mut count, mut largest, mut is_array) = (0i32, 0, true);
+        let mut count = 0i32;
+        let mut largest = 0;
+        let mut is_array = true;
         stack.each_while(-1, |stack| {
             let key = stack.number(-2).unwrap_or_default();
             is_array = key >= 1.0 && key.floor() == key;

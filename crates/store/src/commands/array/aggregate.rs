@@ -18,7 +18,8 @@ const UNIT_BITS: usize = 4;
 const ESTIMATE_ERROR_MAX: f64 = 1e-14;
 /// The negative powers of ten, for estimates.
 const TENTHS: [f64; POWERS_OF_TEN.len()] = {
-    let (mut tenths, mut at) = ([1.0; POWERS_OF_TEN.len()], 0);
+    let mut tenths = [1.0; POWERS_OF_TEN.len()];
+    let mut at = 0;
     while at < tenths.len() {
         (tenths[at], at) = (1.0 / POWERS_OF_TEN[at] as f64, at + 1);
     }
@@ -49,7 +50,8 @@ const OPERATIONS: [(&str, Operation); 8] = [
 ];
 
 pub(crate) fn arop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, (range, _)) = (arguments.take()?, take_range(&mut arguments)?);
+    let key = arguments.take()?;
+    let (range, _) = take_range(&mut arguments)?;
     let operation = arguments.take_choice(OPERATIONS).ok_or("ERR unknown operation")?;
     let wanted = match (operation, arguments.remaining()) {
         (Operation::Match, 1) => Cell::new(arguments.take()?),
@@ -95,13 +97,16 @@ struct Cells<'a> {
 impl Cells<'_> {
     /// Adds the first numbers as multiples of a small unit, as long as that is exact.
     fn sum(mut self) -> Option<Number> {
-        let (mut units, mut is_empty, mut rest) = (0_i64, true, self.range.end);
+        let mut units = 0_i64;
+        let mut is_empty = true;
+        let mut rest = self.range.end;
         self.array?.walk(self.range.clone(), false, |index, cell| {
             let Some(sum) = units_of(cell).and_then(|more| units.checked_add(more)) else {
                 rest = index;
                 return ControlFlow::Break(());
             };
-            (units, is_empty) = (sum, false);
+            units = sum;
+            is_empty = false;
             ControlFlow::Continue(())
         });
         self.range.start = rest;
@@ -110,7 +115,8 @@ impl Cells<'_> {
 
     /// The greatest number if `sign` is 1, and the least if it is -1. Only the candidates need their exact values.
     fn extreme(self, sign: f64, combine: fn(&mut Number, Number)) -> Option<Number> {
-        let (mut bound, mut best) = (f64::NEG_INFINITY, None);
+        let mut bound = f64::NEG_INFINITY;
+        let mut best = None;
         self.array?.walk(self.range, false, |_, cell| {
             match estimate_of(cell).map(|estimate| estimate * sign) {
                 Some(estimate) if estimate < bound => return ControlFlow::Continue(()),
@@ -335,7 +341,8 @@ mod tests {
         fn shortcuts_give_the_results_of_the_texts(texts in prop::collection::vec(text(), 1..6)) {
             let mut array = Array::default();
             for (index, text) in (0..).zip(&texts) {
-                let (cell, exact) = (Cell::new(text.as_bytes()), Number::parse(text.as_bytes()));
+                let cell = Cell::new(text.as_bytes());
+                let exact = Number::parse(text.as_bytes());
                 prop_assert_eq!(integer_of(&cell), exact.and_then(|exact| general::truncated(&exact.long()?)));
                 array.set(index, cell);
             }

@@ -107,8 +107,9 @@ fn parse_end(word: &[u8]) -> Result<Option<u64>, ErrorReply> {
 }
 
 pub(crate) fn argrep(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, first, last) =
-        (arguments.take()?, parse_end(arguments.take()?)?, parse_end(arguments.take()?)?);
+    let key = arguments.take()?;
+    let first = parse_end(arguments.take()?)?;
+    let last = parse_end(arguments.take()?)?;
     let Search { predicates, needs_all, ignores_case, with_values, limit } = Search::take(&mut arguments)?;
     let predicates = predicates.into_iter().map(|(kind, text)| Predicate::new(kind, text, ignores_case));
     let mut predicates: Vec<Predicate<'_>> = predicates.collect::<Result<_, _>>()?;
@@ -117,7 +118,9 @@ pub(crate) fn argrep(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let outcome = read_range(context, key, indexes, |array, reply| {
         let Some(array) = array else { return reply.array(0) };
         let (range, is_reversed) = range_of(array);
-        let (length, mut count, mut scratch) = (reply.deferred(), 0, Vec::new());
+        let length = reply.deferred();
+        let mut count = 0;
+        let mut scratch = Vec::new();
         array.walk(range, is_reversed, |index, cell| {
             let is_found = cell.with_bytes(|text| {
                 let accepts =

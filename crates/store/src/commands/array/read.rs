@@ -49,7 +49,8 @@ pub(crate) fn armget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn argetrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, (range, is_reversed)) = (arguments.take()?, take_range(&mut arguments)?);
+    let key = arguments.take()?;
+    let (range, is_reversed) = take_range(&mut arguments)?;
     let count = range.end - range.start;
     if count > RANGE_MAX {
         context.find_collection::<Array>(key)?;
@@ -82,7 +83,8 @@ fn reply_with_gaps(reply: &mut Reply<'_>, array: Option<&Array>, range: Range<u6
 }
 
 pub(crate) fn arlastitems(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, count) = (arguments.take()?, arguments.take_i64().map_err(|_| "ERR invalid COUNT")?);
+    let key = arguments.take()?;
+    let count = arguments.take_i64().map_err(|_| "ERR invalid COUNT")?;
     if count <= 0 {
         return reply_empty(context);
     }
@@ -98,8 +100,9 @@ pub(crate) fn arlastitems(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         |array, reply| {
             let Some(array) = array else { return reply.array(0) };
             // The items end at the cursor. Those that do not fit before it are the last ones of the array, as in a ring.
-            let (count, cursor, end) =
-                (count.unsigned_abs().min(array.len() as u64), array.cursor(), array.end());
+            let count = count.unsigned_abs().min(array.len() as u64);
+            let cursor = array.cursor();
+            let end = array.end();
             let newer = cursor.saturating_sub(count)..cursor;
             let older = end - count.saturating_sub(cursor)..end;
             reply.array(count as usize);
@@ -111,7 +114,8 @@ pub(crate) fn arlastitems(context: &mut KeyContext<'_, '_>, mut arguments: Argum
 }
 
 pub(crate) fn arscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, (range, is_reversed)) = (arguments.take()?, take_range(&mut arguments)?);
+    let key = arguments.take()?;
+    let (range, is_reversed) = take_range(&mut arguments)?;
     let limit = match arguments.remaining() {
         0 => usize::MAX,
         2 if arguments.take_keyword("LIMIT") => take_limit(&mut arguments)?,
@@ -125,7 +129,8 @@ pub(crate) fn arscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         |_| indexes,
         |array, reply| {
             let Some(array) = array else { return reply.array(0) };
-            let (length, mut count) = (reply.deferred(), 0);
+            let length = reply.deferred();
+            let mut count = 0;
             array.walk(range, is_reversed, |index, cell| {
                 reply_pair(reply, index, cell);
                 count += 1;
@@ -154,7 +159,8 @@ fn next_index(array: &Array) -> Option<u64> {
 }
 
 pub(crate) fn arinfo(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, is_full) = (arguments.take()?, arguments.take_keyword("FULL"));
+    let key = arguments.take()?;
+    let is_full = arguments.take_keyword("FULL");
     arguments.finish()?;
     try_read(context, key, |array, reply| {
         let array = array.ok_or::<ErrorReply>(errors::NO_SUCH_KEY)?;

@@ -101,7 +101,8 @@ struct Translator<'p> {
 
 impl<'p> Translator<'p> {
     fn translate(mut self) -> Result<String, ErrorReply> {
-        let (mut depth, mut has_operand) = (0, false);
+        let mut depth = 0;
+        let mut has_operand = false;
         while let Some(byte) = self.next() {
             match byte {
                 b'*' | b'+' | b'?' | b'{' => {

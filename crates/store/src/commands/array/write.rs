@@ -14,7 +14,8 @@ const fn change(event: &'static str, count: usize) -> Change {
 }
 
 pub(crate) fn arset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, first) = (arguments.take()?, parse_index(arguments.take()?)?);
+    let key = arguments.take()?;
+    let first = parse_index(arguments.take()?)?;
     let end =
         first.checked_add(arguments.remaining() as u64).ok_or(ErrorReply::new("ERR array index overflow"))?;
     set(context, key, (first..end).zip(arguments.rest()), change("arset", arguments.remaining()))
@@ -73,7 +74,8 @@ fn remove(
 }
 
 pub(crate) fn arseek(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, cursor) = (arguments.take()?, parse_cursor(arguments.take()?)?);
+    let key = arguments.take()?;
+    let cursor = parse_cursor(arguments.take()?)?;
     edit_existing(context, key, |array: &mut Array, Editor { reply, .. }| {
         array.set_cursor(cursor);
         reply.integer(1);
@@ -82,7 +84,8 @@ pub(crate) fn arseek(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn arinsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, count) = (arguments.take()?, arguments.remaining());
+    let key = arguments.take()?;
+    let count = arguments.remaining();
     let found = context.find_or_insert::<Array>(key)?;
     context.edit(found, key, |array: &mut Array, Editor { reply, .. }| {
         let end =
@@ -97,7 +100,8 @@ pub(crate) fn arinsert(context: &mut KeyContext<'_, '_>, mut arguments: Argument
 }
 
 pub(crate) fn arring(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, size) = (arguments.take()?, arguments.take_i64().map_err(|_| "ERR invalid size")?);
+    let key = arguments.take()?;
+    let size = arguments.take_i64().map_err(|_| "ERR invalid size")?;
     let size = u64::try_from(size).ok().filter(|size| *size > 0).ok_or("ERR size must be positive")?;
     let found = context.find_or_insert::<Array>(key)?;
     let mut removal = Removal::default();

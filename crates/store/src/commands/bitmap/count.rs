@@ -56,7 +56,9 @@ pub(crate) fn bitpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         1 => true,
         _ => return Err(BAD_BIT),
     };
-    let (mut start, mut end, mut unit) = (0, None, Unit::Byte);
+    let mut start = 0;
+    let mut end = None;
+    let mut unit = Unit::Byte;
     match arguments.remaining() {
         0 => {}
         1 => start = arguments.take_i64()?,

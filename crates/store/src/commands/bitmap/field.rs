@@ -163,7 +163,9 @@ fn take_steps(
         let is = |keyword: &str, words: usize| {
             name.eq_ignore_ascii_case(keyword.as_bytes()) && arguments.remaining() >= words
         };
-        let (is_get, is_set, is_increment) = (is("GET", 2), is("SET", 3), is("INCRBY", 3));
+        let is_get = is("GET", 2);
+        let is_set = is("SET", 3);
+        let is_increment = is("INCRBY", 3);
         if is("OVERFLOW", 1) {
             overflow = arguments.take_choice(Overflow::NAMES).ok_or(BAD_OVERFLOW)?;
             continue;

@@ -89,14 +89,16 @@ impl Operation {
             let logic = if self == Self::Not { Logic::Nor } else { Logic::Or };
             return vector::append_combined(logic, first, first, result);
         };
-        let (logic, common) = (self.logic(parts.len() == 0), first.len().min(second.len()));
+        let logic = self.logic(parts.len() == 0);
+        let common = first.len().min(second.len());
         vector::append_combined(logic, first, second, result);
         result.extend_from_slice(&first[common..]);
         result.resize(start + length, 0);
         let block = &mut result[start..];
         combine_extended(logic, &mut block[common..], &second[common..]);
         // The bits that more than one source has.
-        let (mut repeated, mut both) = (Vec::new(), Vec::new());
+        let mut repeated = Vec::new();
+        let mut both = Vec::new();
         if self == Self::One && parts.len() > 0 {
             vector::append_combined(Logic::And, first, second, &mut repeated);
             repeated.resize(length, 0);
@@ -202,7 +204,8 @@ mod tests {
 
     /// The byte of the result for these bytes of the sources.
     fn expected(operation: Operation, bytes: &[u8]) -> u8 {
-        let (first, others) = (bytes[0], bytes[1..].iter().fold(0, |all, byte| all | byte));
+        let first = bytes[0];
+        let others = bytes[1..].iter().fold(0, |all, byte| all | byte);
         let is_single = |bit: &u8| bytes.iter().filter(|byte| *byte & bit != 0).count() == 1;
         match operation {
             Operation::And => bytes.iter().fold(0xff, |all, byte| all & byte),

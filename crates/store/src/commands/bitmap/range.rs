@@ -16,7 +16,8 @@ impl BitRange {
     pub fn of_indexes(start: i64, end: i64, length: usize, bits_per_unit: u64) -> Option<Self> {
         let length = length as i64;
         let from_front = |index: i64| if index < 0 { (index + length).max(0) } else { index };
-        let (start, end) = (from_front(start), from_front(end).min(length - 1));
+        let start = from_front(start);
+        let end = from_front(end).min(length - 1);
         (start <= end).then(|| Self {
             first: start as u64 * bits_per_unit,
             last: end as u64 * bits_per_unit + bits_per_unit - 1,
@@ -45,7 +46,8 @@ pub fn count(bytes: &[u8], range: BitRange) -> u64 {
 /// Finds the first bit with this value in a range that ends inside `bytes`.
 pub fn find(bytes: &[u8], wanted: bool, range: BitRange) -> Option<u64> {
     let (indexes, first_mask, last_mask) = range.parts();
-    let (start, end) = (*indexes.start(), *indexes.end());
+    let start = *indexes.start();
+    let end = *indexes.end();
     // To find a zero bit, the bytes are inverted. The code then always searches for set bits.
     let invert = if wanted { 0 } else { 0xff };
     let masked = |index: usize| {
@@ -86,7 +88,8 @@ mod tests {
             ends in any::<(u64, u64)>(),
         ) {
             let bits = bytes.len() as u64 * 8;
-            let (one, other) = (ends.0 % bits, ends.1 % bits);
+            let one = ends.0 % bits;
+            let other = ends.1 % bits;
             let range = BitRange { first: one.min(other), last: one.max(other) };
             let all = range.first..=range.last;
             let counted = all.clone().filter(|&index| bit(&bytes, index)).count() as u64;

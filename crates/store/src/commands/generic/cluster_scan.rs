@@ -50,7 +50,8 @@ pub fn cluster_scan(
     let (next, keys) = if cursor == b"0" {
         (Some((only.unwrap_or(0), 0)), Texts::default())
     } else {
-        let (first, position) = (key_slot(cursor), position_in(cursor, origin).ok_or(INVALID_CURSOR)?);
+        let first = key_slot(cursor);
+        let position = position_in(cursor, origin).ok_or(INVALID_CURSOR)?;
         if named.is_some_and(|slot| slot != first) {
             return Err(OTHER_SLOT);
         }
@@ -95,7 +96,8 @@ fn page_from(
 
 /// Returns the options of SCAN, and the value of SLOT.
 fn parse_options(mut arguments: Arguments<'_>) -> Result<(ScanOptions<'_>, Option<u16>), ErrorReply> {
-    let (mut options, mut named) = (ScanOptions::DEFAULT, None);
+    let mut options = ScanOptions::DEFAULT;
+    let mut named = None;
     while !arguments.is_empty() {
         if arguments.take_option("SLOT") {
             let slot = parse_i64(arguments.take()?).and_then(|slot| u16::try_from(slot).ok());

@@ -83,7 +83,8 @@ pub(crate) fn swapdb(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     };
     let first = number(arguments.take()?, INVALID_FIRST)?;
     let second = number(arguments.take()?, INVALID_SECOND)?;
-    let (first, second) = (check_database(context, first)?, check_database(context, second)?);
+    let first = check_database(context, first)?;
+    let second = check_database(context, second)?;
     context.swap(first, second);
     context.reply.ok();
     Ok(())

@@ -26,7 +26,8 @@ fn rename_key(
     mut arguments: Arguments<'_>,
     only_if_free: bool,
 ) -> Result<bool, ErrorReply> {
-    let (from, to) = (arguments.take()?, arguments.take()?);
+    let from = arguments.take()?;
+    let to = arguments.take()?;
     context.find_for_write(from).ok_or(errors::NO_SUCH_KEY)?;
     if from == to {
         return Ok(!only_if_free);
@@ -41,7 +42,8 @@ fn rename_key(
 }
 
 pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (from, to) = (arguments.take()?, arguments.take()?);
+    let from = arguments.take()?;
+    let to = arguments.take()?;
     let mut replace = false;
     let mut target = context.database_index;
     while !arguments.is_empty() {

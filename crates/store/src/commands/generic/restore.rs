@@ -58,7 +58,9 @@ pub fn restore_within(
     mut arguments: Arguments<'_>,
     room_bytes: Option<usize>,
 ) -> Outcome {
-    let (key, ttl, payload) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let ttl = arguments.take()?;
+    let payload = arguments.take()?;
     let options = Options::parse(arguments)?;
     if !options.replace && context.find_for_write(key).is_some() {
         return Err(errors::BUSY_KEY);

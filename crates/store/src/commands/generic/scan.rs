@@ -31,7 +31,9 @@ pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let database = context.keyspace.database(context.database_index);
     let length = context.reply.deferred();
     let mut count = 0;
-    let (reply, now_ms, access) = (&mut *context.reply, context.now.unix_ms(), context.access);
+    let reply = &mut *context.reply;
+    let now_ms = context.now.unix_ms();
+    let access = context.access;
     let visit = |entry: &Entry| {
         let expired = !access.sees_expired() && entry.expiry_ms().is_some_and(|at| at <= now_ms);
         if !expired && !access.gives_up(reply) && pattern.matches(entry.key()) {

@@ -144,7 +144,8 @@ impl<'q> Pattern<'q> {
             return Self::Itself;
         }
         let Some(star) = text.iter().position(|byte| *byte == b'*') else { return Self::Nothing };
-        let (before, after) = (&text[..star], &text[star + 1..]);
+        let before = &text[..star];
+        let after = &text[star + 1..];
         let arrow = after.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < after.len());
         match arrow {
             Some(arrow) => Self::Key { before, after: &after[..arrow], field: Some(&after[arrow + 2..]) },

@@ -33,7 +33,9 @@ fn for_each_place(
 }
 
 pub(crate) fn geodist(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, from, to) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let from = arguments.take()?;
+    let to = arguments.take()?;
     if arguments.remaining() > 1 {
         return Err(errors::SYNTAX);
     }

@@ -208,8 +208,10 @@ impl<'q> Query<'q> {
         form: Form,
         found: Option<Found>,
     ) -> Outcome {
-        let (mut from_member, mut from_point) = (false, false);
-        let (mut by_radius, mut by_box) = (false, false);
+        let mut from_member = false;
+        let mut from_point = false;
+        let mut by_radius = false;
+        let mut by_box = false;
         while !arguments.is_empty() {
             let following = arguments.remaining() - 1;
             let has_area = from_member || from_point || by_radius || by_box;
@@ -220,9 +222,11 @@ impl<'q> Query<'q> {
                 let count = usize::try_from(arguments.take_i64()?).ok();
                 self.count = Some(count.filter(|count| *count > 0).ok_or(COUNT_NOT_POSITIVE)?);
             } else if following > 0 && form.may_name_store() && arguments.take_keyword("STORE") {
-                (self.store, self.store_distance) = (Some(arguments.take()?), false);
+                self.store = Some(arguments.take()?);
+                self.store_distance = false;
             } else if following > 0 && form.may_name_store() && arguments.take_keyword("STOREDIST") {
-                (self.store, self.store_distance) = (Some(arguments.take()?), true);
+                self.store = Some(arguments.take()?);
+                self.store_distance = true;
             } else if form == Form::SearchStore && arguments.take_keyword("STOREDIST") {
                 self.store_distance = true;
             } else if !form.is_search() {

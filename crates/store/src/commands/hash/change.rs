@@ -29,7 +29,8 @@ fn set_all(
         return Err(errors::wrong_arity(name));
     }
     let found = context.find_or_insert_hash(key, arguments.rest().step_by(2))?;
-    let (mut created, fields) = (0, arguments.rest().step_by(2));
+    let mut created = 0;
+    let fields = arguments.rest().step_by(2);
     context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
         hash.expect(arguments.rest(), settings);
         while let (Some(field), Some(value)) = (arguments.take_optional(), arguments.take_optional()) {
@@ -44,7 +45,8 @@ fn set_all(
 pub(crate) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let words = arguments.rest();
-    let (field, value) = (arguments.take()?, arguments.take()?);
+    let field = arguments.take()?;
+    let value = arguments.take()?;
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
     let mut is_new = false;
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
@@ -63,7 +65,8 @@ pub(crate) fn hsetnx(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 pub(crate) fn hdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let Some(found) = context.find_hash_for_write(key, arguments.rest())? else { return reply_zero(context) };
-    let (names_fields, mut deleted) = (context.options.field_events, Vec::new());
+    let names_fields = context.options.field_events;
+    let mut deleted = Vec::new();
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
         let removed = arguments.rest().filter(|field| hash.remove(field, settings));
         let removed = removed.inspect(|field| deleted.extend(names_fields.then_some(*field))).count();

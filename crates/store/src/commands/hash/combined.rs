@@ -220,7 +220,8 @@ pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         arguments.rest().for_each(|_| context.reply.null());
         return Ok(());
     };
-    let (now_ms, mut deleted) = (context.fields_now_ms(), Vec::new());
+    let now_ms = context.fields_now_ms();
+    let mut deleted = Vec::new();
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
         for field in arguments.rest() {
             match hash.live(now_ms).value(field) {

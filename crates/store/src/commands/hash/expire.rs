@@ -145,7 +145,8 @@ pub(super) fn edit_expiries<'q, 'r>(
     at_ms: u64,
     edit: impl FnOnce(&mut Hash, Editor<'_, 'r>, &mut Touched<'q>),
 ) -> Outcome {
-    let (mut touched, mut has_new_first) = (Touched::default(), false);
+    let mut touched = Touched::default();
+    let mut has_new_first = false;
     context.edit(found, key, |hash: &mut Hash, editor| {
         let first_ms = hash.first_expiry_ms();
         edit(hash, editor, &mut touched);
@@ -185,11 +186,14 @@ pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     take_fields(&mut arguments)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
-    let (now_ms, mut has_new_first) = (context.fields_now_ms(), false);
-    let (names_fields, mut persisted) = (context.options.field_events, Vec::new());
+    let now_ms = context.fields_now_ms();
+    let mut has_new_first = false;
+    let names_fields = context.options.field_events;
+    let mut persisted = Vec::new();
     context.reply.array(arguments.remaining());
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
-        let (first_ms, mut is_changed) = (hash.first_expiry_ms(), false);
+        let first_ms = hash.first_expiry_ms();
+        let mut is_changed = false;
         for field in arguments.rest() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
@@ -237,7 +241,8 @@ fn reply_expiries(
     let found = context.find_hash(arguments.take()?)?;
     take_fields(&mut arguments)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
-    let (now_ms, fields_now_ms) = (context.now.unix_ms(), context.fields_now_ms());
+    let now_ms = context.now.unix_ms();
+    let fields_now_ms = context.fields_now_ms();
     context.reply.array(arguments.remaining());
     let hash = context.keyspace.collection::<Hash>(context.database_index, found);
     let hash = hash.live(fields_now_ms);

@@ -12,7 +12,8 @@ const INCREMENT_NOT_FINITE: ErrorReply = ErrorReply::new("ERR value is NaN or In
 const SUM_NOT_FINITE: ErrorReply = ErrorReply::new("ERR increment would produce NaN or Infinity");
 
 pub(crate) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, field) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let field = arguments.take()?;
     let increment = arguments.take_i64()?;
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
@@ -31,13 +32,15 @@ pub(crate) fn hincrby(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 }
 
 pub(crate) fn hincrbyfloat(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, field) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let field = arguments.take()?;
     let increment = LongDouble::parse(arguments.take()?).ok_or(errors::NOT_A_FLOAT)?;
     if !increment.is_finite() {
         return Err(INCREMENT_NOT_FINITE);
     }
     let found = context.find_or_insert_hash(key, std::iter::once(field))?;
-    let (mut sum, mut expiry_ms) = (String::new(), None);
+    let mut sum = String::new();
+    let mut expiry_ms = None;
     context.edit(found, key, |hash: &mut Hash, Editor { settings, .. }| {
         let before = match hash.value(field) {
             Some(Element::Integer(integer)) => LongDouble::from_i64(integer),

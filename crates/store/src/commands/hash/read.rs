@@ -9,7 +9,8 @@ use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, Outcome, Reply};
 
 pub(crate) fn hget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, field) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let field = arguments.take()?;
     context.read_hash(key, |hash, reply| {
         reply.or_null(hash.and_then(|hash| hash.value(field)), reply_with_element);
     })
@@ -25,7 +26,8 @@ pub(crate) fn hmget(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 }
 
 pub(crate) fn hexists(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, field) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let field = arguments.take()?;
     context.read_hash(key, |hash, reply| reply.integer(hash.is_some_and(|hash| hash.contains(field)).into()))
 }
 
@@ -35,7 +37,8 @@ pub(crate) fn hlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 }
 
 pub(crate) fn hstrlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, field) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let field = arguments.take()?;
     context.read_hash(key, |hash, reply| {
         reply.integer(hash.and_then(|hash| hash.value(field)).map_or(0, Element::text_length) as i64);
     })
@@ -77,7 +80,8 @@ fn reply_with_each(
         begin(context.reply, 0);
         return Ok(());
     };
-    let (now_ms, mut at) = (context.fields_now_ms(), 0);
+    let now_ms = context.fields_now_ms();
+    let mut at = 0;
     begin(
         context.reply,
         context.keyspace.collection::<Hash>(context.database_index, found).live(now_ms).len(),

@@ -209,7 +209,8 @@ fn scanning() {
     ]);
     let pairs: Vec<String> = (0..1000).map(|number| format!("f{number} {number}")).collect();
     fixture.run(&format!("HSET big {}", pairs.join(" ")));
-    let (mut seen, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    let mut seen = BTreeSet::new();
+    let mut cursor = "0".to_owned();
     loop {
         let reply = fixture.run(&format!("HSCAN big {cursor} COUNT 20"));
         let (next, page) = reply.trim_start_matches('[').split_once(' ').unwrap();

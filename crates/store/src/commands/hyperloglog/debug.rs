@@ -77,7 +77,8 @@ pub(crate) fn pfselftest(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> 
     const DEVIATIONS: f64 = 6.0;
     let max_bytes = context.options.limits.hll_sparse_max_bytes;
     let seed = context.rng.next_u64();
-    let (mut mixed, mut dense) = (sketch::empty(), sketch::empty());
+    let mut mixed = sketch::empty();
+    let mut dense = sketch::empty();
     sketch::make_dense(&mut dense)?;
     let standard_error = 1.04 / (sketch::REGISTERS as f64).sqrt();
     let mut checkpoint = 1;

@@ -39,7 +39,8 @@ mod tests {
         let mut bytes = vec![0; REGISTER_BYTES];
         let mut model = vec![0_u8; REGISTERS];
         for _ in 0..100_000 {
-            let (index, value) = (rng.index(REGISTERS), rng.below(64) as u8);
+            let index = rng.index(REGISTERS);
+            let value = rng.below(64) as u8;
             assert_eq!(raise(&mut bytes, index, value), value > model[index]);
             model[index] = model[index].max(value);
         }

@@ -72,7 +72,8 @@ mod tests {
         histogram[63] = REGISTERS as u32;
         assert_eq!(count(&histogram), 1 << 63);
         histogram[63] = 0;
-        (histogram[0], histogram[1]) = (REGISTERS as u32 - 1, 1);
+        histogram[0] = REGISTERS as u32 - 1;
+        histogram[1] = 1;
         assert_eq!(count(&histogram), 1);
     }
 }

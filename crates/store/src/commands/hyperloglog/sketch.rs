@@ -132,7 +132,8 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupted> {
     if encoding(bytes).ok_or(Corrupted)? == Encoding::Dense {
         return Ok(());
     }
-    let (mut registers, mut result) = ([0; _], vec![0; DENSE_BYTES]);
+    let mut registers = [0; _];
+    let mut result = vec![0; DENSE_BYTES];
     raise(bytes, &mut registers)?;
     vector::pack_registers(&registers, &mut result[HEADER_BYTES..]);
     result[..HEADER_BYTES].copy_from_slice(&bytes[..HEADER_BYTES]);
@@ -179,7 +180,8 @@ pub fn set_registers(
     registers: &mut Registers,
     max_bytes: usize,
 ) -> Result<(), Corrupted> {
-    let (mut cursor, mut index) = (Cursor::default(), 0);
+    let mut cursor = Cursor::default();
+    let mut index = 0;
     while encoding(bytes).ok_or(Corrupted)? == Encoding::Sparse {
         index += vector::run_length(&registers[index..], 0);
         let Some(&value) = registers.get(index) else { return Ok(()) };

@@ -77,7 +77,8 @@ fn push_run(bytes: &mut impl Extend<u8>, value: u8, run: usize) {
 /// # Errors
 /// The runs do not describe each register exactly once. Runs visited before the error are within the valid range.
 pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(), Corrupted> {
-    let (mut place, mut first) = (HEADER_BYTES, 0);
+    let mut place = HEADER_BYTES;
+    let mut first = 0;
     while let Some(opcode) = Opcode::at(bytes, place) {
         if first + opcode.run > REGISTERS {
             return Err(Corrupted);
@@ -97,7 +98,8 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
     const STEP_BYTES: usize = 8;
     /// The number of registers for each first byte of an opcode.
     const RUNS: [u16; 256] = {
-        let (mut runs, mut first) = ([0; 256], 0);
+        let mut runs = [0; 256];
+        let mut first = 0;
         while first < 256 {
             runs[first] = match first as u8 {
                 VALUE_BIT.. => first & 3,
@@ -109,13 +111,15 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
         }
         runs
     };
-    let (mut first, mut is_second) = (0, false);
+    let mut first = 0;
+    let mut is_second = false;
     // The earlier of the two is before the register's opcode, so a search from there also finds the previous opcode.
     let mut cursors = [Cursor::default(); 2];
     for (step, part) in bytes.get(HEADER_BYTES..).unwrap_or_default().chunks(STEP_BYTES).enumerate() {
         if first <= index {
             let rest = usize::from(is_second);
-            let (at, first) = (HEADER_BYTES + step * STEP_BYTES + rest, first + rest * usize::from(part[0]));
+            let at = HEADER_BYTES + step * STEP_BYTES + rest;
+            let first = first + rest * usize::from(part[0]);
             if first <= index {
                 cursors = [cursors[1], Cursor { at, first, before: None }];
             }
@@ -131,7 +135,8 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
 
 /// Formats the runs for `PFDEBUG DECODE`.
 pub fn describe(bytes: &[u8]) -> String {
-    let (mut words, mut place) = (Vec::new(), HEADER_BYTES);
+    let mut words = Vec::new();
+    let mut place = HEADER_BYTES;
     while let Some(opcode) = Opcode::at(bytes, place) {
         words.push(match opcode {
             Opcode { value: 0, bytes: 1, run } => format!("z:{run}"),
@@ -248,7 +253,8 @@ mod tests {
             let mut bytes = vec![0; HEADER_BYTES];
             push_zeros(&mut bytes, REGISTERS);
             for (index, value) in registers {
-                let (mut searched, mut cursor) = (bytes.clone(), locate(&bytes, index).unwrap());
+                let mut searched = bytes.clone();
+                let mut cursor = locate(&bytes, index).unwrap();
                 raise(&mut searched, index, value, usize::MAX, &mut Cursor::default()).unwrap();
                 raise(&mut bytes, index, value, usize::MAX, &mut cursor).unwrap();
                 prop_assert_eq!(&bytes, &searched);

@@ -69,7 +69,8 @@ fn a_merge_has_the_registers_of_all_elements() {
     // The result stays sparse, becomes dense during the merge, or has dense sources.
     for (count, encoding) in [(20, "+sparse"), (1200, "+dense"), (4000, "+dense")] {
         let elements = |key: &str| (0..count).map(|number| format!(" {key}{number}")).collect::<String>();
-        let (a, b) = (elements("a"), elements("b"));
+        let a = elements("a");
+        let b = elements("b");
         let mut fixture =
             Fixture::after(&[&format!("PFADD a{a}"), &format!("PFADD b{b}"), &format!("PFADD all{a}{b}")]);
         let estimate = fixture.run("PFCOUNT all");

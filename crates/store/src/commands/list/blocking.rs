@@ -47,9 +47,11 @@ pub(crate) fn blmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source, destination) = (arguments.take()?, arguments.take()?);
+    let source = arguments.take()?;
+    let destination = arguments.take()?;
     let ends = arguments;
-    let (from, to) = (take_end(&mut arguments)?, take_end(&mut arguments)?);
+    let from = take_end(&mut arguments)?;
+    let to = take_end(&mut arguments)?;
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
     if move_or_wait(context, source, destination, (from, to), timeout_ms)? {
         let words = [b"LMOVE".as_slice(), source, destination];
@@ -59,7 +61,8 @@ pub(crate) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn brpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source, destination) = (arguments.take()?, arguments.take()?);
+    let source = arguments.take()?;
+    let destination = arguments.take()?;
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
     if move_or_wait(context, source, destination, (End::Tail, End::Head), timeout_ms)? {
         context.propagate_instead([b"RPOPLPUSH".as_slice(), source, destination]);

@@ -31,7 +31,8 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 
 pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
+    let start = arguments.take_i64()?;
+    let stop = arguments.take_i64()?;
     let Some(found) = context.find_collection_for_write::<List>(key)? else {
         context.reply.ok();
         return Ok(());

@@ -53,7 +53,8 @@ pub(super) fn pop_array(
     count: usize,
 ) -> Result<usize, ErrorReply> {
     let length = context.keyspace.collection::<List>(context.database_index, found).len();
-    let (count, mut removed) = (count.min(length), None);
+    let count = count.min(length);
+    let mut removed = None;
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
         reply.array(count);
         let outermost = if end == End::Head { 0 } else { length.saturating_sub(1) };

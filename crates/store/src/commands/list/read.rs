@@ -28,7 +28,8 @@ pub(crate) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 pub(crate) fn lrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
+    let start = arguments.take_i64()?;
+    let stop = arguments.take_i64()?;
     let Some(found) = context.find_collection::<List>(key)? else { return reply_empty(context) };
     let length = context.keyspace.collection::<List>(context.database_index, found).len();
     let mut range = index_range(start, stop, length);
@@ -107,7 +108,9 @@ impl Search {
             Some(0) => usize::MAX,
             Some(count) => count,
         };
-        let (mut compared, mut matches, mut used) = (0, 0, 0);
+        let mut compared = 0;
+        let mut matches = 0;
+        let mut used = 0;
         let mut is_complete = true;
         let _ = list.walk(first, self.from.other(), |text| {
             if compared == compared_max {
@@ -131,7 +134,8 @@ impl Search {
 }
 
 pub(crate) fn lpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, element) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let element = arguments.take()?;
     let search = Search::take(&mut arguments)?;
     let mut indexes = Vec::new();
     if let Some(found) = context.find_collection::<List>(key)? {

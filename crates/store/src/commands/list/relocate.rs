@@ -10,13 +10,16 @@ use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, Outcome, SharedBytes};
 
 pub(crate) fn lmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source, destination) = (arguments.take()?, arguments.take()?);
-    let (from, to) = (take_end(&mut arguments)?, take_end(&mut arguments)?);
+    let source = arguments.take()?;
+    let destination = arguments.take()?;
+    let from = take_end(&mut arguments)?;
+    let to = take_end(&mut arguments)?;
     move_or_null(context, source, destination, (from, to))
 }
 
 pub(crate) fn rpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source, destination) = (arguments.take()?, arguments.take()?);
+    let source = arguments.take()?;
+    let destination = arguments.take()?;
     move_or_null(context, source, destination, (End::Tail, End::Head))
 }
 

@@ -23,7 +23,8 @@ pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
     }
     let hasher = context.settings().hasher;
     read_sets(context, arguments.rest(), usize::min, |sets, reply| {
-        let (length, mut count) = (reply.deferred(), 0);
+        let length = reply.deferred();
+        let mut count = 0;
         intersect(&ascending(sets), hasher, |member| {
             reply_with_element(reply, member);
             count += 1;
@@ -294,7 +295,8 @@ fn store(
     event: &'static str,
     combine: impl FnOnce(Vec<Option<&Set>>, Settings<'_>) -> Set,
 ) -> Outcome {
-    let (destination, settings) = (arguments.take()?, context.settings());
+    let destination = arguments.take()?;
+    let settings = context.settings();
     let result = with_sets(context, arguments.rest(), |sets, _| combine(sets, settings))?;
     store_result(context, destination, result, Change::new(EventClass::Set, event));
     Ok(())

@@ -29,7 +29,9 @@ pub(crate) fn srem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 }
 
 pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source_key, target_key, member) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let source_key = arguments.take()?;
+    let target_key = arguments.take()?;
+    let member = arguments.take()?;
     let is_there = context.find_for_write(source_key).is_some();
     let target = context.find_for_write(target_key);
     if !is_there {

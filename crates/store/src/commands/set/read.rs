@@ -13,7 +13,8 @@ pub(crate) fn scard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 }
 
 pub(crate) fn sismember(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, member) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let member = arguments.take()?;
     context.read(key, |set: Option<&Set>, reply| {
         reply.integer(set.is_some_and(|set| set.contains(member)).into());
     })

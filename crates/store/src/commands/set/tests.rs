@@ -397,7 +397,8 @@ fn scanning() {
     ]);
     let members: Vec<String> = (0..2000).map(|number| format!("m{number}")).collect();
     fixture.run(&format!("SADD big {}", members.join(" ")));
-    let (mut seen, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    let mut seen = BTreeSet::new();
+    let mut cursor = "0".to_owned();
     loop {
         let reply = fixture.run(&format!("SSCAN big {cursor}"));
         let (next, page) = reply.trim_start_matches('[').split_once(' ').unwrap();

@@ -136,7 +136,8 @@ impl<'q> Query<'q> {
         context: &mut KeyContext<'_, '_>,
         use_inputs: impl FnOnce(Vec<Input<'_>>, &mut Reply<'_>) -> R,
     ) -> R {
-        let (keyspace, index) = (&context.keyspace, context.database_index);
+        let keyspace = &context.keyspace;
+        let index = context.database_index;
         let mut sources = Vec::with_capacity(self.keys.len());
         for key in &self.keys {
             // All keys were looked up before. So expired keys have been deleted, or are hidden on a replica.

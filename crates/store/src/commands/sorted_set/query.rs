@@ -29,7 +29,8 @@ fn count(context: &mut KeyContext<'_, '_>, key: &[u8], interval: &Interval<'_>) 
 }
 
 pub(crate) fn zscore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, member) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let member = arguments.take()?;
     context.read(key, |set: Option<&SortedSet>, reply| {
         reply.or_null(set.and_then(|set| set.score(member)), Reply::double);
     })
@@ -53,7 +54,8 @@ pub(crate) fn zrevrank(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
 }
 
 fn rank(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, from_end: bool) -> Outcome {
-    let (key, member) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let member = arguments.take()?;
     if arguments.remaining() > 1 {
         return Err(errors::wrong_arity(if from_end { "zrevrank" } else { "zrank" }));
     }

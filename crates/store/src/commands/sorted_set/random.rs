@@ -22,7 +22,8 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         return Ok(());
     }
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-    let (reply, rng) = (&mut *context.reply, &mut *context.rng);
+    let reply = &mut *context.reply;
+    let rng = &mut *context.rng;
     let length = count.length(set.len());
     begin_members(reply, length, with_scores);
     match count {

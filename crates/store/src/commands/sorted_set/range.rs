@@ -50,9 +50,13 @@ struct Preset {
 
 impl<'q> Query<'q> {
     fn take(arguments: &mut Arguments<'q>, preset: Preset) -> Result<Self, ErrorReply> {
-        let (first, second) = (arguments.take()?, arguments.take()?);
-        let (mut by, mut backwards) = (preset.by, preset.backwards);
-        let (mut with_scores, mut offset, mut limit) = (false, 0, UNLIMITED);
+        let first = arguments.take()?;
+        let second = arguments.take()?;
+        let mut by = preset.by;
+        let mut backwards = preset.backwards;
+        let mut with_scores = false;
+        let mut offset = 0;
+        let mut limit = UNLIMITED;
         while !arguments.is_empty() {
             if !preset.stores && arguments.take_keyword("WITHSCORES") {
                 with_scores = true;
@@ -68,7 +72,8 @@ impl<'q> Query<'q> {
                 return Err(errors::SYNTAX);
             }
         }
-        let (by, backwards) = (by.unwrap_or(By::Rank), backwards.unwrap_or(false));
+        let by = by.unwrap_or(By::Rank);
+        let backwards = backwards.unwrap_or(false);
         if limit != UNLIMITED && by == By::Rank {
             return Err(LIMIT_BY_RANK);
         }
@@ -169,7 +174,8 @@ fn reply_with_range(
 }
 
 pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (destination, source) = (arguments.take()?, arguments.take()?);
+    let destination = arguments.take()?;
+    let source = arguments.take()?;
     let query = Query::take(&mut arguments, Preset { stores: true, ..Preset::default() })?;
     let settings = context.settings();
     let mut result = SortedSet::default();

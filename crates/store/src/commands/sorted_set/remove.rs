@@ -18,7 +18,8 @@ pub(crate) fn zrem(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 
 pub(crate) fn zremrangebyrank(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let (first, last) = (arguments.take_i64()?, arguments.take_i64()?);
+    let first = arguments.take_i64()?;
+    let last = arguments.take_i64()?;
     remove_range(context, key, "zremrangebyrank", |set| index_range(first, last, set.len()))
 }
 

@@ -219,9 +219,12 @@ fn add(
     trim: Option<TrimOption>,
     record: Option<(&[u8], &[u8])>,
 ) -> Outcome {
-    let (key, is_new_key) = (request.argument(1), found.is_none());
-    let (now_ms, store_options) = (context.now.unix_ms(), context.options);
-    let (change, mut id) = (Change::new(EventClass::Stream, "xadd"), StreamId::MIN);
+    let key = request.argument(1);
+    let is_new_key = found.is_none();
+    let now_ms = context.now.unix_ms();
+    let store_options = context.options;
+    let change = Change::new(EventClass::Stream, "xadd");
+    let mut id = StreamId::MIN;
     let found = match found {
         Some(found) => {
             context.edit(found, key, |stream, _| {
@@ -296,7 +299,8 @@ pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     let key = request.argument(1);
     let found = context.find_collection_for_write::<Stream>(key)?;
     let (Some(found), Some(option)) = (found, options.trim) else { return reply_zero(context) };
-    let (mut kept, mut removed) = (None, None);
+    let mut kept = None;
+    let mut removed = None;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
         let trimmed;
         (trimmed, removed) = stream.trim(option.trim, option.references);

@@ -119,7 +119,9 @@ impl Parts<'_, '_, '_> {
 }
 
 pub(crate) fn xclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let consumer = arguments.take()?;
     let target = find_group(context, key, name)?;
     let min_idle_ms = parse_min_idle(arguments.take()?, INVALID_IDLE_OF_XCLAIM)?;
     let mut wanted = Vec::new();
@@ -160,7 +162,8 @@ fn claim_wanted(
     consumer: ConsumerId,
     now_ms: i64,
 ) -> usize {
-    let (mut claimed, mut seeker) = (0, Seeker::new(parts.log));
+    let mut claimed = 0;
+    let mut seeker = Seeker::new(parts.log);
     for &(id, id_text) in wanted {
         let before = parts.group.pending(id);
         let Some(entry) = seeker.find(id) else {
@@ -195,10 +198,13 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     const DEFAULT_COUNT: i64 = 100;
     /// The maximum count, which is the number of ids that fit into the address space of Redis.
     const COUNT_MAX: i64 = i64::MAX / size_of::<StreamId>() as i64;
-    let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let consumer = arguments.take()?;
     let min_idle_ms = parse_min_idle(arguments.take()?, INVALID_IDLE_OF_XAUTOCLAIM)?;
     let start = ids::interval_start(arguments.take()?)?;
-    let (mut count, mut just_id) = (DEFAULT_COUNT, false);
+    let mut count = DEFAULT_COUNT;
+    let mut just_id = false;
     while !arguments.is_empty() {
         if arguments.take_option("COUNT") {
             let given = number::parse_i64(arguments.take()?);
@@ -210,7 +216,8 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
         }
     }
     let target = find_group(context, key, name)?;
-    let (claim, count) = (Claim { min_idle_ms, just_id, ..Claim::default() }, count as usize);
+    let claim = Claim { min_idle_ms, just_id, ..Claim::default() };
+    let count = count as usize;
     let idle = count_idle_if_many(context, &target, min_idle_ms, (start, count));
     sets_aside(context, idle, [key]);
     context.effects.propagate_effects_only();
@@ -239,7 +246,8 @@ fn count_idle_if_many(
     min_idle_ms: i64,
     (start, count): (StreamId, usize),
 ) -> usize {
-    let (many, now_ms) = (many_elements(context), now_ms(context));
+    let many = many_elements(context);
+    let now_ms = now_ms(context);
     let stream = context.keyspace.collection::<Stream>(context.database_index, target.found);
     stream.group(target.name).filter(|_| count >= many).map_or(0, |group| {
         let visited = group.pending_from(start).take(count.saturating_mul(ATTEMPTS));
@@ -255,8 +263,10 @@ fn claim_idle(
     consumer: ConsumerId,
     now_ms: i64,
 ) -> SearchOutcome {
-    let (mut outcome, mut seeker) = (SearchOutcome::default(), Seeker::new(parts.log));
-    let (mut attempts, mut next) = (count.saturating_mul(ATTEMPTS), Some(start));
+    let mut outcome = SearchOutcome::default();
+    let mut seeker = Seeker::new(parts.log);
+    let mut attempts = count.saturating_mul(ATTEMPTS);
+    let mut next = Some(start);
     while let Some(start) = next.take() {
         let visited: ArrayVec<_, VISITED_TOGETHER> =
             parts.group.pending_from(start).take(VISITED_TOGETHER.min(count + 1)).collect();
@@ -264,7 +274,8 @@ fn claim_idle(
             if attempts == 0 || outcome.claimed + outcome.gone.len() == count {
                 return SearchOutcome { next: id, ..outcome };
             }
-            (attempts, next) = (attempts - 1, id.next());
+            attempts -= 1;
+            next = id.next();
             let Some(entry) = seeker.find(id) else {
                 parts.forget(id, &id.text(), pending);
                 outcome.gone.push(id);

@@ -37,7 +37,8 @@ pub(super) fn references(word: &[u8]) -> Option<References> {
 /// Reads `[KEEPREF | DELREF | ACKED] IDS number id …`. The ids are not parsed yet, because Redis parses them only if the stream
 /// exists.
 fn take_selection<'q>(mut arguments: Arguments<'q>) -> Result<(References, Vec<&'q [u8]>), ErrorReply> {
-    let (mut wanted, mut ids) = (None, None);
+    let mut wanted = None;
+    let mut ids = None;
     while let Some(word) = arguments.take_optional() {
         if word.eq_ignore_ascii_case(b"IDS") && !arguments.is_empty() {
             let count = arguments.take_optional().and_then(number::parse_i64).filter(|count| *count > 0);
@@ -57,7 +58,8 @@ pub(crate) fn xdelex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn xackdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, group) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let group = arguments.take()?;
     delete_each(context, key, Some(group), arguments)
 }
 
@@ -82,7 +84,8 @@ fn delete_each(
     };
     let ids = ids.into_iter().map(ids::strict).collect::<Result<Vec<_>, _>>()?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
-        let (mut deleted, mut released) = (0, 0);
+        let mut deleted = 0;
+        let mut released = 0;
         reply.array(ids.len());
         for id in ids {
             if let Some(name) = group {

@@ -36,7 +36,8 @@ impl Options {
             ("FATAL", Deliveries::Exactly(Pending::FATAL)),
         ];
         let mut deliveries = arguments.take_choice(MODES).ok_or(UNKNOWN_MODE)?;
-        let (mut force, mut words) = (false, None);
+        let mut force = false;
+        let mut words = None;
         while !arguments.is_empty() {
             if arguments.take_option("IDS") {
                 let count = Some(arguments.take_count(1, COUNT)?)
@@ -62,13 +63,15 @@ impl Options {
 }
 
 pub(crate) fn xnack(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
     let found =
         context.find_collection_for_write::<Stream>(key)?.ok_or_else(|| no_key_or_group(key, name))?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
         let (log, group) =
             stream.log_and_group_to_give_back(name).ok_or_else(|| no_key_or_group(key, name))?;
-        let (options, mut count) = (Options::parse(arguments)?, 0);
+        let options = Options::parse(arguments)?;
+        let mut count = 0;
         for id in options.ids {
             let before = match group.pending(id) {
                 Some(pending) => pending.deliveries,

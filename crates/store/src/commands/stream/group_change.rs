@@ -27,11 +27,15 @@ impl<'q> GroupTarget<'q> {
         context: &mut KeyContext<'_, '_>,
         change: impl FnOnce(&mut Parts<'_, '_, 'q>) -> R,
     ) -> Option<R> {
-        let (skip_propagation, mut done) = (context.effects.skip_propagation, None);
+        let skip_propagation = context.effects.skip_propagation;
+        let mut done = None;
         let is_long = context.effects.long_read.is_some();
         let edited = context.edit(self.found, self.key, |stream: &mut Stream, Editor { reply, .. }| {
             let Some((log, group)) = stream.log_and_group_mut(self.name) else { return Ok(Change::NONE) };
-            let (key, name, requests, open_claim) = (self.key, self.name, Vec::new(), None);
+            let key = self.key;
+            let name = self.name;
+            let requests = Vec::new();
+            let open_claim = None;
             let mut parts = Parts {
                 log,
                 group,
@@ -117,7 +121,8 @@ impl Parts<'_, '_, '_> {
 
     fn close_claim(&mut self) {
         let Some((mut claim, pending)) = self.open_claim.take() else { return };
-        let (mut delivered, mut deliveries) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut delivered = itoa::Buffer::new();
+        let mut deliveries = itoa::Buffer::new();
         let options: [&[u8]; 8] = [
             b"TIME",
             delivered.format(pending.delivered_ms).as_bytes(),
@@ -136,7 +141,8 @@ impl Parts<'_, '_, '_> {
         let mut entries_read = itoa::Buffer::new();
         let entries_read = entries_read.format(self.group.entries_read.unwrap_or(-1));
         let last_id = self.group.last_id.text();
-        let (key, name) = (self.key, self.name);
+        let key = self.key;
+        let name = self.name;
         let words: [&[u8]; 7] =
             [b"XGROUP", b"SETID", key, name, &last_id, b"ENTRIESREAD", entries_read.as_bytes()];
         self.propagate(&words);

@@ -45,7 +45,9 @@ impl Options {
 }
 
 pub(crate) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, id) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let id = arguments.take()?;
     let options = Options::parse(arguments, true)?;
     let found = context.find_collection_for_write::<Stream>(key)?;
     if found.is_none() && !options.make_stream {
@@ -55,8 +57,8 @@ pub(crate) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         return Err(subcommand_syntax(&arguments));
     }
     let id = group_id(context, found, id, ids::strict)?;
-    let (group, change) =
-        (Group::new(id, options.entries_read), Change::new(EventClass::Stream, "xgroup-create"));
+    let group = Group::new(id, options.entries_read);
+    let change = Change::new(EventClass::Stream, "xgroup-create");
     let change = if found.is_some() { change.unobserved() } else { change };
     let found = found.unwrap_or_else(|| context.create(key, Stream::default()));
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
@@ -104,7 +106,9 @@ fn edit_group(
 }
 
 pub(crate) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, id) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let id = arguments.take()?;
     let options = Options::parse(arguments, false)?;
     let found = find_stream(context, key)?;
     if context.keyspace.collection::<Stream>(context.database_index, found).group(name).is_none() {
@@ -116,7 +120,8 @@ pub(crate) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let id = group_id(context, Some(found), id, |word| ids::with_extremes(word, 0))?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
         if let Some((log, group)) = stream.log_and_group_mut(name) {
-            (group.last_id, group.entries_read) = (id, options.entries_read);
+            group.last_id = id;
+            group.entries_read = options.entries_read;
             group.limit_entries_read(log);
         }
         reply.ok();
@@ -125,7 +130,8 @@ pub(crate) fn set_id(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
     let found = find_stream(context, key)?;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
         let is_removed = stream.remove_group(name);
@@ -136,7 +142,9 @@ pub(crate) fn destroy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 }
 
 pub(crate) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let consumer = arguments.take()?;
     let now_ms = now_ms(context);
     edit_group(context, (key, name), "xgroup-createconsumer", |group| {
         group.add_consumer(consumer, now_ms).map(|_| 1)
@@ -144,7 +152,9 @@ pub(crate) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: A
 }
 
 pub(crate) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name, consumer) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
+    let consumer = arguments.take()?;
     edit_group(context, (key, name), "xgroup-delconsumer", |group| {
         group.remove_consumer(consumer).map(|pending| pending as i64)
     })

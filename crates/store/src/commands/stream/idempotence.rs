@@ -42,7 +42,9 @@ impl<'q> Sender<'q> {
 
 /// The name that IDMPAUTO gives to a message. The order of the pairs does not matter. Redis computes the same bytes.
 pub(super) fn content_digest(words: &[&[u8]]) -> [u8; 16] {
-    let (mut sums, mut parities, mut pair) = ([0_u64; 2], [0_u64; 2], Vec::with_capacity(256));
+    let mut sums = [0_u64; 2];
+    let mut parities = [0_u64; 2];
+    let mut pair = Vec::with_capacity(256);
     for [field, value] in words.as_chunks().0 {
         pair.clear();
         [field, &(field.len() as u64).to_le_bytes()[..], value]
@@ -54,7 +56,8 @@ pub(super) fn content_digest(words: &[&[u8]]) -> [u8; 16] {
             parities[index] ^= half;
         }
     }
-    let (low, high) = (sums[0] ^ parities[1].rotate_left(1), sums[1] ^ parities[0].rotate_left(1));
+    let low = sums[0] ^ parities[1].rotate_left(1);
+    let high = sums[1] ^ parities[0].rotate_left(1);
     (u128::from(high) << 64 | u128::from(low)).to_le_bytes()
 }
 
@@ -83,7 +86,8 @@ pub(super) fn remember(
     (producer, message): (&[u8], &[u8]),
     id: StreamId,
 ) -> Result<bool, ErrorReply> {
-    let (mut is_first_use, mut was_empty) = (false, false);
+    let mut is_first_use = false;
+    let mut was_empty = false;
     context.edit(found, key, |stream: &mut Stream, Editor { settings, .. }| {
         is_first_use = stream.idempotence().is_none();
         let records = records_of(stream, settings);
@@ -110,7 +114,8 @@ pub(super) fn propagate_window(context: &mut KeyContext<'_, '_>, key: &[u8], is_
 }
 
 fn propagate_setting(context: &mut KeyContext<'_, '_>, key: &[u8], window: Window) {
-    let (duration, size) = (window.duration_s.to_string(), window.records_max.to_string());
+    let duration = window.duration_s.to_string();
+    let size = window.records_max.to_string();
     context.propagate_instead([
         b"XCFGSET",
         key,
@@ -133,7 +138,8 @@ pub(crate) fn xcfgset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     if arguments.is_empty() {
         return Err(NO_SETTING);
     }
-    let (mut duration_s, mut records_max) = (None, None);
+    let mut duration_s = None;
+    let mut records_max = None;
     while !arguments.is_empty() {
         let is_known =
             take_setting(&mut arguments, ("IDMP-DURATION", "seconds"), Window::DURATIONS_S, &mut duration_s)?
@@ -188,15 +194,17 @@ fn take_setting(
 }
 
 pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, producer, message) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let producer = arguments.take()?;
+    let message = arguments.take()?;
     let id = ids::strict(arguments.take()?)?;
     if producer.is_empty() || message.is_empty() {
         return Err(if producer.is_empty() { EMPTY_PRODUCER } else { EMPTY_MESSAGE });
     }
     let found = context.find_collection_for_write::<Stream>(key)?.ok_or(errors::NO_SUCH_KEY)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
-    let (has_entry, known) =
-        (stream.log().contains(id), stream.idempotence().and_then(|records| records.find(producer, message)));
+    let has_entry = stream.log().contains(id);
+    let known = stream.idempotence().and_then(|records| records.find(producer, message));
     // Files and moving slots also have the records of entries that were trimmed.
     let is_checked = !context.access.from_primary;
     match known {
@@ -217,7 +225,8 @@ pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Argum
 /// Removes some expired records of a stream that the database has listed as due. Each node does this by itself. Returns true
 /// if the stream has no more work now.
 pub fn expire_records(context: &mut KeyContext<'_, '_>, key: &[u8]) -> bool {
-    let (now_ms, mut next_ms) = (context.now.unix_ms(), None);
+    let now_ms = context.now.unix_ms();
+    let mut next_ms = None;
     let grace_ms = if context.effects.skip_propagation { 0 } else { GRACE_MS };
     if let Ok(Some(found)) = context.check_type(context.database().find(key), Type::Stream) {
         _ = context.edit(found, key, |stream: &mut Stream, _| {

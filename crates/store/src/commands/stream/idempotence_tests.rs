@@ -89,9 +89,11 @@ fn replicas_add_exactly_the_entries_of_the_primary() {
 #[test]
 fn replicas_get_the_window_of_the_primary() {
     for (own_s, other_s) in [(7, 100), (100, 7)] {
-        let (mut primary, mut replica) = (Fixture::default(), Fixture::default());
+        let mut primary = Fixture::default();
+        let mut replica = Fixture::default();
         primary.options.limits.stream_idmp.duration_s = own_s;
-        (replica.options.limits.stream_idmp.duration_s, replica.access.from_primary) = (other_s, true);
+        replica.options.limits.stream_idmp.duration_s = other_s;
+        replica.access.from_primary = true;
         primary.run("XADD s IDMP p m * a 1");
         primary.propagated("").iter().for_each(|line| _ = replica.run(line));
         assert_eq!(replica.run("XINFO STREAM s FULL"), primary.run("XINFO STREAM s FULL"));

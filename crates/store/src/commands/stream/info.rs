@@ -168,7 +168,8 @@ pub(crate) fn groups(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn consumers(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
     let found = find_stream(context, key)?;
     let now_ms = now_ms(context);
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);

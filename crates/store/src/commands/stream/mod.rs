@@ -70,7 +70,8 @@ fn reply_each<T>(
     items: impl Iterator<Item = T>,
     mut write: impl FnMut(&mut Reply<'_>, T),
 ) {
-    let (length, mut count) = (reply.deferred(), 0);
+    let length = reply.deferred();
+    let mut count = 0;
     for item in items {
         write(reply, item);
         count += 1;

@@ -7,7 +7,8 @@ use crate::types::stream::{Group, Pending, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 
 pub(crate) fn xack(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
     let mut released = 0;
     if let Some(found) = context.find_collection::<Stream>(key)? {
         context.edit(found, key, |stream: &mut Stream, _| {
@@ -50,15 +51,18 @@ impl<'q> Selection<'q> {
                 return Err(errors::SYNTAX);
             }
         }
-        let (start, end) = (arguments.take()?, arguments.take()?);
+        let start = arguments.take()?;
+        let end = arguments.take()?;
         let count = arguments.take_i64()?.max(0) as u64;
-        let (start, end) = (ids::interval_start(start)?, ids::interval_end(end)?);
+        let start = ids::interval_start(start)?;
+        let end = ids::interval_end(end)?;
         Ok(Some(Self { min_idle_ms, start, end, count, consumer: arguments.take_optional() }))
     }
 }
 
 pub(crate) fn xpending(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, name) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let name = arguments.take()?;
     let selection = Selection::parse(arguments)?;
     let found = context.find_collection::<Stream>(key)?.ok_or_else(|| no_key_or_group(key, name))?;
     let now_ms = now_ms(context);

@@ -27,9 +27,11 @@ pub(crate) fn xrevrange(context: &mut KeyContext<'_, '_>, arguments: Arguments<'
 
 fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, backwards: bool) -> Outcome {
     let key = arguments.take()?;
-    let (first, second) = (arguments.take()?, arguments.take()?);
+    let first = arguments.take()?;
+    let second = arguments.take()?;
     let (start, end) = if backwards { (second, first) } else { (first, second) };
-    let (start, end) = (ids::interval_start(start)?, ids::interval_end(end)?);
+    let start = ids::interval_start(start)?;
+    let end = ids::interval_end(end)?;
     let mut count = None;
     while arguments.take_option("COUNT") {
         count = Some(arguments.take_i64()?.max(0) as u64);
@@ -59,7 +61,8 @@ impl Cursor {
     /// Visits entries until `visit` returns false. Returns true at the end.
     #[inline]
     fn visit(&mut self, stream: &Stream, mut visit: impl FnMut(&StreamEntry<'_>) -> bool) -> bool {
-        let (entries, backwards) = (stream.log().entries(self.start, self.end), self.backwards);
+        let entries = stream.log().entries(self.start, self.end);
+        let backwards = self.backwards;
         let stops = |entry: StreamEntry<'_>| {
             self.left -= 1;
             (!visit(&entry) || self.left == 0).then_some(entry.id)
@@ -91,7 +94,9 @@ impl Phase {
         };
         match self {
             Self::Trying => {
-                let (mark, length, mut cursor) = (slice.reply.output().mark(), slice.reply.deferred(), whole);
+                let mark = slice.reply.output().mark();
+                let length = slice.reply.deferred();
+                let mut cursor = whole;
                 if cursor.visit(stream, |entry| write(slice, entry)) {
                     slice.reply.finish_array(length, whole.left - cursor.left);
                     return true;
@@ -124,7 +129,8 @@ pub(crate) fn xlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 pub(crate) fn xsetid(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let id = ids::strict(arguments.take()?)?;
-    let (mut entries_added, mut max_deleted_id) = (None, None);
+    let mut entries_added = None;
+    let mut max_deleted_id = None;
     while !arguments.is_empty() {
         if arguments.take_option("ENTRIESADDED") {
             let added = u64::try_from(arguments.take_i64()?).map_err(|_| NEGATIVE_ENTRIES_ADDED)?;

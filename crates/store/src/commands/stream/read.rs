@@ -85,7 +85,8 @@ impl<'q> Options<'q> {
                 if !in_group {
                     return Err(GROUP_OF_XREAD);
                 }
-                let (group, consumer) = (request.argument(position + 1), request.argument(position + 2));
+                let group = request.argument(position + 1);
+                let consumer = request.argument(position + 2);
                 options.reader = Some(Reader { group, consumer });
                 position += 2;
             } else if is("NOACK") {
@@ -133,7 +134,8 @@ enum After {
 pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, false)?;
-    let (mut after, mut entries) = (Vec::new(), 0);
+    let mut after = Vec::new();
+    let mut entries = 0;
     for index in 0..options.stream_count {
         let found = context.find_collection::<Stream>(options.key(request, index))?;
         let id = match request.argument(options.id_position(index)) {
@@ -175,8 +177,8 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
 
 /// The number of entries after an id, up to [`many_elements`]. It is 0 at once if they cannot be that many.
 fn count_if_many(context: &KeyContext<'_, '_>, found: Found, after: StreamId, count: u64) -> usize {
-    let (stream, many) =
-        (context.keyspace.collection::<Stream>(context.database_index, found), many_elements(context));
+    let stream = context.keyspace.collection::<Stream>(context.database_index, found);
+    let many = many_elements(context);
     match after.next() {
         Some(start) if at_most(count).min(stream.log().len() as usize) >= many => {
             stream.log().entries(start, StreamId::MAX).take(many).count()
@@ -212,7 +214,8 @@ fn wait(
 ) {
     let Some(timeout_ms) = options.timeout_ms else { return context.reply.null_array() };
     let keys = (0..options.stream_count).map(|index| options.key(request, index).to_vec()).collect();
-    let (on_timeout, until_key_goes) = (TimeoutReply::NullArray, options.reader.is_some());
+    let on_timeout = TimeoutReply::NullArray;
+    let until_key_goes = options.reader.is_some();
     context.block(Block {
         keys,
         kind: Type::Stream,
@@ -257,7 +260,8 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     let request = arguments.request();
     let options = Options::parse(context, request, true)?;
     let reader = options.reader.ok_or(NO_GROUP_OPTION)?;
-    let (mut after, mut entries) = (Vec::new(), 0);
+    let mut after = Vec::new();
+    let mut entries = 0;
     for index in 0..options.stream_count {
         let key = options.key(request, index);
         let found = context.find_collection::<Stream>(key)?;
@@ -281,7 +285,8 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     sets_aside(context, entries, (0..options.stream_count).map(|index| options.key(request, index)));
     context.effects.propagate_effects_only();
     without_reply_if_long(context, |context| {
-        let (mut replies, mut retry_after_ms) = (Replies::default(), CLAIM_RETRY_MAX_MS);
+        let mut replies = Replies::default();
+        let mut retry_after_ms = CLAIM_RETRY_MAX_MS;
         for (index, after) in after.into_iter().enumerate() {
             let key = options.key(request, index);
             let Some(found) = context.find_for_read(key) else { continue };

@@ -585,7 +585,8 @@ fn effects_on_groups() {
 #[test]
 #[ignore = "long"]
 fn replicas_follow() {
-    let (mut primary, mut replica) = (Fixture::default(), Fixture::default());
+    let mut primary = Fixture::default();
+    let mut replica = Fixture::default();
     replica.access.from_primary = true;
     let mut rng = shoal_state_machine::Rng::new(21);
     primary.options.limits.stream_node_max_entries = 5;

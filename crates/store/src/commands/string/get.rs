@@ -32,7 +32,8 @@ pub(crate) fn getdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 /// DELIFEQ of Valkey 9, which deletes a string if it has a given value.
 pub(crate) fn delifeq(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, value) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let value = arguments.take()?;
     let Some(found) = context.find_for_write(key) else { return reply_zero(context) };
     let is_equal = context.string(found)?.text().with_bytes(|bytes| bytes == value);
     if is_equal {
@@ -52,7 +53,8 @@ pub(crate) fn strlen(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 /// GETRANGE and its old name SUBSTR.
 pub(crate) fn getrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let (start, end) = (arguments.take_i64()?, arguments.take_i64()?);
+    let start = arguments.take_i64()?;
+    let end = arguments.take_i64()?;
     let Some(found) = context.find_for_read(key) else {
         context.reply.bulk(b"");
         return Ok(());
@@ -70,7 +72,8 @@ fn range_of(bytes: &[u8], start: i64, end: i64) -> &[u8] {
     }
     let length = bytes.len() as i64;
     let from_front = |index: i64| if index < 0 { (index + length).max(0) } else { index };
-    let (start, end) = (from_front(start), from_front(end).min(length - 1));
+    let start = from_front(start);
+    let end = from_front(end).min(length - 1);
     if start > end { b"" } else { &bytes[start as usize..=end as usize] }
 }
 

@@ -124,7 +124,8 @@ impl Table {
             Ok::<_, ErrorReply>(words)
         };
         // Each byte of the first string has a row of its positions in the second. All other bytes share row 0.
-        let (mut row_of, mut count) = ([0_u16; 256], 0);
+        let mut row_of = [0_u16; 256];
+        let mut count = 0;
         for &byte in first {
             if row_of[usize::from(byte)] == 0 {
                 count += 1;
@@ -132,7 +133,8 @@ impl Table {
             }
         }
         let start_of = |byte: u8| usize::from(row_of[usize::from(byte)]) * width;
-        let (mut positions, mut words) = (rows(usize::from(count) + 1, 0)?, rows(first.len() + 1, u64::MAX)?);
+        let mut positions = rows(usize::from(count) + 1, 0)?;
+        let mut words = rows(first.len() + 1, u64::MAX)?;
         for (column, &byte) in second.iter().enumerate() {
             positions[start_of(byte) + column / 64] |= 1 << (column % 64);
         }
@@ -163,7 +165,8 @@ impl Table {
         let mut common = Vec::new();
         let mut ranges = Vec::new();
         let mut open: Option<Range> = None;
-        let (mut row, mut column) = (first.len(), second.len());
+        let mut row = first.len();
+        let mut column = second.len();
         while row > 0 && column > 0 {
             if first[row - 1] == second[column - 1] {
                 common.push(first[row - 1]);

@@ -180,7 +180,8 @@ impl State {
         if self.phase == Phase::Keeping
             && self.queue.waiting_bytes() > slice_bytes.saturating_mul(KEPT_SLICES)
         {
-            (self.phase, self.queue) = (Phase::Counting, Queue::default());
+            self.phase = Phase::Counting;
+            self.queue = Queue::default();
         }
         match next {
             Some(hash) => self.cursor.hash = hash,
@@ -197,7 +198,9 @@ impl State {
         slice_bytes: usize,
     ) -> (usize, Option<u64>) {
         let from = self.cursor.hash;
-        let (mut keys, mut segment_bytes, mut work_bytes) = (0_usize, 0_usize, 0_usize);
+        let mut keys = 0_usize;
+        let mut segment_bytes = 0_usize;
+        let mut work_bytes = 0_usize;
         table.prefetch_segment(from);
         table.read_segment(from, |entry| {
             keys += 1;

@@ -48,7 +48,8 @@ fn set_keys(keyspace: &mut Keyspace, index: usize, numbers: Range<usize>, exists
 }
 
 fn change(fixture: &mut Fixture, rng: &mut Rng) {
-    let (index, slot) = (rng.index(2), key_slot(b"0"));
+    let index = rng.index(2);
+    let slot = key_slot(b"0");
     match rng.index(1000) {
         0 => drop(fixture.run("FLUSHDB")),
         1 => fixture.keyspace = fixture.keyspace.empty_like(),
@@ -154,7 +155,8 @@ fn many_keys_need_little_memory_and_small_steps() {
         // Keys that come and go leave nothing in the journal.
         set_keys(&mut keyspace, 0, 30_000..35_000, true);
         set_keys(&mut keyspace, 0, 30_000..35_000, false);
-        let (mut is_over, mut written_bytes) = (false, 0);
+        let mut is_over = false;
+        let mut written_bytes = 0;
         while !is_over {
             let mut output = OutputBuffer::new();
             is_over = listing.step(&keyspace, &mut Reply::new(&mut output, false), SLICE_BYTES);

@@ -67,7 +67,8 @@ impl Fraction {
         if text.len() > FRACTION_MAX_BYTES || matches!(unsigned, [b'0', b'0'..=b'9', ..]) {
             return None;
         }
-        let (mut digits, mut decimals) = (0, 0);
+        let mut digits = 0;
+        let mut decimals = 0;
         for (at, byte) in unsigned.iter().enumerate() {
             match byte {
                 b'0'..=b'9' if digits < DIGITS_END / 10 => digits = digits * 10 + u64::from(byte - b'0'),

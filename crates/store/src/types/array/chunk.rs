@@ -127,7 +127,8 @@ impl Chunk {
             return Ok(is_new);
         }
         if self.count == 0 {
-            (self.base, self.slices) = (index, 1);
+            self.base = index;
+            self.slices = 1;
         } else if let Err(boundary) = self.choose_form(index) {
             return Err((cell, boundary));
         }
@@ -153,7 +154,8 @@ impl Chunk {
     /// Takes the form that is best after the addition of `index`, or returns the index at which the chunk must split first.
     #[inline]
     fn choose_form(&mut self, index: u64) -> Result<(), u64> {
-        let (first, last) = (self.index_at(0).min(index), self.last_index().max(index));
+        let first = self.index_at(0).min(index);
+        let last = self.last_index().max(index);
         if slice_of(first) == slice_of(last) {
             let cells = (last - first + 1) as usize;
             // A sparse element needs 12 bytes, and a dense cell 8. The different limits prevent frequent changes.
@@ -216,9 +218,12 @@ impl Chunk {
 
     #[cold]
     fn make_dense(&mut self) {
-        let (first, last) = (self.index_at(0), self.last_index());
+        let first = self.index_at(0);
+        let last = self.last_index();
         let Self { base, cells, lows, count, slices } = std::mem::take(self);
-        (self.base, self.count, self.slices) = (first, count, slices);
+        self.base = first;
+        self.count = count;
+        self.slices = slices;
         self.reserve((last - first + 1) as usize);
         lows.into_iter().zip(cells).for_each(|(low, cell)| self.add_dense(base + u64::from(low), cell));
     }
@@ -229,9 +234,11 @@ impl Chunk {
             0 => std::mem::take(self),
             kept if kept == self.cells.len() => Self::default(),
             kept => {
-                let (cells, lows) = (self.cells.split_off(kept), self.lows.split_off(kept));
+                let cells = self.cells.split_off(kept);
+                let lows = self.lows.split_off(kept);
                 let slices = slices_in(&lows);
-                (self.count, self.slices) = (kept as u32, self.slices - slices);
+                self.count = kept as u32;
+                self.slices -= slices;
                 self.shrink();
                 Self { base: self.base, count: cells.len() as u32, slices, cells, lows }
             }

@@ -128,10 +128,12 @@ impl Array {
 
     /// Removes the elements with these indexes. Returns their number. `removal` gets the chunks that lose all elements.
     pub fn remove(&mut self, mut indexes: Range<u64>, removal: &mut Removal<Part<Chunk>>) -> usize {
-        let (before, blocks_max) = (self.0.count, self.0.blocks_max);
+        let before = self.0.count;
+        let blocks_max = self.0.blocks_max;
         while !indexes.is_empty() && !self.is_empty() {
             let (key, chunk) = self.owner_mut(indexes.end - 1);
-            let (count, slices) = (chunk.count(), chunk.slice_count());
+            let count = chunk.count();
+            let slices = chunk.slice_count();
             if chunk.is_within(&indexes) {
                 let effort = 2 + count / CELLS_PER_ALLOCATION + blocks_max.min(count);
                 removal.add(self.take_chunk(key), |chunk| (effort, chunk.clone_bytes()));
@@ -230,7 +232,8 @@ impl Collection for Array {
     }
 
     fn mix_into(&self, digest: &mut Digest) {
-        let (has_few_gaps, mut next) = (self.end() - self.len() as u64 <= DIGEST_GAPS_MAX, 0);
+        let has_few_gaps = self.end() - self.len() as u64 <= DIGEST_GAPS_MAX;
+        let mut next = 0;
         for (index, cell) in self.iter() {
             if has_few_gaps {
                 (next..index).for_each(|_| digest.mix(b"(null)"));

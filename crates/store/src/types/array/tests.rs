@@ -43,7 +43,8 @@ proptest! {
     #[test]
     #[ignore = "long"]
     fn an_array_behaves_like_a_map(steps in prop::collection::vec((step(), index(), index()), 1..16)) {
-        let (mut array, mut model) = (Array::default(), BTreeMap::new());
+        let mut array = Array::default();
+        let mut model = BTreeMap::new();
         for (step, one, other) in steps {
             match step {
                 Operation::Set { first, stride, count, text } => for index in indexes(first, stride, count) {
@@ -65,7 +66,8 @@ proptest! {
             prop_assert_eq!(array.get(one).map(text_of), model.get(&one).cloned());
             prop_assert!(model.keys().all(|index| array.get(*index).is_some()));
             prop_assert!(model.is_empty() || array.chunks().all(|chunk| chunk.count() > 0));
-            let (range, mut seen) = (one.min(other)..one.max(other), Vec::new());
+            let range = one.min(other)..one.max(other);
+            let mut seen = Vec::new();
             array.walk(range.clone(), one > other, |index, _| {
                 seen.push(index);
                 ControlFlow::Continue(())

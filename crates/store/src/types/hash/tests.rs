@@ -73,7 +73,8 @@ fn in_each_encoding(count: usize) -> [Hash; 2] {
         let limits = limits(entries, 64);
         let mut hash = Hash::default();
         for number in 0..count {
-            let (name, value) = (format!("f{number}"), number.to_string());
+            let name = format!("f{number}");
+            let value = number.to_string();
             assert!(hash.set(name.as_bytes(), value.as_bytes(), settings(&limits)));
         }
         assert_eq!(hash.encoding(), if entries == 0 { "hashtable" } else { "listpack" });
@@ -106,7 +107,8 @@ fn random_fields_and_scans() {
         assert_eq!((names.len(), drawn), (200, 2900));
         let (name, value) = hash.random(&mut rng).unwrap();
         check_pair(name, value);
-        let (mut seen, mut cursor) = (BTreeSet::new(), 0);
+        let mut seen = BTreeSet::new();
+        let mut cursor = 0;
         loop {
             cursor = hash.scan(cursor, 10, |name, value| assert!(seen.insert(check_pair(name, value))));
             if cursor == 0 {
@@ -135,7 +137,8 @@ fn fields_are_small() {
     for number in 0..100_000 {
         hash.set(format!("field:{number:09}").as_bytes(), b"value-of-12b", settings(&limits));
     }
-    let (whole, sampled) = (hash.size_bytes(0), hash.size_bytes(5));
+    let whole = hash.size_bytes(0);
+    let sampled = hash.size_bytes(5);
     assert!(whole / 100_000 <= 45, "{} bytes per field", whole / 100_000);
     assert!(whole.abs_diff(sampled) < whole / 100);
 }
@@ -157,7 +160,8 @@ proptest! {
     ) {
         let limits = limits(entries, 250);
         let settings = settings(&limits);
-        let (mut hash, mut model) = (Hash::default(), BTreeMap::new());
+        let mut hash = Hash::default();
+        let mut model = BTreeMap::new();
         for (kind, name, value) in steps {
             match kind {
                 0 | 1 => {

@@ -142,7 +142,8 @@ proptest! {
     #[test]
     #[ignore = "long"]
     fn a_list_behaves_like_a_vector(limits in limits(), steps in proptest::collection::vec(step(), 1..120)) {
-        let (mut list, mut model) = (List::default(), Vec::new());
+        let mut list = List::default();
+        let mut model = Vec::new();
         for step in &steps {
             carry_out(&mut list, &mut model, step, &limits);
             check(&list, &model, &limits);

@@ -188,7 +188,8 @@ fn samples_are_distinct_and_of_the_wanted_size() {
 fn a_scan_of_a_table_visits_each_member() {
     for set in in_each_encoding(1000) {
         for count in [1, 10, 5000] {
-            let (mut seen, mut cursor) = (BTreeSet::new(), 0);
+            let mut seen = BTreeSet::new();
+            let mut cursor = 0;
             loop {
                 cursor = set.scan(cursor, count, |member| assert!(seen.insert(member.to_vec())));
                 if cursor == 0 {
@@ -220,7 +221,8 @@ fn members_are_small() {
     for number in 0..100_000 {
         set.insert(format!("member:{number:09}").as_bytes(), settings());
     }
-    let (whole, sampled) = (set.size_bytes(0), set.size_bytes(5));
+    let whole = set.size_bytes(0);
+    let sampled = set.size_bytes(5);
     assert!(whole / 100_000 <= 36, "{} bytes per member", whole / 100_000);
     assert!(whole.abs_diff(sampled) < whole / 100);
 }
@@ -238,7 +240,8 @@ proptest! {
     #[test]
     #[ignore = "long"]
     fn a_set_behaves_like_a_btree_set(steps in prop::collection::vec((0..5u8, member()), 0..150)) {
-        let (mut set, mut model) = (Set::default(), BTreeSet::new());
+        let mut set = Set::default();
+        let mut model = BTreeSet::new();
         for (kind, member) in steps {
             match kind {
                 0 | 1 => {

@@ -267,7 +267,8 @@ impl SortedSet {
                 .flat_map(|index| self.range(index..index + 1))
                 .for_each(|(member, score)| visit(member, score));
         };
-        let (mut pairs, mut next) = (packed::pairs(listpack), 0);
+        let mut pairs = packed::pairs(listpack);
+        let mut next = 0;
         for index in indexes {
             let Some(pair) = pairs.nth(index - next) else { return };
             visit(pair.member, pair.score());

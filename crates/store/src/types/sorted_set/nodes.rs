@@ -56,7 +56,8 @@ pub trait Target {
 #[inline]
 fn search(target: &(impl Target + ?Sized), links: &[Link]) -> usize {
     const FAN_OUT: usize = 8;
-    let (mut start, mut end) = (0, links.len());
+    let mut start = 0;
+    let mut end = links.len();
     if end > FAN_OUT {
         let step = end.div_ceil(FAN_OUT);
         let lasts: ArrayVec<Link, FAN_OUT> = links.chunks_exact(step).map(|run| run[step - 1]).collect();
@@ -444,7 +445,8 @@ impl Leaf {
     /// Moves the last `count` elements to the front of the leaf that follows.
     fn give_last(&mut self, next: &mut Self, count: usize) {
         let at = self.links.len() - count;
-        let (prefixes, links) = (next.prefixes.clone(), next.links.clone());
+        let prefixes = next.prefixes.clone();
+        let links = next.links.clone();
         next.prefixes.clear();
         next.links.clear();
         next.prefixes.extend(self.prefixes.drain(at..).chain(prefixes));
@@ -459,7 +461,8 @@ impl Leaf {
 
     /// Makes two neighbours equally long.
     fn balance(&mut self, next: &mut Self) {
-        let (ours, theirs) = (self.links.len(), next.links.len());
+        let ours = self.links.len();
+        let theirs = next.links.len();
         let half = usize::midpoint(ours, theirs);
         match ours.cmp(&half) {
             Ordering::Greater => self.give_last(next, ours - half),
@@ -504,7 +507,8 @@ impl Inner {
     /// The child that has the element with this index, and the index in this child.
     #[inline]
     fn child_at(&self, index: usize) -> (usize, usize) {
-        let (mut child, mut left) = (0, index);
+        let mut child = 0;
+        let mut left = index;
         while child + 1 < self.counts.len() && left >= self.counts[child] {
             left -= self.counts[child];
             child += 1;
@@ -644,7 +648,8 @@ impl Inner {
         let left = if index + 1 < self.children.len() { index } else { index.saturating_sub(1) };
         let joined = match self.children.get_mut(left..left + 2) {
             Some([Node::Leaf(first), Node::Leaf(second)]) => {
-                let (first, second) = (first.edit(), second.edit());
+                let first = first.edit();
+                let second = second.edit();
                 let together = first.links.len() + second.links.len();
                 if together + WORTHWHILE_ROOM <= LEAF_MAX {
                     second.give_first(first, second.links.len());

@@ -158,8 +158,10 @@ pub fn interval(
 /// Returns whether the members of a listpack from a file are in order, and the length of the longest one. `None` if a score is
 /// missing or not a number. Duplicate members are not detected.
 pub fn inspect(listpack: &Listpack) -> Option<(bool, usize)> {
-    let (mut elements, mut last) = (listpack.iter(), None::<Drafted<'_>>);
-    let (mut is_in_order, mut longest_bytes) = (true, 0);
+    let mut elements = listpack.iter();
+    let mut last = None::<Drafted<'_>>;
+    let mut is_in_order = true;
+    let mut longest_bytes = 0;
     while let Some(member) = elements.next() {
         let this = Drafted::new(member, score_of(elements.next()?)?);
         is_in_order &= last.replace(this).is_none_or(|last| last.order(&this).is_lt());

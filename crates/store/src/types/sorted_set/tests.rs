@@ -147,7 +147,8 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &Op
             let mut backwards = members(set.range(start..start + length).rev());
             backwards.reverse();
             assert_eq!(backwards, expected);
-            let (mut iter, mut both) = (set.range(start..start + length), (Vec::new(), Vec::new()));
+            let mut iter = set.range(start..start + length);
+            let mut both = (Vec::new(), Vec::new());
             while let Some((member, score)) = iter.next() {
                 both.0.push((member.to_vec(), score));
                 both.1.extend(iter.next_back().map(|(member, score)| (member.to_vec(), score)));
@@ -174,7 +175,8 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &Op
             if model.scores.values().any(|score| *score != 0.0) {
                 return;
             }
-            let (min, max) = (name(min), name(max));
+            let min = name(min);
+            let max = name(max);
             let bound = |inside: bool| if inside { LexBound::Inclusive } else { LexBound::Exclusive };
             let range = LexRange { min: bound(min_inside)(&min), max: bound(max_inside)(&max) };
             let inside = |name: &[u8]| range.min.is_reached_by(name) && !range.max.is_passed_by(name);
@@ -204,7 +206,8 @@ proptest! {
     ) {
         let limits = EncodingLimits { zset_max_listpack_value_bytes: 400, ..limits(entries) };
         let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };
-        let (mut set, mut model) = (SortedSet::default(), Model::default());
+        let mut set = SortedSet::default();
+        let mut model = Model::default();
         for step in &steps {
             match step {
                 Operation::Insert(number, _) if same_score => {
@@ -347,7 +350,8 @@ proptest! {
         let limits = EncodingLimits { zset_max_listpack_value_bytes: 400, ..limits(100) };
         let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };
         let scored: Vec<_> = (0..count).map(name).zip(scores.into_iter().cycle()).collect();
-        let (mut expected, mut model) = (SortedSet::default(), Model::default());
+        let mut expected = SortedSet::default();
+        let mut model = Model::default();
         for (member, score) in &scored {
             expected.insert(member, *score, settings);
             model.insert(member, *score);
@@ -373,7 +377,8 @@ proptest! {
     fn long_ranges_leave_a_tree_of_three_levels(ranges in prop::collection::vec((0..=100_usize, 0..=100_usize), 6)) {
         let limits = limits(0);
         let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };
-        let (mut set, mut model) = (SortedSet::default(), Model::default());
+        let mut set = SortedSet::default();
+        let mut model = Model::default();
         for number in 0..(MANY / 5) as u16 {
             run(&mut set, &mut model, settings, &Operation::Insert(number, f64::from(number % 1000)));
         }

@@ -130,7 +130,8 @@ impl Tree {
         if is_many && range.len() >= self.len() / 2 {
             return Some(self.keep_others(range));
         }
-        let (mut removed, mut removed_bytes) = (Vec::with_capacity(if is_many { range.len() } else { 0 }), 0);
+        let mut removed = Vec::with_capacity(if is_many { range.len() } else { 0 });
+        let mut removed_bytes = 0;
         while !range.is_empty() {
             let mut links = self.root.remove_leading_at_root(range.clone());
             range.end -= links.len().max(1);
@@ -160,7 +161,8 @@ impl Tree {
         let members: Vec<_> =
             others.map(|(member, score)| Drafted::new(Element::Bytes(member), score)).collect();
         let rest = Self::from_sorted(members.into_iter(), self.hasher);
-        let (count, size_bytes) = (self.len(), self.size_bytes(SAMPLES));
+        let count = self.len();
+        let size_bytes = self.size_bytes(SAMPLES);
         Removed::new(std::mem::replace(self, rest), count, size_bytes)
     }
 
@@ -253,7 +255,8 @@ impl Tree {
     /// Moves the elements of one segment of the table. Returns the first hash of the next one.
     pub(super) fn move_elements(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
         self.table.move_segment(hash, mover, |scored, mover| {
-            let (score, member) = (scored.score(), scored.member());
+            let score = scored.score();
+            let member = scored.member();
             if !scored.is_shared() && mover.wants(scored.address(), scored.size_bytes()) {
                 let copy = Scored::new(score, member);
                 // SAFETY: the link stays in the nodes only if the copy goes into the table. The old link leaves them then.

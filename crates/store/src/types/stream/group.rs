@@ -320,7 +320,8 @@ impl Group {
     /// Moves one run of pending entries. The upper half of a position is 0 for the group's list, or else 1 more than the id of a
     /// consumer. The lower half is the index of the run.
     pub(super) fn move_blocks(&mut self, at: u64, mover: &mut Mover<'_>) -> Option<u64> {
-        let (list, run) = (at >> u32::BITS, at & u64::from(u32::MAX));
+        let list = at >> u32::BITS;
+        let run = at & u64::from(u32::MAX);
         let next = match (list as usize).checked_sub(1) {
             None => self.pending.move_run(run, mover, |_, _| ()),
             Some(id) => self

@@ -170,7 +170,8 @@ impl<V: Clone> IdMap<V> {
 
     /// Removes the first `count` items and returns them. Whole runs move without a copy.
     pub(super) fn take_first(&mut self, count: usize) -> Self {
-        let (mut runs, mut left) = (VecDeque::new(), count);
+        let mut runs = VecDeque::new();
+        let mut left = count;
         while let Some(run) = self.runs.pop_front_if(|run| run.items.len() <= left) {
             left -= run.items.len();
             runs.push_back(run);
@@ -279,7 +280,8 @@ mod tests {
     fn an_id_map_behaves_like_a_btree_map() {
         let mut rng = Rng::new(17);
         for spread in [10, 300, 5000] {
-            let (mut map, mut model) = (IdMap::default(), BTreeMap::new());
+            let mut map = IdMap::default();
+            let mut model = BTreeMap::new();
             for step in 0..20_000u64 {
                 let id = match rng.below(3) {
                     0 => StreamId::new(step, 0),

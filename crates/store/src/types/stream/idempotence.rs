@@ -93,7 +93,8 @@ impl Idempotence {
     /// Adds a record. A replica can still have one for this message. The primary has then removed it and all older ones.
     pub fn add(&mut self, producer: &[u8], message: &[u8], id: StreamId) {
         let producer = self.producers.get_or_insert_with(producer, Part::default).edit();
-        let (hash, records_max) = (self.hasher.hash(message), self.window.records_max as usize);
+        let hash = self.hasher.hash(message);
+        let records_max = self.window.records_max as usize;
         let surplus = usize::from(producer.records.len() >= records_max);
         let removed = producer.position(hash, message).map_or(surplus, |position| position + 1);
         (0..removed).for_each(|_| producer.pop(self.hasher));
@@ -107,7 +108,8 @@ impl Idempotence {
     pub fn expire(&mut self, now_ms: u64, grace_ms: u64) -> Option<u64> {
         let life_ms = self.window.duration_s * 1000 + grace_ms;
         let (start, mut next_ms) = self.round.take().unwrap_or((Box::default(), now_ms + life_ms));
-        let (mut work, mut due) = (0, Vec::new());
+        let mut work = 0;
+        let mut due = Vec::new();
         for (name, producer) in self.producers.from(&start) {
             if work >= STEP_MAX {
                 self.round = Some((name.into(), next_ms));
@@ -174,7 +176,8 @@ impl Producer {
     }
 
     fn push(&mut self, record: Record, hash: u64, records_max: usize, hasher: Hasher) {
-        let (length, first) = (self.records.len(), self.first_number);
+        let length = self.records.len();
+        let first = self.first_number;
         if length == self.records.capacity() {
             self.records.reserve_exact(length.min(records_max - length).max(1));
         }

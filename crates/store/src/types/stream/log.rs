@@ -139,7 +139,8 @@ impl Log {
         }
         let length = self.length.checked_add(node.counts().0).ok_or(Malformed)?;
         self.add_node(base, node);
-        (self.length, self.last_id) = (length, last);
+        self.length = length;
+        self.last_id = last;
         Ok(())
     }
 
@@ -269,14 +270,16 @@ impl Log {
 
     /// Deletes entries from the start of the log. Returns their number, and the nodes that take long to free.
     pub fn trim(&mut self, trim: Trim) -> (u64, Option<Removed>) {
-        let (before, mut removed) = (self.length, None);
+        let before = self.length;
+        let mut removed = None;
         while let Some((base, node)) = self.tree.first()
             && trim.reaches(node, before, self.length)
         {
             if trim.to.includes(base, node, self.length) {
                 // This happens at most once, because it removes all nodes that the trim includes.
                 let (count, length) = self.included_nodes(trim);
-                (removed, self.length) = (self.tree.remove_first(count), length);
+                removed = self.tree.remove_first(count);
+                self.length = length;
                 continue;
             }
             if !trim.by_node {
@@ -297,18 +300,23 @@ impl Log {
     fn included_nodes(&self, trim: Trim) -> (usize, u64) {
         /// After this part of the nodes, the search continues from the end of the log.
         const FORWARD_PART: usize = 32;
-        let (mut nodes, mut count, mut length) = (self.tree.iter(), 0, self.length);
+        let mut nodes = self.tree.iter();
+        let mut count = 0;
+        let mut length = self.length;
         while let Some((base, node)) = nodes.next()
             && trim.reaches(node, self.length, length)
             && trim.to.includes(base, node, length)
         {
-            (count, length) = (count + 1, length - node.counts().0);
+            count += 1;
+            length -= node.counts().0;
             if count == 2 + self.tree.len() / FORWARD_PART
                 && trim.limit == 0
                 && let Some((start, skipped, kept)) = self.search_from_end(trim.to)
                 && skipped > count
             {
-                (nodes, count, length) = (self.tree.from(start), skipped, kept);
+                nodes = self.tree.from(start);
+                count = skipped;
+                length = kept;
             }
         }
         (count, length)
@@ -335,7 +343,8 @@ impl Log {
         to: TrimTo,
         mut may_delete: impl FnMut(StreamId) -> bool,
     ) -> (u64, Option<Removed>) {
-        let (before, mut removal) = (self.length, Removal::default());
+        let before = self.length;
+        let mut removal = Removal::default();
         let mut next = Some(StreamId::MIN);
         while let Some((base, node)) = next.and_then(|start| self.tree.from(start).next()) {
             let is_whole = to.includes(base, node, self.length);

@@ -68,7 +68,8 @@ impl<V: Clone> NameMap<V> {
                 self.runs[run].edit().0.shrink_to_fit();
                 self.runs.insert(run + 1, Part::new(Run(upper)));
                 if index > RUN_MAX / 2 {
-                    (run, index) = (run + 1, index - RUN_MAX / 2);
+                    run += 1;
+                    index -= RUN_MAX / 2;
                 }
             }
             self.runs[run].edit().0.insert(index, (name.into(), create()));
@@ -99,7 +100,9 @@ mod tests {
 
     #[test]
     fn a_name_map_behaves_like_a_btree_map() {
-        let (mut rng, mut map, mut model) = (Rng::new(4), NameMap::default(), BTreeMap::new());
+        let mut rng = Rng::new(4);
+        let mut map = NameMap::default();
+        let mut model = BTreeMap::new();
         for step in 0..8000 {
             let name = rng.below(600).to_string().into_bytes();
             if step > 4000 || rng.chance(1, 4) {

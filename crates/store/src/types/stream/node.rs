@@ -212,10 +212,13 @@ impl Node {
         if natural(elements.next())? != 0 {
             return None;
         }
-        let (mut seen_live, mut seen_deleted, mut last) = (0, 0, None);
+        let mut seen_live = 0;
+        let mut seen_deleted = 0;
+        let mut last = None;
         while let Some(element) = elements.next() {
             let flags = natural(Some(element))?;
-            let (ms, sequence) = (integer(elements.next())?, integer(elements.next())?);
+            let ms = integer(elements.next())?;
+            let sequence = integer(elements.next())?;
             let id = StreamId::at_delta(base, ms, sequence);
             let (words, own) = if flags as i64 & SAME_FIELDS != 0 {
                 (master_fields, ENTRY_ELEMENTS)

@@ -47,7 +47,8 @@ fn pack(tree: &mut Tree) -> usize {
 /// The number of nodes, from the first on, for which a common block saves the largest part of the memory. Also returns the
 /// space that they need.
 fn best_group(nodes: &[(StreamId, usize, usize)]) -> Option<(usize, usize)> {
-    let (mut packed, mut own) = (0, 0);
+    let mut packed = 0;
+    let mut own = 0;
     let mut best = None;
     for (index, (_, packed_bytes, own_bytes)) in nodes.iter().enumerate() {
         packed += packed_bytes;

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn it_finds_what_the_log_contains_in_any_order() {
-        let (mut log, id) = (Log::default(), |ms| StreamId::new(ms, 0));
+        let mut log = Log::default();
+        let id = |ms| StreamId::new(ms, 0);
         for ms in 1..=500 {
             log.append(id(ms * 2), &[b"field", b"value"], &EncodingLimits::default()).unwrap();
         }

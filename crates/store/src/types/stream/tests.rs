@@ -22,7 +22,8 @@ fn check(log: &Log, model: &Model, rng: &mut Rng) {
         1 => StreamId::MAX,
         _ => StreamId::new(rng.below(log.last_id().ms + 2), rng.below(4)),
     };
-    let (start, end) = (bound(rng), bound(rng));
+    let start = bound(rng);
+    let end = bound(rng);
     let expected = || model.iter().filter(|(id, _)| (start..=end).contains(id)).cloned();
     assert!(log.entries(start, end).map(|entry| shown(&entry)).eq(expected()));
     let backwards = expected().collect::<Vec<_>>().into_iter().rev();
@@ -61,7 +62,8 @@ fn a_log_behaves_like_a_list() {
             stream_node_max_bytes: [4096, 0, 4096, 300, 0, 128][round],
             ..EncodingLimits::default()
         };
-        let (mut log, mut model) = (Log::default(), Model::new());
+        let mut log = Log::default();
+        let mut model = Model::new();
         for step in 0..1500 {
             let length = model.len();
             match rng.below(30) {
@@ -81,7 +83,8 @@ fn a_log_behaves_like_a_list() {
                 2 => {
                     // A trim by whole nodes removes the first entries. It never removes more than requested or more than the
                     // limit.
-                    let (wanted, limit) = (rng.below(length as u64 + 3), rng.below(40));
+                    let wanted = rng.below(length as u64 + 3);
+                    let limit = rng.below(40);
                     let trim = Trim { to: TrimTo::Length(wanted), by_node: true, limit };
                     let trimmed = log.trim(trim).0 as usize;
                     assert!(trimmed <= length.saturating_sub(wanted as usize));
@@ -258,7 +261,8 @@ fn groups_without_unowned_entries_leave_their_list() {
 #[test]
 fn a_large_trim_equals_many_small_ones() {
     let limits = EncodingLimits { stream_node_max_entries: 3, ..EncodingLimits::default() };
-    let (mut rng, mut log) = (Rng::new(6), Log::default());
+    let mut rng = Rng::new(6);
+    let mut log = Log::default();
     for ms in 1..=3000 {
         log.append(StreamId::new(ms, 0), &[b"f", b"v"], &limits).unwrap();
         log.delete(&[StreamId::new(rng.below(3000), 0)]);
@@ -268,7 +272,8 @@ fn a_large_trim_equals_many_small_ones() {
         let to =
             [TrimTo::Length(rng.below(log.len())), TrimTo::Id(StreamId::new(rng.below(3100), 0))][round % 2];
         let trim = Trim { to, by_node: rng.chance(1, 2), limit: 0 };
-        let (mut at_once, mut in_steps) = (log.clone(), log.clone());
+        let mut at_once = log.clone();
+        let mut in_steps = log.clone();
         at_once.trim(trim);
         while in_steps.trim(Trim { limit: 30, ..trim }).0 > 0 {}
         assert_eq!(state(&at_once), state(&in_steps), "{trim:?}");

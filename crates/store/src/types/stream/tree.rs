@@ -117,7 +117,8 @@ impl Tree {
     /// Counts the nodes of the radix tree in one pass over the keys.
     fn count_radix_nodes(&self) -> u64 {
         // The depths at which paths begin, behind the root and behind each branch above the current key.
-        let (mut starts, mut count) = (vec![0], 0);
+        let mut starts = vec![0];
+        let mut count = 0;
         let mut keys = self.iter().map(|(base, _)| base).peekable();
         while let Some(key) = keys.next() {
             let next_start = keys.peek().map_or(0, |next| common_bytes(key, *next) + 1);
