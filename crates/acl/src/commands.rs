@@ -11,7 +11,8 @@ const WORDS: usize = CommandId::COUNT.div_ceil(u64::BITS as usize);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandAccess {
     allowed: [u64; WORDS],
-    /// The first arguments, in lower case, that a forbidden command may still have. The key is the row of the command.
+    /// The first arguments, in lower case, that a forbidden command may still have.
+    /// The key is the row of the command.
     first_arguments: BTreeMap<usize, BTreeSet<Vec<u8>>>,
     /// Whether the last rule about all commands was `+@all`.
     begins_with_all: bool,
@@ -137,7 +138,8 @@ impl CommandAccess {
     }
 }
 
-/// Finds `command` or `command|subcommand`, ignoring case. A server also accepts rules about the commands of Sentinel.
+/// Finds `command` or `command|subcommand`, ignoring case.
+/// A server also accepts rules about the commands of Sentinel.
 pub(crate) fn find_command(name: &[u8]) -> Option<&'static Command> {
     let mut words = name.split(|&byte| byte == b'|');
     let command = Command::lookup(words.next()?)?;

@@ -26,7 +26,8 @@ impl Databases {
         (!numbers.is_empty()).then(|| format!("db={}", numbers.join(",")).into_bytes())
     }
 
-    /// The position of the word that names a forbidden database. It is 0 if the request uses one without naming it.
+    /// The position of the word that names a forbidden database.
+    /// It is 0 if the request uses one without naming it.
     pub(crate) fn find_forbidden(
         &self,
         command: &Command,

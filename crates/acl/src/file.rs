@@ -32,8 +32,8 @@ impl Users {
         !wanted.is_empty() && has_it(self) && loaded.load("", content).is_ok() && !has_it(&loaded)
     }
 
-    /// Replaces all users by those of an ACL file. Returns the users that no longer exist. The caller must disconnect their
-    /// clients before another user is created.
+    /// Replaces all users by those of an ACL file. Returns the users that no longer exist.
+    /// The caller must disconnect their clients before another user is created.
     ///
     /// # Errors
     /// The errors of all lines, in one line. No user has changed.
@@ -138,7 +138,8 @@ impl FileReader<'_> {
                         b". ",
                     ]);
                 }
-                // Further errors can be consequences of this one. The rule is not shown, because it can have a password.
+                // Further errors can be consequences of this one.
+                // The rule is not shown, because it can have a password.
                 Err(error) if !has_other_error => {
                     has_other_error = true;
                     self.error(&[place, b": ", error.to_string().as_bytes(), b". "]);

@@ -6,7 +6,8 @@ use shoal_protocol::quoting::split_arguments;
 const UTF8_MARK: &[u8] = b"\xEF\xBB\xBF";
 const UTF16_MARKS: &[&[u8]] = &[b"\xFF\xFE", b"\xFE\xFF"];
 
-/// Returns the lines without byte-order marks, which joined files also have in their middle. LF, CR LF and CR end a line.
+/// Returns the lines without byte-order marks, which joined files also have in their middle.
+/// LF, CR LF and CR end a line.
 pub fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let has_only_cr = !text.trim_ascii().contains(&b'\n');
     let mut lines = Vec::new();
@@ -27,7 +28,8 @@ fn without_mark(line: &[u8]) -> &[u8] {
     line.strip_prefix(UTF8_MARK).unwrap_or(line)
 }
 
-/// A template can leave a CR behind a value: in quotes, or before the next argument. A comment never continues behind a CR.
+/// A template can leave a CR behind a value: in quotes, or before the next argument.
+/// A comment never continues behind a CR.
 fn is_stray_cr(before: &[u8], next: u8) -> bool {
     let has_comment = before.split(u8::is_ascii_whitespace).any(|word| word.starts_with(b"#"));
     !has_comment && (matches!(next, b' ' | b'\t') || split_arguments(before).is_err())

@@ -1,7 +1,7 @@
 //! The commands of modules that Shoal lacks.
 //!
-//! Rules for them are kept, so that users can move between these servers. Other unknown names stay errors, because a misspelled
-//! `-flushall` must not pass.
+//! Rules for them are kept, so that users can move between these servers.
+//! Other unknown names stay errors, because a misspelled `-flushall` must not pass.
 
 use shoal_protocol::modules::feature_of_command;
 

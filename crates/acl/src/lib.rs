@@ -1,7 +1,8 @@
-//! Users, their passwords and rules, and the log of refused requests. The rules and texts are those of Redis 7.2.
+//! Users, their passwords and rules, and the log of refused requests.
+//! The rules and texts are those of Redis 7.2.
 //!
-//! A [`User`] has one [`Selector`] of its own and any number of further ones. A request is allowed if one selector allows
-//! the command with all its keys and channels.
+//! A [`User`] has one [`Selector`] of its own and any number of further ones.
+//! A request is allowed if one selector allows the command with all its keys and channels.
 
 mod categories;
 mod commands;

@@ -231,7 +231,8 @@ impl Selector {
         self.has_all_keys || self.keys.iter().any(|known| known.matches(key) && known.access.includes(needed))
     }
 
-    /// Whether the access to every key is allowed. SORT with BY or GET needs this, because its keys come from the data.
+    /// Whether the access to every key is allowed.
+    /// SORT with BY or GET needs this, because its keys come from the data.
     pub fn allows_every_key(&self, needed: KeyAccess) -> bool {
         self.has_all_keys
             || self.keys.iter().any(|known| known.access.includes(needed) && known.pattern == b"*")
@@ -250,7 +251,8 @@ impl Selector {
             })
     }
 
-    /// Whether a channel is allowed. The pattern of a subscriber is allowed only if a rule has exactly the same pattern.
+    /// Whether a channel is allowed. The pattern of a subscriber is allowed only if a rule has exactly the
+    /// same pattern.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.has_all_channels
             || self.channels.iter().any(|known| {

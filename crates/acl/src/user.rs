@@ -67,7 +67,8 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Whether a client can log in with this password. The duration is the same for right and wrong passwords.
+    /// Whether a client can log in with this password.
+    /// The duration is the same for right and wrong passwords.
     pub fn accepts(&self, password: &PasswordHash) -> bool {
         let matching = self.passwords.iter().filter(|known| known.matches(password)).count();
         self.is_enabled && (self.needs_no_password || matching > 0)
@@ -220,7 +221,8 @@ impl User {
     }
 }
 
-/// Quotes a rule that would otherwise read differently inside parentheses: one with quotes, or with a parenthesis at its end.
+/// Quotes a rule that would otherwise read differently inside parentheses: one with quotes, or with a
+/// parenthesis at its end.
 fn quote_in_selector(rule: Vec<u8>) -> Vec<u8> {
     let is_plain = !rule.ends_with(b")") && !rule.iter().any(|byte| matches!(byte, b'"' | b'\''));
     if is_plain { rule } else { quoting::quote(&rule).into_bytes() }

@@ -192,7 +192,8 @@ impl Users {
         Ok(user)
     }
 
-    /// Applies the arguments of a `user` line in a configuration file: a name and rules. They replace all earlier rules.
+    /// Applies the arguments of a `user` line in a configuration file: a name and rules.
+    /// They replace all earlier rules.
     ///
     /// # Errors
     /// The text to show. Nothing has changed.
@@ -233,7 +234,8 @@ impl Users {
         id
     }
 
-    /// Removes a user. The caller must disconnect its clients before another user is created. `default` stays.
+    /// Removes a user. The caller must disconnect its clients before another user is created.
+    /// `default` stays.
     pub fn remove(&mut self, name: &[u8]) -> Option<UserId> {
         if name == DEFAULT_NAME {
             return None;

@@ -1,5 +1,5 @@
-//! All data commands and value types: those of `store`, and those of the built-in modules. Each program that runs data commands
-//! or loads values takes them from here.
+//! All data commands and value types: those of `store`, and those of the built-in modules.
+//! Each program that runs data commands or loads values takes them from here.
 
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
@@ -42,8 +42,8 @@ pub fn store_options() -> StoreOptions {
     StoreOptions { families: FAMILIES, ..StoreOptions::default() }
 }
 
-/// The keys that a request can read or change without naming them. They are found by labels or links, or are created on the side.
-/// Partners in other slots are left out.
+/// The keys that a request can read or change without naming them.
+/// They are found by labels or links, or are created on the side. Partners in other slots are left out.
 pub fn unnamed_keys(
     command: &Command,
     request: &Request<'_>,
@@ -63,7 +63,8 @@ pub fn unnamed_keys(
     unnamed
 }
 
-/// The keys that the keys of a request name, or that it can create on the side. Each comes with the slot of that key.
+/// The keys that the keys of a request name, or that it can create on the side.
+/// Each comes with the slot of that key.
 pub fn partners(
     command: &Command,
     request: &Request<'_>,

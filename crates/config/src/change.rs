@@ -19,11 +19,12 @@ pub struct SetContext {
     pub is_local_client: bool,
 }
 
-/// The result of a CONFIG SET. The caller applies the consequences. If that fails, [`Config::restore`] undoes the change.
+/// The result of a CONFIG SET. The caller applies the consequences.
+/// If that fails, [`Config::restore`] undoes the change.
 #[derive(Debug)]
 pub struct Change {
-    /// What must run, in this order, each with the first directive that needs it. A directive needs its consequences if it has a new
-    /// value, or if its files may have changed.
+    /// What must run, in this order, each with the first directive that needs it.
+    /// A directive needs its consequences if it has a new value, or if its files may have changed.
     pub consequences: BTreeMap<Consequence, &'static str>,
     /// The lines for the log about values without effect.
     pub warnings: Vec<String>,
@@ -133,7 +134,8 @@ impl Config {
         self.clone_from(&change.previous);
     }
 
-    /// Limits the values that Redis also limits silently instead of refusing them. Sets those that others imply.
+    /// Limits the values that Redis also limits silently instead of refusing them.
+    /// Sets those that others imply.
     pub(crate) fn keep_in_range(&mut self) {
         self.appendonly |= self.durability == crate::Durability::Disk;
         self.hz = self.hz.clamp(HZ_BOUNDS.0, HZ_BOUNDS.1);
@@ -151,12 +153,14 @@ impl Config {
     pub fn value_max_bytes(&self) -> u64 {
         let limit_bytes =
             [self.maxmemory_bytes, self.available_memory_bytes].into_iter().find(|bytes| *bytes > 0);
-        // The rest is for the stacks of threads and the gaps of the allocator. A failed allocation ends the process.
+        // The rest is for the stacks of threads and the gaps of the allocator.
+        // A failed allocation ends the process.
         let mappable_bytes = self.address_space_bytes.map(|bytes| bytes / 3 * 2);
         limit_bytes.into_iter().chain(mappable_bytes).min().unwrap_or(u64::MAX)
     }
 
-    /// Finds the directive with this name, if CONFIG SET may change it. Also returns the name or alias that matched.
+    /// Finds the directive with this name, if CONFIG SET may change it.
+    /// Also returns the name or alias that matched.
     fn settable(
         &self,
         name: &[u8],
@@ -180,7 +184,8 @@ impl Config {
         Ok((row, own_name))
     }
 
-    /// Sets a directive from one text. The text is split at single spaces if the directive takes several arguments.
+    /// Sets a directive from one text. The text is split at single spaces if the directive takes several
+    /// arguments.
     fn assign_text(
         &mut self,
         row: &Directive,
@@ -222,7 +227,8 @@ mod tests {
 
     const PLAIN: SetContext = SetContext { is_loading: false, is_local_client: true };
 
-    /// The error texts and values here were compared with a redis-server 7.0.15. It does not print the expected forms.
+    /// The error texts and values here were compared with a redis-server 7.0.15.
+    /// It does not print the expected forms.
     #[test]
     #[expect(clippy::too_many_lines, reason = "one table of cases")]
     fn sets_and_refuses_as_redis_does() {

@@ -50,7 +50,8 @@ macro_rules! choices {
     )+};
 }
 
-/// The error for a word that is not in `words`. The text is that of Redis 7.2, so it leaves out newer policies.
+/// The error for a word that is not in `words`. The text is that of Redis 7.2, so it leaves out newer
+/// policies.
 pub(crate) fn not_listed(words: &[&str]) -> String {
     use MaxmemoryPolicy::{AllkeysAdaptive, AllkeysLrm, VolatileLrm};
     let newer = [AllkeysAdaptive, AllkeysLrm, VolatileLrm].map(MaxmemoryPolicy::name);
@@ -187,8 +188,8 @@ choices! {
 
     /// How a replica loads a dataset that it receives over the network.
     DisklessLoad {
-        /// The replica writes the data to a file first. Valkey can also delete the old data first, which needs no file. Shoal keeps
-        /// the old data until the new data are complete.
+        /// The replica writes the data to a file first. Valkey can also delete the old data first, which
+        /// needs no file. Shoal keeps the old data until the new data are complete.
         Disabled = "disabled" | "flush-before-load",
         /// The replica loads from the socket if its dataset is empty.
         OnEmptyDatabase = "on-empty-db",

@@ -1,9 +1,9 @@
 //! The command line of `redis-server`: `[redis.conf] [--name value …] [-]`.
 //!
-//! The options become lines of configuration text. The loader reads them after the file and the standard input. The rules
-//! are those of Redis 7. An option takes all arguments up to the next one that begins with `--`. The first argument always
-//! belongs to the option, so a value may begin with `--`. `--name value` may be a single argument. `--save` and `--sentinel`
-//! need no value.
+//! The options become lines of configuration text. The loader reads them after the file and the standard
+//! input. The rules are those of Redis 7. An option takes all arguments up to the next one that begins with
+//! `--`. The first argument always belongs to the option, so a value may begin with `--`. `--name value` may
+//! be a single argument. `--save` and `--sentinel` need no value.
 
 use shoal_protocol::quoting::{quote, split_arguments};
 
@@ -35,7 +35,8 @@ pub struct RunOptions {
     pub options: Vec<u8>,
     /// The mode of the process.
     pub mode: Mode,
-    /// Whether there was any argument. Without arguments the log says that the server uses the default configuration.
+    /// Whether there was any argument. Without arguments the log says that the server uses the default
+    /// configuration.
     pub has_arguments: bool,
 }
 
@@ -69,8 +70,8 @@ impl Invocation {
     }
 }
 
-/// Converts options into configuration lines. Also returns whether `-` is the first argument (if that is allowed) or the
-/// last one.
+/// Converts options into configuration lines. Also returns whether `-` is the first argument (if that is
+/// allowed) or the last one.
 fn options_of(arguments: &[Vec<u8>], may_begin_with_dash: bool) -> (Vec<u8>, bool) {
     let mut lines = Vec::new();
     let mut reads_stdin = false;

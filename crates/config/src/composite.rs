@@ -20,8 +20,8 @@ pub struct SavePoint {
     pub changes: u64,
 }
 
-/// The directive `save`, which sets when the server saves snapshots automatically. An empty list disables automatic
-/// snapshots.
+/// The directive `save`, which sets when the server saves snapshots automatically.
+/// An empty list disables automatic snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavePoints(pub Vec<SavePoint>);
 
@@ -91,7 +91,8 @@ pub enum ClientClass {
 pub struct OutputBufferLimit {
     /// The server disconnects a client above this limit immediately. 0 means no limit.
     pub hard_bytes: u64,
-    /// The server disconnects a client that stays above this limit for [`Self::soft_seconds`]. 0 means no limit.
+    /// The server disconnects a client that stays above this limit for [`Self::soft_seconds`].
+    /// 0 means no limit.
     pub soft_bytes: u64,
     /// How long a client may stay above the soft limit, in seconds.
     pub soft_seconds: u64,
@@ -177,8 +178,8 @@ impl Value for OutputBufferLimits {
     }
 }
 
-/// The directive `bind`, which lists the addresses to listen on. An address with a leading `-` may be missing on the
-/// machine. `*` and `::*` mean all addresses of their family.
+/// The directive `bind`, which lists the addresses to listen on. An address with a leading `-` may be missing
+/// on the machine. `*` and `::*` mean all addresses of their family.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BindAddresses(pub Vec<String>);
 
@@ -210,8 +211,8 @@ impl Value for BindAddresses {
     }
 }
 
-/// The directive `dir`, which is the directory of the data files and the working directory of the process. CONFIG REWRITE
-/// always writes it, as an absolute path.
+/// The directive `dir`, which is the directory of the data files and the working directory of the process.
+/// CONFIG REWRITE always writes it, as an absolute path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Directory(pub String);
 
@@ -236,8 +237,8 @@ impl Value for Directory {
     }
 }
 
-/// Resolves `path` relative to the absolute directory `base`. Removes `.` and `..` without access to the file system, so
-/// symbolic links are not resolved.
+/// Resolves `path` relative to the absolute directory `base`.
+/// Removes `.` and `..` without access to the file system, so symbolic links are not resolved.
 fn join(base: &str, path: &str) -> String {
     let base = if path.starts_with('/') { "" } else { base };
     let mut parts: Vec<&str> = Vec::new();
@@ -500,7 +501,8 @@ impl Value for Percentiles {
     }
 }
 
-/// The directive `replicaof`, which is the address of the primary. `None` means that the server is not a replica.
+/// The directive `replicaof`, which is the address of the primary.
+/// `None` means that the server is not a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReplicaOf(pub Option<(String, u16)>);
 
@@ -537,8 +539,8 @@ impl Value for ReplicaOf {
     }
 }
 
-/// The behaviour of a stop signal, set by the directives `shutdown-on-sigint` and `shutdown-on-sigterm`. Without any option
-/// the server saves the dataset if save points are configured.
+/// The behaviour of a stop signal, set by the directives `shutdown-on-sigint` and `shutdown-on-sigterm`.
+/// Without any option the server saves the dataset if save points are configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ShutdownOptions {
     /// The server saves even without save points.

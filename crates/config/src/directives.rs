@@ -1,10 +1,11 @@
 //! The table of directives, with one row per directive. The struct [`Config`] has one field per row.
 //!
-//! A row has the form `field: Type = default, "name" / "alias", kind, [FLAGS] => consequences;`. It defines a field of [`Config`] and a
-//! [`Directive`]. Fields have the name of their directive with current terms, and end with the unit. The sections are those
-//! of redis.conf, and rows are in alphabetical order within a section. Names, types, bounds and defaults are those of Redis
-//! 7.2. A test compares the defaults with the output of a real server. `without_effect.rs` lists the directives that nothing
-//! reads.
+//! A row has the form `field: Type = default, "name" / "alias", kind, [FLAGS] =>
+//! consequences;`. It defines a field of [`Config`] and a [`Directive`]. Fields have the name of their
+//! directive with current terms, and end with the unit. The sections are those of redis.conf, and rows are in
+//! alphabetical order within a section. Names, types, bounds and defaults are those of Redis 7.2. A test
+//! compares the defaults with the output of a real server. `without_effect.rs` lists the directives that
+//! nothing reads.
 
 use crate::REDIS_VERSION;
 use crate::choices::*;
@@ -46,11 +47,13 @@ macro_rules! directives {
         #[derive(Debug, Clone, PartialEq)]
         pub struct Config {
             $($(#[doc = $doc])+ pub $field: $type,)+
-            /// Settings that only configuration files can contain: renamed commands, users and the lines of Sentinel.
+            /// Settings that only configuration files can contain: renamed commands, users and the lines of
+            /// Sentinel.
             pub file: FileDirectives,
             /// The memory that the process may use. [`Config::follow_memory`] sets it; 0 means unknown.
             pub available_memory_bytes: u64,
-            /// The address space that the limits of the process leave at its start. `None` without such a limit.
+            /// The address space that the limits of the process leave at its start.
+            /// `None` without such a limit.
             pub address_space_bytes: Option<u64>,
             /// The value of `maxmemory` in bytes, also if the directive has a percentage. 0 means no limit.
             pub maxmemory_bytes: u64,
@@ -114,7 +117,8 @@ directives! {
     max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", integer(1, 1000), [NEWER];
     /// The maximum number of TLS connections that are accepted at a time.
     max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", integer(1, 1000), [NEWER];
-    /// The port for Prometheus (`/metrics`), load balancers (`/health`) and probes (`/live`, `/ready`). 0 disables it.
+    /// The port for Prometheus (`/metrics`), load balancers (`/health`) and probes (`/live`, `/ready`).
+    /// 0 disables it.
     metrics_port: u16 = 0, "metrics-port", integer(0, 65535), [IMMUTABLE NEWER];
     /// Whether clients can use Multipath TCP (Valkey 9).
     mptcp: bool = false, "mptcp", Kind::Bool, [IMMUTABLE HIDDEN];
@@ -147,21 +151,22 @@ directives! {
     section "TLS";
     /// Whether clients must show a certificate.
     tls_auth_clients: AuthClients = AuthClients::Yes, "tls-auth-clients", Kind::Choice(AuthClients::WORDS), [] => certificates;
-    /// The field of a client's certificate that names its user. The client is then logged in as that user (Valkey 9).
+    /// The field of a client's certificate that names its user.
+    /// The client is then logged in as that user (Valkey 9).
     tls_auth_clients_user: TlsClientUser = TlsClientUser::Off, "tls-auth-clients-user", Kind::Choice(TlsClientUser::WORDS), [HIDDEN] => certificates;
     /// Seconds after which changed certificates are loaded (Valkey 9). 0 disables this.
     tls_auto_reload_interval_seconds: u32 = 0, "tls-auto-reload-interval", integer(0, INT), [HIDDEN] => certificates;
-    /// A directory with the certificates of trusted authorities. If `openssl rehash` has run there, only its links are read.
-    /// Otherwise all files are read, except backups such as `ca.crt.bak`.
+    /// A directory with the certificates of trusted authorities. If `openssl rehash` has run there, only its
+    /// links are read. Otherwise all files are read, except backups such as `ca.crt.bak`.
     tls_ca_cert_dir: String = String::new(), "tls-ca-cert-dir", OPTIONAL, [VOLATILE] => certificates;
-    /// A file with the certificates of trusted authorities. An expired authority is not trusted. A self-signed certificate
-    /// with `CA:FALSE` is trusted itself, but cannot sign others. The server also completes its own chain with the
-    /// intermediate certificates in this file.
+    /// A file with the certificates of trusted authorities. An expired authority is not trusted. A
+    /// self-signed certificate with `CA:FALSE` is trusted itself, but cannot sign others. The server also
+    /// completes its own chain with the intermediate certificates in this file.
     tls_ca_cert_file: String = String::new(), "tls-ca-cert-file", OPTIONAL, [VOLATILE] => certificates;
     /// The server's certificate.
     tls_cert_file: String = String::new(), "tls-cert-file", OPTIONAL, [VOLATILE] => certificates;
-    /// The ciphers for TLS 1.2, in the list syntax of OpenSSL. With TLS 1.2 and AES-GCM, a connection ends after 256 GiB. So
-    /// Shoal's own links prefer ChaCha20 in that version.
+    /// The ciphers for TLS 1.2, in the list syntax of OpenSSL. With TLS 1.2 and AES-GCM, a connection ends
+    /// after 256 GiB. So Shoal's own links prefer ChaCha20 in that version.
     tls_ciphers: String = String::new(), "tls-ciphers", OPTIONAL, [] => certificates;
     /// Cipher suites of TLS 1.3.
     tls_ciphersuites: String = String::new(), "tls-ciphersuites", OPTIONAL, [] => certificates;
@@ -196,15 +201,15 @@ directives! {
     section "General";
     /// Whether the server prints the logo even if the log is not a terminal.
     always_show_logo: bool = false, "always-show-logo", Kind::Bool, [IMMUTABLE];
-    /// The availability zone of the server (Valkey 8). A cluster spreads its shards and primaries over the zones. If the
-    /// directive is empty at the start, the server uses the variable `SHOAL_DEFAULT_ZONE`.
+    /// The availability zone of the server (Valkey 8). A cluster spreads its shards and primaries over the
+    /// zones. If the directive is empty at the start, the server uses the variable `SHOAL_DEFAULT_ZONE`.
     availability_zone: String = String::new(), "availability-zone", TEXT, [NEWER] => cluster_addresses;
     /// Whether a crash is reported in the log.
     crash_log_enabled: bool = true, "crash-log-enabled", Kind::Bool, [] => crash_reports;
     /// Whether a crash report ends with a test of the memory.
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", Kind::Bool, [];
-    /// Whether the server runs in the background. The command then ends when the data are loaded, or with exit code 1 and the
-    /// reason.
+    /// Whether the server runs in the background.
+    /// The command then ends when the data are loaded, or with exit code 1 and the reason.
     daemonize: bool = false, "daemonize", Kind::Bool, [IMMUTABLE];
     /// The number of databases.
     databases: u32 = 16, "databases", integer(1, INT), [IMMUTABLE];
@@ -238,13 +243,15 @@ directives! {
     loglevel: LogLevel = LogLevel::Notice, "loglevel", Kind::Choice(LogLevel::WORDS), [] => log_level;
     /// How the kernel's out-of-memory score is set.
     oom_score_adj: OomScoreAdjust = OomScoreAdjust::No, "oom-score-adj", Kind::Choice(OomScoreAdjust::WORDS), [] => oom_score;
-    /// The out-of-memory scores of a primary and a replica. The third number has no effect: a forked child keeps the score of its server.
+    /// The out-of-memory scores of a primary and a replica.
+    /// The third number has no effect: a forked child keeps the score of its server.
     oom_score_adj_values: OomScoreValues = OomScoreValues { primary: 0, replica: 200, child: 800 }, "oom-score-adj-values", Kind::Special("three numbers from -2000 to 2000"), [MULTIPLE] => oom_score;
     /// The file that holds the process id.
     pidfile: String = String::new(), "pidfile", OPTIONAL, [IMMUTABLE];
     /// The template of the process title.
     proc_title_template: String = "{title} {listen-addr} {server-mode}".into(), "proc-title-template", Kind::Text(checks::proc_title_template), [] => shown_listeners;
-    /// The version in `INFO`, `HELLO` and scripts, by which clients choose their commands. Only Shoal has this directive.
+    /// The version in `INFO`, `HELLO` and scripts, by which clients choose their commands.
+    /// Only Shoal has this directive.
     reported_redis_version: String = REDIS_VERSION.into(), "reported-redis-version", Kind::Text(checks::version), [IMMUTABLE NEWER];
     /// Whether the process title is set.
     set_proc_title: bool = true, "set-proc-title", Kind::Bool, [IMMUTABLE];
@@ -281,16 +288,17 @@ directives! {
     rdb_key_save_delay_us: i32 = 0, "rdb-key-save-delay", integer(-INT - 1, INT), [HIDDEN];
     /// Whether a growing snapshot is flushed to disk in steps.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Kind::Bool, [];
-    /// The size of the slices in which the server writes a long reply. Other clients run between the slices. 0 writes each
-    /// reply at once. Only Shoal has this directive.
+    /// The size of the slices in which the server writes a long reply. Other clients run between the slices.
+    /// 0 writes each reply at once. Only Shoal has this directive.
     reply_slice_size_bytes: u64 = 131072, "reply-slice-size", memory(0, 1 << 30), [NEWER];
     /// How background snapshots are made. `fork` can need twice the memory.
     snapshot_method: SnapshotMethod = SnapshotMethod::Walk, "snapshot-method", Kind::Choice(SnapshotMethod::WORDS), [NEWER] => snapshot_method;
     /// Whether snapshots of later versions are loaded if possible (Valkey 8).
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Kind::Choice(RdbVersionCheck::WORDS), [HIDDEN];
-    /// The RDB version of the data that the server writes or sends. Use 10 for Redis 7.0. The values 12 and 80 select the
-    /// format of expiring hash fields: 12 is that of Redis 7.4, and 80 that of Valkey 9. With 11, such fields keep the format
-    /// in which they arrived. See [Compatibility](compatibility.md#versions). Only Shoal has this directive.
+    /// The RDB version of the data that the server writes or sends. Use 10 for Redis 7.0. The values 12 and
+    /// 80 select the format of expiring hash fields: 12 is that of Redis 7.4, and 80 that of Valkey 9. With
+    /// 11, such fields keep the format in which they arrived. See [Compatibility](compatibility.md#versions).
+    /// Only Shoal has this directive.
     rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [NEWER];
     /// Whether snapshots end with a checksum. Without it, damage is found only where it breaks the structure.
     rdbchecksum: bool = true, "rdbchecksum", Kind::Bool, [IMMUTABLE];
@@ -303,18 +311,19 @@ directives! {
     /// Whether writes are refused after a snapshot failed.
     stop_writes_on_bgsave_error: bool = true, "stop-writes-on-bgsave-error", Kind::Bool, [];
     section "Replication";
-    /// Whether a full synchronisation may use a separate connection for the snapshot. The primary and the replica must both
-    /// enable it.
+    /// Whether a full synchronisation may use a separate connection for the snapshot.
+    /// The primary and the replica must both enable it.
     dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [NEWER];
-    /// Whether `replica-full-sync-buffer-limit` applies (Redis 8). The primary and the replica must both enable it.
+    /// Whether `replica-full-sync-buffer-limit` applies (Redis 8).
+    /// The primary and the replica must both enable it.
     repl_rdb_channel: bool = true, "repl-rdb-channel", Kind::Bool, [HIDDEN];
     /// The password that a replica shows its primary.
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
     /// The user name with which a replica logs in to its primary.
     primary_user: Vec<u8> = Vec::new(), "masteruser" / "primaryuser", OPTIONAL, [SENSITIVE];
-    /// When the server confirms a write. With `async`, it does so at once. With `replicated`, most members of the shard must
-    /// have the write in memory. With `disk`, they must have it on disk, which turns `appendonly` on. Set it on all members.
-    /// See [Durability](durability.md).
+    /// When the server confirms a write. With `async`, it does so at once. With `replicated`, most members of
+    /// the shard must have the write in memory. With `disk`, they must have it on disk, which turns
+    /// `appendonly` on. Set it on all members. See [Durability](durability.md).
     durability: Durability = Durability::Async, "durability", Kind::Choice(Durability::WORDS), [NEWER DENIED_WHILE_LOADING] => data_locks append_only;
     /// Milliseconds after which a client is disconnected if no majority has acknowledged its write.
     durability_timeout_ms: u32 = 5000, "durability-timeout", integer(100, INT), [NEWER];
@@ -326,10 +335,12 @@ directives! {
     propagation_error_behavior: PropagationErrorBehavior = PropagationErrorBehavior::Ignore, "propagation-error-behavior", Kind::Choice(PropagationErrorBehavior::WORDS), [];
     /// The size of the replication backlog.
     repl_backlog_size_bytes: u64 = 1048576, "repl-backlog-size", memory(1, LONG), [];
-    /// The size of the replication backlog while `shoal backup --follow` runs, and for an hour after that. A restarted backup
-    /// needs it to continue without a gap. It is at most a tenth of `maxmemory`, and causes no eviction.
+    /// The size of the replication backlog while `shoal backup --follow` runs, and for an hour after that. A
+    /// restarted backup needs it to continue without a gap. It is at most a tenth of `maxmemory`, and causes
+    /// no eviction.
     backup_backlog_size_bytes: u64 = crate::BACKUP_BACKLOG_DEFAULT_BYTES, "backup-backlog-size", memory(0, LONG), [NEWER];
-    /// Seconds between the disconnection of the last replica and the release of the backlog. 0 means that the backlog stays.
+    /// Seconds between the disconnection of the last replica and the release of the backlog.
+    /// 0 means that the backlog stays.
     repl_backlog_ttl_seconds: u64 = 3600, "repl-backlog-ttl", integer(0, LONG), [];
     /// Whether the system delays small packets to replicas to combine them.
     repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", Kind::Bool, [];
@@ -349,12 +360,14 @@ directives! {
     repl_timeout_seconds: u32 = 60, "repl-timeout", integer(1, INT), [];
     /// The address that a replica announces to its primary, for use by other programs.
     replica_announce_ip: String = String::new(), "replica-announce-ip" / "slave-announce-ip", ADDRESS, [];
-    /// The port that a replica announces to its primary, for use by other programs. 0 means the port of the replica.
+    /// The port that a replica announces to its primary, for use by other programs.
+    /// 0 means the port of the replica.
     replica_announce_port: u16 = 0, "replica-announce-port" / "slave-announce-port", integer(0, 65535), [];
     /// Whether Sentinel lists the replica.
     replica_announced: bool = true, "replica-announced", Kind::Bool, [];
-    /// The size of the changes that may wait for this replica during a [full synchronisation](memory.md#full-synchronisations),
-    /// beyond the primary's `client-output-buffer-limit` (Redis 8). 0 means this server's hard limit for the output of replicas.
+    /// The size of the changes that may wait for this replica during a [full
+    /// synchronisation](memory.md#full-synchronisations), beyond the primary's `client-output-buffer-limit`
+    /// (Redis 8). 0 means this server's hard limit for the output of replicas.
     replica_full_sync_buffer_limit_bytes: u64 = 0, "replica-full-sync-buffer-limit", memory(0, LONG), [HIDDEN];
     /// Whether a replica continues when it cannot write to its append-only file.
     replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", Kind::Bool, [];
@@ -362,15 +375,15 @@ directives! {
     replica_ignore_maxmemory: bool = true, "replica-ignore-maxmemory" / "slave-ignore-maxmemory", Kind::Bool, [];
     /// Whether a replica frees its old data in the background before a full synchronisation.
     replica_lazy_flush: bool = false, "replica-lazy-flush" / "slave-lazy-flush", Kind::Bool, [];
-    /// The priority for promotion. Lower values come first. 0 prevents automatic promotion. Sentinel uses it. So do clusters in
-    /// which all replicas run Shoal.
+    /// The priority for promotion. Lower values come first. 0 prevents automatic promotion. Sentinel uses it.
+    /// So do clusters in which all replicas run Shoal.
     replica_priority: u32 = 100, "replica-priority" / "slave-priority", integer(0, INT), [];
-    /// Whether a replica outside a cluster keeps its keys when its primary returns empty, with older data or as another
-    /// server. `auto` means yes while Shoal's Sentinels watch the replica. `REPLICAOF` makes the replica follow again. In a
-    /// cluster, `no` limits the time that an empty primary waits for its replicas.
+    /// Whether a replica outside a cluster keeps its keys when its primary returns empty, with older data or
+    /// as another server. `auto` means yes while Shoal's Sentinels watch the replica. `REPLICAOF` makes the
+    /// replica follow again. In a cluster, `no` limits the time that an empty primary waits for its replicas.
     replica_protect_data: ProtectData = ProtectData::Auto, "replica-protect-data", Kind::Choice(ProtectData::WORDS), [NEWER];
-    /// The number of files in which a replica or the destination of a copy keeps data that it replaces without proof that
-    /// their successor contains them. `0` sets nothing aside, which suits a cache.
+    /// The number of files in which a replica or the destination of a copy keeps data that it replaces
+    /// without proof that their successor contains them. `0` sets nothing aside, which suits a cache.
     set_aside_files_max: u32 = 3, "set-aside-files", integer(0, 100), [NEWER];
     /// Whether a replica refuses writes.
     replica_read_only: bool = true, "replica-read-only" / "slave-read-only", Kind::Bool, [];
@@ -378,19 +391,20 @@ directives! {
     replica_serve_stale_data: bool = true, "replica-serve-stale-data" / "slave-serve-stale-data", Kind::Bool, [];
     /// The address of the primary of this replica.
     replica_of: ReplicaOf = ReplicaOf(None), "replicaof" / "slaveof", Kind::Special("host and port, or no one"), [IMMUTABLE MULTIPLE];
-    /// Whether replicas that are not Shoal have the modules for JSON, filters and time series. With `no`, a primary refuses them
-    /// while it has such values, because Redis and Valkey ignore the commands of a missing module.
+    /// Whether replicas that are not Shoal have the modules for JSON, filters and time series. With `no`, a
+    /// primary refuses them while it has such values, because Redis and Valkey ignore the commands of a
+    /// missing module.
     replicas_have_modules: bool = false, "replicas-have-modules", Kind::Bool, [NEWER];
     section "Security";
     /// The channels that a new user may use.
     acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Kind::Choice(AclPubsubDefault::WORDS), [];
-    /// The file that contains the users. `ACL LOAD` reads it again, and `ACL SAVE` writes it. It can have comments, which `ACL
-    /// SAVE` drops. Rules for commands that only Redis 8 or Valkey has are kept.
+    /// The file that contains the users. `ACL LOAD` reads it again, and `ACL SAVE` writes it. It can have
+    /// comments, which `ACL SAVE` drops. Rules for commands that only Redis 8 or Valkey has are kept.
     aclfile: String = String::new(), "aclfile", TEXT, [IMMUTABLE];
     /// The length of the log of refused commands.
     acllog_max_len: u64 = 128, "acllog-max-len", integer(0, LONG), [];
-    /// The password of the user `default`. A line `user default …` overrides it, with a warning in the log. If an `aclfile`
-    /// has such a line, `CONFIG REWRITE` writes a new password there too.
+    /// The password of the user `default`. A line `user default …` overrides it, with a warning in the log.
+    /// If an `aclfile` has such a line, `CONFIG REWRITE` writes a new password there too.
     requirepass: Vec<u8> = Vec::new(), "requirepass", OPTIONAL, [SENSITIVE] => password;
     section "Clients";
     /// The maximum number of unprocessed bytes from one client.
@@ -403,12 +417,12 @@ directives! {
     }, "client-output-buffer-limit", Kind::Special("class, hard limit, soft limit and seconds, for each class"), [MULTIPLE];
     /// The maximum number of connected clients.
     maxclients: u32 = 10000, "maxclients", integer(1, UNSIGNED), [] => file_limit;
-    /// The number of further local clients that can connect when `maxclients` is reached. They can use commands such as
-    /// `CLIENT LIST`, `CLIENT KILL` and `CONFIG SET`. The server disconnects them after any other command, or after a second
-    /// without a command.
+    /// The number of further local clients that can connect when `maxclients` is reached. They can use
+    /// commands such as `CLIENT LIST`, `CLIENT KILL` and `CONFIG SET`. The server disconnects them after any
+    /// other command, or after a second without a command.
     maxclients_admin_reserve: u32 = 8, "maxclients-admin-reserve", integer(0, UNSIGNED), [NEWER];
-    /// The maximum memory of all clients together, such as unread replies and incomplete requests. With 0, the limit is the
-    /// value of `maxmemory`, in addition to the data.
+    /// The maximum memory of all clients together, such as unread replies and incomplete requests.
+    /// With 0, the limit is the value of `maxmemory`, in addition to the data.
     maxmemory_clients: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory-clients", Kind::MemoryOrPercent, [];
     /// The longest argument of a command.
     proto_max_bulk_len_bytes: u64 = 536870912, "proto-max-bulk-len", memory(1048576, LONG), [];
@@ -419,7 +433,8 @@ directives! {
     active_defrag_cycle_min: u32 = 1, "active-defrag-cycle-min", integer(1, 99), [];
     /// The largest share of CPU time for defragmentation, in percent.
     active_defrag_cycle_max: u32 = 25, "active-defrag-cycle-max", integer(1, 99), [];
-    /// The largest share of CPU time for defragmentation while writes keep the used pages above `maxmemory`, in percent.
+    /// The largest share of CPU time for defragmentation while writes keep the used pages above `maxmemory`,
+    /// in percent.
     active_defrag_cycle_overflow: u32 = 90, "active-defrag-cycle-overflow", integer(0, 99), [NEWER];
     /// The duration of one step of defragmentation in microseconds (Valkey 8).
     active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", integer(0, 100000), [HIDDEN];
@@ -435,10 +450,11 @@ directives! {
     activedefrag: bool = true, "activedefrag", Kind::Bool, [];
     /// The effort to find expired keys, from 1 to 10.
     active_expire_effort: u32 = 1, "active-expire-effort", integer(1, 10), [];
-    /// The seed of the hash function (Valkey 9). With one seed, a cursor of `SCAN` stays valid after a restart and on replicas. Keep
-    /// it secret, because keys that collide slow the server down.
+    /// The seed of the hash function (Valkey 9). With one seed, a cursor of `SCAN` stays valid after a
+    /// restart and on replicas. Keep it secret, because keys that collide slow the server down.
     hash_seed: String = String::new(), "hash-seed", OPTIONAL, [IMMUTABLE SENSITIVE NEWER];
-    /// Whether expiry and eviction pause while a tool copies the data of another server (Valkey 8). See `CLIENT IMPORT-SOURCE`.
+    /// Whether expiry and eviction pause while a tool copies the data of another server (Valkey 8).
+    /// See `CLIENT IMPORT-SOURCE`.
     import_mode: bool = false, "import-mode", Kind::Bool, [NEWER];
     /// Whether jemalloc frees in the background.
     jemalloc_bg_thread: bool = true, "jemalloc-bg-thread", Kind::Bool, [];
@@ -458,24 +474,27 @@ directives! {
     lfu_decay_time_minutes: u32 = 1, "lfu-decay-time", integer(0, INT), [];
     /// How slowly the use counter of a key grows.
     lfu_log_factor: u32 = 10, "lfu-log-factor", integer(0, INT), [];
-    /// The limit for the memory of the data. 0 means no limit. A percentage refers to the limit of the container, or to the
-    /// memory of the machine. At the limit, `maxmemory-policy` decides whether keys are evicted or writes fail. Snapshots,
-    /// the backlog, the buffers of clients and Lua [do not count](memory.md).
+    /// The limit for the memory of the data. 0 means no limit. A percentage refers to the limit of the
+    /// container, or to the memory of the machine. At the limit, `maxmemory-policy` decides whether keys are
+    /// evicted or writes fail. Snapshots, the backlog, the buffers of clients and Lua [do not
+    /// count](memory.md).
     maxmemory: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory", Kind::MemoryOrShare, [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
-    /// The [budget](memory.md#the-budget) for all memory that does not count for `maxmemory`. With 0, the budget is the room
-    /// that the data leave in the container or machine. Only Shoal has this directive.
+    /// The [budget](memory.md#the-budget) for all memory that does not count for `maxmemory`. With 0, the
+    /// budget is the room that the data leave in the container or machine. Only Shoal has this directive.
     maxmemory_extra: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory-extra", Kind::MemoryOrShare, [NEWER];
-    /// Whether data that wait for a replica or a moving slot go into temporary files in `dir` while that budget is short.
-    /// Only Shoal has this directive.
+    /// Whether data that wait for a replica or a moving slot go into temporary files in `dir` while that
+    /// budget is short. Only Shoal has this directive.
     maxmemory_extra_spool: bool = true, "maxmemory-extra-spool", Kind::Bool, [NEWER];
-    /// The keys to evict when the memory limit is reached. The `lrm` policies evict the least recently modified keys. Only
-    /// Shoal has [`allkeys-adaptive`](memory.md#eviction). `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
+    /// The keys to evict when the memory limit is reached. The `lrm` policies evict the least recently
+    /// modified keys. Only Shoal has [`allkeys-adaptive`](memory.md#eviction). `OBJECT`, `RESTORE` and
+    /// snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
     maxmemory_samples: u32 = 5, "maxmemory-samples", integer(1, INT), [];
-    /// The number of servers that divide a percentage of `maxmemory` among them. Only Shoal has this directive.
+    /// The number of servers that divide a percentage of `maxmemory` among them.
+    /// Only Shoal has this directive.
     maxmemory_servers: u16 = 1, "maxmemory-servers", integer(1, 1000), [NEWER] => memory_limit;
     section "Threads and periodic work";
     /// Whether tables are rehashed between commands.
@@ -490,8 +509,8 @@ directives! {
     dynamic_hz: bool = true, "dynamic-hz", Kind::Bool, [];
     /// How often per second periodic work runs. The value is limited to 1 to 500.
     hz: u32 = 10, "hz", integer(0, INT), [];
-    /// The number of threads that read and write sockets, including the thread that runs commands. The server starts at most
-    /// one for each core that it may use.
+    /// The number of threads that read and write sockets, including the thread that runs commands.
+    /// The server starts at most one for each core that it may use.
     io_threads: u32 = 1, "io-threads", integer(1, 256), [];
     /// Whether `io-threads` can exceed the number of cores, for tests.
     io_threads_beyond_cores: bool = false, "io-threads-beyond-cores", Kind::Bool, [IMMUTABLE HIDDEN];
@@ -516,9 +535,11 @@ directives! {
     section "Append-only file";
     /// Whether the files of earlier rewrites are kept, for tests.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Kind::Bool, [HIDDEN] => aof_history;
-    /// Whether the append-only file gets checksums, and whether a start checks them. With `durability`, it always gets them.
+    /// Whether the append-only file gets checksums, and whether a start checks them.
+    /// With `durability`, it always gets them.
     aof_checksums: bool = true, "aof-checksums", Kind::Bool, [NEWER];
-    /// The largest damaged end of the last file that is cut off at the start, in bytes (Redis 8). Its commands are lost.
+    /// The largest damaged end of the last file that is cut off at the start, in bytes (Redis 8).
+    /// Its commands are lost.
     aof_load_corrupt_tail_max_size_bytes: u64 = 0, "aof-load-corrupt-tail-max-size", integer(0, LONG), [NEWER];
     /// Whether an incomplete end of the file is cut off when it is loaded.
     aof_load_truncated: bool = true, "aof-load-truncated", Kind::Bool, [];
@@ -549,23 +570,25 @@ directives! {
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", Kind::Bool, [IMMUTABLE HIDDEN];
     /// Valkey's name for `lua-enable-deprecated-api`.
     lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Kind::Bool, [HIDDEN];
-    /// The memory limit for the values of a script, and also for the loaded functions. With 0, the limit is `maxmemory`, but
-    /// at least 64 MiB. If both directives are 0, no limit applies. Garbage, cached scripts, and the buffers for a script's
-    /// commands and replies do not count. So a script can briefly use a multiple of the limit. With 0, a single call of
-    /// `redis.call`, `cjson`, `cmsgpack` or `struct` can also exceed it. Only Shoal has this directive.
+    /// The memory limit for the values of a script, and also for the loaded functions. With 0, the limit is
+    /// `maxmemory`, but at least 64 MiB. If both directives are 0, no limit applies. Garbage, cached scripts,
+    /// and the buffers for a script's commands and replies do not count. So a script can briefly use a
+    /// multiple of the limit. With 0, a single call of `redis.call`, `cjson`, `cmsgpack` or `struct` can also
+    /// exceed it. Only Shoal has this directive.
     lua_memory_limit_bytes: u64 = 0, "lua-memory-limit", memory(0, UNSIGNED_LONG), [NEWER];
     section "Cluster";
     /// Whether sharded channels work while the cluster is down.
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Kind::Bool, [];
     /// Whether reads work while the cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Kind::Bool, [];
-    /// Whether a node opens a second port, on which it [serves all keys](forwarding.md) to clients without cluster support.
-    /// Only Shoal has this directive.
+    /// Whether a node opens a second port, on which it [serves all keys](forwarding.md) to clients without
+    /// cluster support. Only Shoal has this directive.
     cluster_forwarding: bool = false, "cluster-forwarding", Kind::Bool, [IMMUTABLE NEWER];
-    /// The port for `cluster-forwarding`. It uses TLS if `tls-port` is set. 0 means `port` plus 1000, and `tls-port` plus 1000.
+    /// The port for `cluster-forwarding`. It uses TLS if `tls-port` is set.
+    /// 0 means `port` plus 1000, and `tls-port` plus 1000.
     cluster_forwarding_port: u16 = 0, "cluster-forwarding-port", integer(0, 65535), [IMMUTABLE NEWER];
-    /// Whether the forwarding port splits MGET, MSET, DEL, UNLINK, EXISTS and TOUCH by slot. That is faster, but not atomic.
-    /// Only the requests for one key then keep their order.
+    /// Whether the forwarding port splits MGET, MSET, DEL, UNLINK, EXISTS and TOUCH by slot.
+    /// That is faster, but not atomic. Only the requests for one key then keep their order.
     cluster_forwarding_split: bool = false, "cluster-forwarding-split", Kind::Bool, [NEWER];
     /// Whether CLUSTER SLOT-STATS counts time and bytes (Valkey 8).
     cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", Kind::Bool, [NEWER];
@@ -573,9 +596,11 @@ directives! {
     cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Kind::Bool, [];
     /// The bus port announced to other nodes. 0 means the real bus port.
     cluster_announce_bus_port: u16 = 0, "cluster-announce-bus-port", integer(0, 65535), [];
-    /// The address announced to clients that connect over IPv4, if it differs from the address for nodes (Valkey 8).
+    /// The address announced to clients that connect over IPv4, if it differs from the address for nodes
+    /// (Valkey 8).
     cluster_announce_client_ipv4: String = String::new(), "cluster-announce-client-ipv4", Kind::OptionalText(checks::ipv4), [NEWER] => cluster_addresses;
-    /// The address announced to clients that connect over IPv6, if it differs from the address for nodes (Valkey 8).
+    /// The address announced to clients that connect over IPv6, if it differs from the address for nodes
+    /// (Valkey 8).
     cluster_announce_client_ipv6: String = String::new(), "cluster-announce-client-ipv6", Kind::OptionalText(checks::ipv6), [NEWER] => cluster_addresses;
     /// The port announced to clients. 0 means the port that is announced to nodes (Valkey 9).
     cluster_announce_client_port: u16 = 0, "cluster-announce-client-port", integer(0, 65535), [NEWER] => cluster_addresses;
@@ -605,23 +630,25 @@ directives! {
     cluster_enabled: bool = false, "cluster-enabled", Kind::Bool, [IMMUTABLE];
     /// Seconds after which a cluster with `cluster-join` forgets a lost node that it has replaced.
     cluster_forget_after_seconds: u32 = 300, "cluster-forget-after", integer(1, INT), [NEWER];
-    /// Whether copied directories [become a new cluster](healing.md#start-staging-from-copied-disks), if `cluster-name` differs
-    /// from their saved name. Only Shoal has this directive.
+    /// Whether copied directories [become a new cluster](healing.md#start-staging-from-copied-disks), if
+    /// `cluster-name` differs from their saved name. Only Shoal has this directive.
     cluster_fork: bool = false, "cluster-fork", Kind::Bool, [IMMUTABLE NEWER];
-    /// The [name of the cluster](healing.md#the-name-of-a-cluster). Nodes with different names never join each other. Only Shoal
-    /// has this directive.
+    /// The [name of the cluster](healing.md#the-name-of-a-cluster).
+    /// Nodes with different names never join each other. Only Shoal has this directive.
     cluster_name: String = String::new(), "cluster-name", Kind::OptionalText(crate::joining::check_name), [IMMUTABLE NEWER];
-    /// The names of other nodes, as `NAME[:PORT],…`. With them, the cluster [founds and heals itself](healing.md). Only Shoal
-    /// has this directive.
+    /// The names of other nodes, as `NAME[:PORT],…`.
+    /// With them, the cluster [founds and heals itself](healing.md). Only Shoal has this directive.
     cluster_join: String = String::new(), "cluster-join", Kind::OptionalText(crate::joining::check_addresses), [IMMUTABLE NEWER];
     /// The maximum number of bytes that wait on a bus link. 0 means no limit.
     cluster_link_sendbuf_limit_bytes: u64 = 0, "cluster-link-sendbuf-limit", memory(0, UNSIGNED_LONG), [] => bus;
-    /// Whether nodes detect the crash of a primary immediately, instead of after the node timeout. Only Shoal has this
-    /// directive.
+    /// Whether nodes detect the crash of a primary immediately, instead of after the node timeout.
+    /// Only Shoal has this directive.
     cluster_fast_failure_detection: bool = true, "cluster-fast-failure-detection", Kind::Bool, [NEWER];
-    /// Whether a primary asks its best replica to take over when it receives SIGTERM. Only Shoal has this directive.
+    /// Whether a primary asks its best replica to take over when it receives SIGTERM.
+    /// Only Shoal has this directive.
     cluster_handover_on_shutdown: bool = true, "cluster-handover-on-shutdown", Kind::Bool, [NEWER];
-    /// Milliseconds after which a manual failover is cancelled. The lower value of replica and primary counts.
+    /// Milliseconds after which a manual failover is cancelled.
+    /// The lower value of replica and primary counts.
     cluster_manual_failover_timeout_ms: u32 = 5000, "cluster-manual-failover-timeout", integer(1, INT), [NEWER];
     /// The minimum number of replicas that a primary keeps when one of them moves to another primary.
     cluster_migration_barrier: u32 = 1, "cluster-migration-barrier", integer(0, INT), [];
@@ -653,26 +680,29 @@ directives! {
     cluster_slot_migration_write_pause_timeout_ms: u64 = 5000, "cluster-slot-migration-write-pause-timeout", integer(0, LONG), [NEWER];
     /// The maximum number of finished slot migrations that CLUSTER GETSLOTMIGRATIONS shows.
     cluster_slot_migration_log_max_len: u64 = 1000, "cluster-slot-migration-log-max-len", integer(0, LONG), [NEWER];
-    /// The maximum number of bytes per second that a slot migration sends while it copies the keys. 0 means no limit.
+    /// The maximum number of bytes per second that a slot migration sends while it copies the keys.
+    /// 0 means no limit.
     cluster_slot_migration_max_rate_bytes: u64 = 0, "cluster-slot-migration-max-rate", memory(0, UNSIGNED_LONG), [NEWER];
     /// Whether one slot without an owner stops the whole cluster.
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Kind::Bool, [];
     /// The number of shards, with `cluster-join`.
     cluster_shards: u16 = 0, "cluster-shards", integer(0, 16384), [IMMUTABLE NEWER];
-    /// Whether users, function libraries and the directives of `CLUSTER CONFIG SET` reach all nodes. Only Shoal has this directive.
+    /// Whether users, function libraries and the directives of `CLUSTER CONFIG SET` reach all nodes.
+    /// Only Shoal has this directive.
     cluster_shared_settings: bool = false, "cluster-shared-settings", Kind::Bool, [IMMUTABLE NEWER];
-    /// A random text of at least 16 characters, equal on all nodes. It authenticates and encrypts their links and
-    /// the shared settings, also outside a cluster. Only Shoal has this directive.
+    /// A random text of at least 16 characters, equal on all nodes. It authenticates and encrypts their links
+    /// and the shared settings, also outside a cluster. Only Shoal has this directive.
     cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
-    /// A file that contains `cluster-secret`. It is read at the start, and overrides that directive. If neither is set, the
-    /// server uses the variable `SHOAL_CLUSTER_SECRET`.
+    /// A file that contains `cluster-secret`. It is read at the start, and overrides that directive.
+    /// If neither is set, the server uses the variable `SHOAL_CLUSTER_SECRET`.
     cluster_secret_file: String = String::new(), "cluster-secret-file", OPTIONAL, [IMMUTABLE NEWER];
     /// A second valid secret, while `cluster-secret` is being replaced.
     cluster_secret_previous: Vec<u8> = Vec::new(), "cluster-secret-previous", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
-    /// Whether nodes without the secret are refused. With `auto`, a cluster refuses them once all its nodes have the secret.
+    /// Whether nodes without the secret are refused.
+    /// With `auto`, a cluster refuses them once all its nodes have the secret.
     cluster_secret_required: SecretRequired = SecretRequired::Auto, "cluster-secret-required", Kind::Choice(SecretRequired::WORDS), [NEWER] => secrets exchanges;
-    /// Valkey's name for `cluster-slot-migration-handoff-max-lag-bytes`. The greater of the two values applies. -1 means no
-    /// limit.
+    /// Valkey's name for `cluster-slot-migration-handoff-max-lag-bytes`.
+    /// The greater of the two values applies. -1 means no limit.
     slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [NEWER];
     section "Monitoring";
     /// The maximum number of large replies in the command log (Valkey 8).
@@ -683,7 +713,8 @@ directives! {
     commandlog_reply_larger_than_bytes: i64 = 1048576, "commandlog-reply-larger-than", integer(-1, LONG), [NEWER];
     /// Bytes from which the command log records a request. -1 disables it.
     commandlog_request_larger_than_bytes: i64 = 1048576, "commandlog-request-larger-than", integer(-1, LONG), [NEWER];
-    /// Whether `INFO keysizes` also counts collections by their estimated memory (Redis 8). Turning it on visits all keys once.
+    /// Whether `INFO keysizes` also counts collections by their estimated memory (Redis 8).
+    /// Turning it on visits all keys once.
     key_memory_histograms: bool = false, "key-memory-histograms", Kind::Bool, [NEWER];
     /// Milliseconds from which LATENCY records an event. 0 disables it.
     latency_monitor_threshold_ms: u64 = 0, "latency-monitor-threshold", integer(0, LONG), [];
@@ -716,7 +747,8 @@ directives! {
     hll_sparse_max_bytes: u64 = 3000, "hll-sparse-max-bytes", memory(0, LONG), [];
     /// The number of list nodes at each end that stay uncompressed. 0 disables compression.
     list_compress_depth: u32 = 0, "list-compress-depth", integer(0, INT), [];
-    /// The maximum size of a list node. Positive values are numbers of elements. Negative values are size classes in bytes.
+    /// The maximum size of a list node. Positive values are numbers of elements.
+    /// Negative values are size classes in bytes.
     list_max_listpack_size: i32 = -2, "list-max-listpack-size" / "list-max-ziplist-size", integer(-INT - 1, INT), [];
     /// The maximum number of members of a set in an intset.
     set_max_intset_entries: u64 = 512, "set-max-intset-entries", integer(0, LONG), [];
@@ -724,8 +756,8 @@ directives! {
     set_max_listpack_entries: u64 = 128, "set-max-listpack-entries", integer(0, LONG), [];
     /// The longest member of a set in a listpack.
     set_max_listpack_value_bytes: u64 = 64, "set-max-listpack-value", memory(0, LONG), [];
-    /// Seconds for which a stream recognises a message that `XADD IDMP` repeats. A stream keeps the value that was set at its
-    /// first such message.
+    /// Seconds for which a stream recognises a message that `XADD IDMP` repeats.
+    /// A stream keeps the value that was set at its first such message.
     stream_idmp_duration_seconds: u64 = 100, "stream-idmp-duration", integer(1, 86400), [NEWER];
     /// The number of messages of `XADD IDMP` that a stream remembers for each producer.
     stream_idmp_maxsize: u64 = 100, "stream-idmp-maxsize", integer(1, 10000), [NEWER];
@@ -762,7 +794,8 @@ directives! {
     ts_duplicate_policy: DuplicatePolicy = DuplicatePolicy::Block, "ts-duplicate-policy", Kind::Choice(DuplicatePolicy::WORDS), [NEWER];
     /// Whether a new series compresses its samples.
     ts_encoding: SeriesEncoding = SeriesEncoding::Compressed, "ts-encoding", Kind::Choice(SeriesEncoding::WORDS), [NEWER];
-    /// The compaction rules of a series that its first sample creates, such as `avg:1M:30d;max:1h:0m`. See [Time series](timeseries.md).
+    /// The compaction rules of a series that its first sample creates, such as `avg:1M:30d;max:1h:0m`.
+    /// See [Time series](timeseries.md).
     ts_compaction_policy: String = String::new(), "ts-compaction-policy", Kind::Text(checks::compaction_policy), [NEWER];
     /// The first value of `IGNORE` for a new series, in milliseconds.
     ts_ignore_max_time_diff_ms: u64 = 0, "ts-ignore-max-time-diff", integer(0, LONG), [NEWER];
@@ -793,7 +826,8 @@ directives! {
     search_min_prefix: u32 = 2, "search-min-prefix", integer(1, UNSIGNED), [NEWER];
     /// The reply after a timeout or [another gap](search.md#complete-answers). Redis has `return`.
     search_on_timeout: OnTimeout = OnTimeout::Fail, "search-on-timeout", Kind::Choice(OnTimeout::WORDS), [NEWER];
-    /// The time that a query may compute on a shard, or wait for a first scan, in milliseconds. 0 means no limit. Redis has 500.
+    /// The time that a query may compute on a shard, or wait for a first scan, in milliseconds.
+    /// 0 means no limit. Redis has 500.
     search_timeout_ms: u64 = 10_000, "search-timeout", integer(0, LONG), [NEWER];
     /// The threads for queries.
     search_workers: u32 = 0, "search-workers", integer(0, 8192), [HIDDEN];

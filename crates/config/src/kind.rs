@@ -14,7 +14,8 @@ pub enum Kind {
         /// The largest value.
         upper: i128,
     },
-    /// A number of bytes with an optional unit. `1k` is 1000 and `1kb` is 1024. `m` and `g` follow the same rule.
+    /// A number of bytes with an optional unit. `1k` is 1000 and `1kb` is 1024.
+    /// `m` and `g` follow the same rule.
     Memory {
         /// The smallest value.
         lower: i128,

@@ -7,13 +7,14 @@
 //!                            └── CONFIG SET  Config::set
 //! ```
 //!
-//! One row of [`directives`](Config::directives) describes a directive. The row contains the name, the old alias, the type,
-//! the bounds, the default and the flags. The parser, CONFIG GET, SET and REWRITE, and the documentation use this row.
-//! Names, types, bounds, defaults and error texts are those of Redis 7.2. All names in the default redis.conf files of 4.0,
-//! 5.0 and 7.0 are known.
+//! One row of [`directives`](Config::directives) describes a directive. The row contains the name, the old
+//! alias, the type, the bounds, the default and the flags. The parser, CONFIG GET, SET and REWRITE, and the
+//! documentation use this row. Names, types, bounds, defaults and error texts are those of Redis 7.2. All
+//! names in the default redis.conf files of 4.0, 5.0 and 7.0 are known.
 //!
-//! The crate does no input or output itself. It uses [`FileAccess`] to read included files and to change the directory. The
-//! caller applies changed directives, for example a new port. If that fails, [`Config::restore`] undoes the change.
+//! The crate does no input or output itself. It uses [`FileAccess`] to read included files and to change the
+//! directory. The caller applies changed directives, for example a new port. If that fails,
+//! [`Config::restore`] undoes the change.
 
 mod change;
 mod choices;

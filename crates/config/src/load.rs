@@ -1,8 +1,9 @@
 //! The parser for redis.conf.
 //!
-//! A line contains a directive and its arguments, with the quotes of [`shoal_protocol::quoting`]. A line that begins with
-//! `#` is a comment. A comment can also follow the arguments. Later lines override earlier ones, but `save`
-//! lines add up. The lines of the standard input and of the command line follow those of the configuration file.
+//! A line contains a directive and its arguments, with the quotes of [`shoal_protocol::quoting`]. A line that
+//! begins with `#` is a comment. A comment can also follow the arguments. Later lines override earlier ones,
+//! but `save` lines add up. The lines of the standard input and of the command line follow those of the
+//! configuration file.
 
 use crate::load_module;
 use std::collections::BTreeSet;
@@ -24,8 +25,8 @@ use crate::{AclPubsubDefault, REDIS_VERSION};
 /// The maximum depth of nested `include` lines. Without it, a file that includes itself would never end.
 const INCLUDE_DEPTH_MAX: usize = 32;
 
-/// Outdated directives, which are accepted and ignored. Redis 7.2 ignores the first three. The others are from
-/// configuration files of 2.x to 6.x, except the last one, which Valkey 9.1 ignores.
+/// Outdated directives, which are accepted and ignored. Redis 7.2 ignores the first three.
+/// The others are from configuration files of 2.x to 6.x, except the last one, which Valkey 9.1 ignores.
 pub(crate) const DROPPED: &[&str] = &[
     "list-max-ziplist-entries",
     "list-max-ziplist-value",
@@ -51,8 +52,8 @@ pub(crate) const DROPPED: &[&str] = &[
 pub struct FileDirectives {
     /// The absolute path of the configuration file, if there is one. The startup code of the binary sets it.
     pub path: Option<String>,
-    /// The values that the configuration file and all included files give. CONFIG REWRITE compares them with the active values.
-    /// `None` means the defaults.
+    /// The values that the configuration file and all included files give.
+    /// CONFIG REWRITE compares them with the active values. `None` means the defaults.
     pub on_disk: Option<Arc<Config>>,
     /// Whether there was an `include` line, also on the command line.
     pub has_includes: bool,
@@ -116,7 +117,8 @@ pub enum Mode {
 
 /// Access to the file system for lines of a configuration file.
 pub trait FileAccess {
-    /// Reads the files that an `include` names, in their order. Returns their paths and texts. A pattern may match no file.
+    /// Reads the files that an `include` names, in their order. Returns their paths and texts.
+    /// A pattern may match no file.
     ///
     /// # Errors
     /// The message for the operator when a file cannot be read.
@@ -129,8 +131,8 @@ pub trait FileAccess {
     fn enter_directory(&mut self, path: &str) -> Result<String, String>;
 }
 
-/// The error for a refused configuration. Its text is the one that Redis prints to the standard error before it exits with
-/// code 1.
+/// The error for a refused configuration. Its text is the one that Redis prints to the standard error before
+/// it exits with code 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadError {
     /// The included file that contains the line. `None` means the configuration file or the options.
@@ -171,7 +173,8 @@ impl Config {
         self.load_with_options(text, b"", mode, files)
     }
 
-    /// Works like [`Config::load`], and then reads `options`, the lines from [`RunOptions::lines`](crate::RunOptions::lines).
+    /// Works like [`Config::load`], and then reads `options`, the lines from
+    /// [`RunOptions::lines`](crate::RunOptions::lines).
     ///
     /// # Errors
     /// See [`Config::load`]. The line numbers of the options continue those of the file, as in Redis.

@@ -1,4 +1,5 @@
-//! `loadmodule` lines. Shoal has some modules built in, so such a line only sets the directives that its arguments mean.
+//! `loadmodule` lines. Shoal has some modules built in, so such a line only sets the directives that its
+//! arguments mean.
 
 use crate::OLD_SEARCH_NAMES;
 use shoal_protocol::modules::FAMILIES;

@@ -23,8 +23,8 @@ impl Config {
 
     /// Returns the reply of CONFIG GET: names and values, with each name once.
     ///
-    /// A plain name finds its directive, also a hidden one. The result has the name as the client wrote it. A pattern finds all
-    /// directives that are not hidden, by name and by alias.
+    /// A plain name finds its directive, also a hidden one. The result has the name as the client wrote it.
+    /// A pattern finds all directives that are not hidden, by name and by alias.
     pub fn matching(&self, patterns: &[impl AsRef<[u8]>]) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut found: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         let mut add = |name: &[u8], row: &Directive| {
@@ -128,7 +128,8 @@ mod tests {
         assert_eq!(found, SECRET_DIRECTIVES);
     }
 
-    /// Programs read all directives with `CONFIG GET *`, and can send them to a server that has only those of Redis 7.2.
+    /// Programs read all directives with `CONFIG GET *`, and can send them to a server that has only those of
+    /// Redis 7.2.
     #[test]
     fn patterns_find_no_newer_directives_without_effect() {
         for (name, _) in crate::without_effect::WITHOUT_EFFECT {

@@ -1,14 +1,14 @@
 //! Parsers and formatters for the numbers in redis.conf.
 
-/// Parses a decimal number as `strtoll` of C does, but requires that the whole text is a number. Leading white space, a sign
-/// and leading zeros are allowed. Unlike in Redis, the empty text is an error.
+/// Parses a decimal number as `strtoll` of C does, but requires that the whole text is a number.
+/// Leading white space, a sign and leading zeros are allowed. Unlike in Redis, the empty text is an error.
 pub(crate) fn parse_loose(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(text).ok()?.trim_start().parse().ok()
 }
 
-/// Parses a number of bytes with an optional unit: `b`, `k` (1000), `kb` (1024), `m`, `mb`, `g`, `gb`. Case does not matter.
-/// Unlike Redis, this function refuses a unit without digits, which Redis reads as zero, and numbers that need more than 64
-/// bits.
+/// Parses a number of bytes with an optional unit: `b`, `k` (1000), `kb` (1024), `m`, `mb`, `g`, `gb`. Case
+/// does not matter. Unlike Redis, this function refuses a unit without digits, which Redis reads as zero, and
+/// numbers that need more than 64 bits.
 pub fn parse_memory(text: &[u8]) -> Option<u64> {
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (number, unit) = text.split_at_checked(digits)?;

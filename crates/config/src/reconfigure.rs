@@ -9,7 +9,8 @@ macro_rules! consequences {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// A part of a server that follows the configuration. Each part implements only its own methods.
         ///
-        /// A method makes the part agree with the configuration. To undo a change, it is called with the previous one.
+        /// A method makes the part agree with the configuration.
+        /// To undo a change, it is called with the previous one.
         #[expect(clippy::missing_errors_doc, reason = "see `Reconfigured`")]
         pub trait Reconfigure {
             $($(#[doc = $doc])+

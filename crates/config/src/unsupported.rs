@@ -1,5 +1,5 @@
-//! Refuses values that ask for something that this version does not have. Otherwise the server would behave differently than its
-//! configuration says.
+//! Refuses values that ask for something that this version does not have.
+//! Otherwise the server would behave differently than its configuration says.
 
 use crate::{Config, LoadError, SecretRequired};
 

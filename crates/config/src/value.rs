@@ -43,7 +43,8 @@ pub(crate) trait Value: Clone + PartialEq {
         vec![RewrittenLine::new(name, String::from_utf8_lossy(&self.show(kind)), self != default)]
     }
 
-    /// The lines that CONFIG REWRITE writes after an `include` line, so that the value counts instead of `included`.
+    /// The lines that CONFIG REWRITE writes after an `include` line, so that the value counts instead of
+    /// `included`.
     fn rewrite_after_include(&self, name: &str, included: &Self, kind: &Kind) -> Vec<RewrittenLine> {
         let lines = self.rewrite(name, included, kind);
         if lines.is_empty() {

@@ -1,7 +1,7 @@
 //! Directives that the server accepts and checks, but does not use, each with the reason.
 //!
-//! `docs/configuration.md` shows this list. `cargo xtask tidy` finds directives that are missing here although nothing reads
-//! them, and directives that are listed although something reads them.
+//! `docs/configuration.md` shows this list. `cargo xtask tidy` finds directives that are missing here
+//! although nothing reads them, and directives that are listed although something reads them.
 
 const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";

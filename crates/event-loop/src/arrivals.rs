@@ -1,7 +1,7 @@
 //! Reads from several connections before their requests run.
 //!
-//! The kernel does the reading. Its code and data displace those of the commands from the fastest processor caches. So the
-//! server reads from a group of connections at once.
+//! The kernel does the reading. Its code and data displace those of the commands from the fastest processor
+//! caches. So the server reads from a group of connections at once.
 
 use crate::connection::Connection;
 use crate::receive::SHARED_BUFFER_BYTES;
@@ -46,8 +46,8 @@ impl Arrivals {
         self.handles.len()
     }
 
-    /// Swaps the buffer of a connection with `buffer`, and returns the handle of the connection. The buffer in the group is
-    /// empty while the connection uses it.
+    /// Swaps the buffer of a connection with `buffer`, and returns the handle of the connection.
+    /// The buffer in the group is empty while the connection uses it.
     pub fn exchange(&mut self, index: usize, buffer: &mut Vec<u8>) -> Handle {
         std::mem::swap(&mut self.buffers[index], buffer);
         self.handles[index]

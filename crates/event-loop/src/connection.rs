@@ -174,7 +174,8 @@ impl Stream {
         }
     }
 
-    /// Configures a new TCP connection. Small packets are sent without delay, and idle connections are probed.
+    /// Configures a new TCP connection. Small packets are sent without delay, and idle connections are
+    /// probed.
     pub fn configure(&self, keepalive_seconds: u32) {
         if let Some(stream) = self.tcp() {
             set_options(&SockRef::from(stream), keepalive_seconds);
@@ -297,9 +298,11 @@ pub struct Connection<L> {
     pub arrived_bytes: usize,
     /// The last read has filled its buffer, so more bytes may be waiting.
     pub may_have_input: bool,
-    /// The peer has stopped sending. The remaining bytes must be read until the end, because no further event will report them.
+    /// The peer has stopped sending. The remaining bytes must be read until the end, because no further event
+    /// will report them.
     pub is_read_closed: bool,
-    /// The reader may have complete requests. Either the limit of a turn was reached, or the client had to wait.
+    /// The reader may have complete requests. Either the limit of a turn was reached, or the client had to
+    /// wait.
     pub may_have_requests: bool,
     /// The connection is in the list for the next turn.
     pub is_queued: bool,
@@ -349,7 +352,8 @@ impl<L> Connection<L> {
         }
     }
 
-    /// Reads once, at most `max_bytes`. The reader has the received bytes, and `arrived_bytes` counts them too.
+    /// Reads once, at most `max_bytes`. The reader has the received bytes, and `arrived_bytes` counts them
+    /// too.
     pub fn read(&mut self, max_bytes: usize) {
         let direct = match &self.stream {
             Stream::Tcp(stream) => self.reader.read_directly(|block, room| {

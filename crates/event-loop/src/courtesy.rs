@@ -1,12 +1,14 @@
 //! Lets other threads run in the middle of long work.
 //!
-//! Linux often wakes a local client on a processor that is busy. The client then waits until the next tick, which can be 4 ms.
+//! Linux often wakes a local client on a processor that is busy.
+//! The client then waits until the next tick, which can be 4 ms.
 
 use std::time::{Duration, Instant};
 
 /// A thread that keeps the processor for longer is not a client that has only waited for its reply.
 const SHORT_ABSENCE: Duration = Duration::from_millis(1);
-/// After a long absence, a thread keeps its place this many times as long. So a busy neighbour takes little of its time.
+/// After a long absence, a thread keeps its place this many times as long.
+/// So a busy neighbour takes little of its time.
 const RUN_PER_ABSENCE: u32 = 50;
 
 #[derive(Debug, Default)]

@@ -1,9 +1,10 @@
-//! The description of a program in a crash report. It consists of the running command and what the program tells about itself.
+//! The description of a program in a crash report.
+//! It consists of the running command and what the program tells about itself.
 //!
-//! A signal handler or a panic handler creates the report, on top of the interrupted code. Only the thread that serves
-//! clients may access the program, because no other thread changes it. This thread may have been in the middle of a change,
-//! so the data can be inconsistent. The most useful parts come first. If the access also fails, the system ends the process,
-//! and the parts that were already written remain.
+//! A signal handler or a panic handler creates the report, on top of the interrupted code. Only the thread
+//! that serves clients may access the program, because no other thread changes it. This thread may have been
+//! in the middle of a change, so the data can be inconsistent. The most useful parts come first. If the
+//! access also fails, the system ends the process, and the parts that were already written remain.
 
 #![allow(unsafe_code, reason = "a crash report looks at the program that crashed")]
 
@@ -15,7 +16,8 @@ use std::fmt::Write as _;
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
-/// The maximum number of words of the running command in the report. `WORD_MAX_BYTES` limits the length of each word.
+/// The maximum number of words of the running command in the report.
+/// `WORD_MAX_BYTES` limits the length of each word.
 const WORDS_MAX: usize = 16;
 const WORD_MAX_BYTES: usize = 128;
 
@@ -48,8 +50,8 @@ pub struct CrashView {
 }
 
 impl CrashView {
-    /// Makes the program known to crash reports. The current thread must be the one that serves clients. The program must not
-    /// move while the view exists.
+    /// Makes the program known to crash reports. The current thread must be the one that serves clients.
+    /// The program must not move while the view exists.
     pub fn open<P: Describe + 'static>(program: &mut P) -> Self {
         THREAD.store(shoal_system::thread_id(), Ordering::Relaxed);
         let mut program: Box<Program> = Box::new(std::ptr::from_mut(program));
@@ -81,8 +83,8 @@ pub fn describe_crash(write: &mut dyn FnMut(&str)) {
         write("------ ANOTHER THREAD THAN THE ONE THAT SERVES CLIENTS CRASHED ------\n");
         return;
     }
-    // SAFETY: the program lives longer than its view, and only this thread uses it. The interrupted code has borrowed the
-    // program, but it does not continue, because the process ends after the report.
+    // SAFETY: the program lives longer than its view, and only this thread uses it. The interrupted code has
+    // borrowed the program, but it does not continue, because the process ends after the report.
     let mut program =
         unsafe { PROGRAM.load(Ordering::Acquire).as_ref().and_then(|program| program.as_mut()) };
     let hides_data = program.as_ref().is_some_and(|program| program.hides_user_data());

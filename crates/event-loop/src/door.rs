@@ -1,5 +1,5 @@
-//! Accepts TLS connections on a thread of its own. A handshake takes up to a millisecond of processor time, which other clients
-//! would have to wait for. The event loop gets a connection after its handshake.
+//! Accepts TLS connections on a thread of its own. A handshake takes up to a millisecond of processor time,
+//! which other clients would have to wait for. The event loop gets a connection after its handshake.
 
 use crate::connection::Stream;
 use crate::error_text::error_text;
@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 const WAKER: Token = Token(0);
 const FIRST_LISTENER: usize = 1;
 const FIRST_HANDSHAKE: usize = 64;
-/// The maximum number of unfinished handshakes. A further one replaces the oldest, so clients that never finish cannot keep others
-/// out. It is also the maximum number of connections that wait for the event loop.
+/// The maximum number of unfinished handshakes. A further one replaces the oldest, so clients that never
+/// finish cannot keep others out. It is also the maximum number of connections that wait for the event loop.
 const HANDSHAKES_MAX: usize = 1000;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections accepted by one listener before handshakes continue.

@@ -1,7 +1,7 @@
 //! Connections that this side has ended while the other side may still be writing.
 //!
-//! If a socket with unread input is closed, the system resets the connection, and the last reply can get lost. So the socket first
-//! ends only its own side, and discards its input for a moment.
+//! If a socket with unread input is closed, the system resets the connection, and the last reply can get
+//! lost. So the socket first ends only its own side, and discards its input for a moment.
 
 use crate::connection::Stream;
 use shoal_state_machine::Monotonic;

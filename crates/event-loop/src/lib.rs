@@ -6,8 +6,8 @@
 //!             └────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! This crate makes no decisions. The service decides which requests may run, what is sent to each client, and when a
-//! connection ends.
+//! This crate makes no decisions. The service decides which requests may run, what is sent to each client,
+//! and when a connection ends.
 
 mod arrivals;
 mod clock;

@@ -163,8 +163,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
     }
 
-    /// Closes connections to other servers, also those that are not open yet. The service has already forgotten them, so it is
-    /// not told.
+    /// Closes connections to other servers, also those that are not open yet.
+    /// The service has already forgotten them, so it is not told.
     pub fn drop_links(&mut self, is_dropped: impl Fn(L) -> bool) {
         self.drop_opening(&is_dropped);
         for place in &mut self.connections {
@@ -176,8 +176,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     }
 }
 
-/// Refuses a connection to itself. The system creates one if no process listens on a port, and it chooses this port for the new
-/// connection. All requests would come back as replies.
+/// Refuses a connection to itself. The system creates one if no process listens on a port, and it chooses
+/// this port for the new connection. All requests would come back as replies.
 ///
 /// # Errors
 /// The connection is refused, or one of the addresses is an error.

@@ -15,7 +15,8 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The time for which CONFIG SET waits for the addresses of a new name in `bind`. Its reply must tell the result.
+/// The time for which CONFIG SET waits for the addresses of a new name in `bind`.
+/// Its reply must tell the result.
 const LOOKUP_LIMIT: Duration = Duration::from_millis(500);
 
 /// The error of a server that cannot listen.
@@ -53,8 +54,8 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Listens on a port at each of the addresses. `*` means all IPv4 addresses, and `::*` means all IPv6 addresses. An address
-    /// that begins with `-` may be missing on this machine.
+    /// Listens on a port at each of the addresses. `*` means all IPv4 addresses, and `::*` means all IPv6
+    /// addresses. An address that begins with `-` may be missing on this machine.
     ///
     /// # Errors
     /// Returns an error if the server cannot listen on an address.
@@ -77,8 +78,8 @@ impl Listeners {
         Ok(())
     }
 
-    /// Listens on a Unix socket. Replaces the socket of a process that has ended. If `permissions` is 0, the umask applies.
-    /// Without a `group`, the system chooses it.
+    /// Listens on a Unix socket. Replaces the socket of a process that has ended.
+    /// If `permissions` is 0, the umask applies. Without a `group`, the system chooses it.
     ///
     /// # Errors
     /// Another process listens on the path, there is a file that is not a socket, or the group cannot be set.
@@ -140,10 +141,12 @@ impl Listeners {
         sockets.filter_map(|socket| socket.local_addr().ok()).map(|address| address.ip()).collect()
     }
 
-    /// Accepts a TCP connection, with the options of [`Stream::configure`]. Returns `None` if the socket is closed.
+    /// Accepts a TCP connection, with the options of [`Stream::configure`].
+    /// Returns `None` if the socket is closed.
     ///
-    /// Connections inherit the options of their listener, which saves five system calls. After a change, those that already
-    /// wait have the old options. So each connection is configured until the queue was empty once.
+    /// Connections inherit the options of their listener, which saves five system calls. After a change,
+    /// those that already wait have the old options. So each connection is configured until the queue was
+    /// empty once.
     pub(crate) fn accept_tcp(
         &mut self,
         index: usize,
@@ -186,7 +189,8 @@ impl Listeners {
     }
 }
 
-/// The addresses of the names in `bind`. A change of the port, or the return to the last value, needs no name server.
+/// The addresses of the names in `bind`. A change of the port, or the return to the last value, needs no name
+/// server.
 #[derive(Clone, Debug, Default)]
 struct Names {
     known: Vec<Resolved>,

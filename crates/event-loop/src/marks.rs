@@ -1,4 +1,5 @@
-//! Creates TCP sockets with the mark of `socket-mark-id`. Accepted connections inherit the mark of their listener.
+//! Creates TCP sockets with the mark of `socket-mark-id`.
+//! Accepted connections inherit the mark of their listener.
 
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;

@@ -17,8 +17,8 @@ pub(crate) type Addresses = io::Result<Vec<SocketAddr>>;
 pub(crate) struct NamedLinks<L> {
     resolver: Resolver,
     waiting: Vec<(L, String, u16)>,
-    /// Answers that came after the service had given up. Without them, a lookup that is slower than the service's timeout would
-    /// never lead to a connection.
+    /// Answers that came after the service had given up.
+    /// Without them, a lookup that is slower than the service's timeout would never lead to a connection.
     late: VecDeque<(Monotonic, Resolved)>,
 }
 
@@ -27,7 +27,8 @@ impl<L: Copy> NamedLinks<L> {
         Self { resolver, waiting: Vec::new(), late: VecDeque::new() }
     }
 
-    /// The addresses of a host, if they need no lookup. Otherwise [`NamedLinks::take_found`] returns them later.
+    /// The addresses of a host, if they need no lookup.
+    /// Otherwise [`NamedLinks::take_found`] returns them later.
     pub(crate) fn find(&mut self, now: Monotonic, link: L, name: &str, port: u16) -> Option<Addresses> {
         if let Ok(ip) = name.parse::<IpAddr>() {
             return Some(Ok(vec![SocketAddr::new(ip, port)]));

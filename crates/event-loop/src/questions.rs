@@ -1,4 +1,5 @@
-//! Questions of another thread about the state of a server, such as those of its metrics. The server answers between two turns.
+//! Questions of another thread about the state of a server, such as those of its metrics.
+//! The server answers between two turns.
 
 use mio::Waker;
 use std::sync::Arc;

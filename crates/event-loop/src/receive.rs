@@ -93,7 +93,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             return;
         }
         if service.is_waiting(handle) {
-            // A client that waits is not read. If it has disconnected, it need not wait any more, unless a request has arrived before.
+            // A client that waits is not read. If it has disconnected, it need not wait any more, unless a
+            // request has arrived before.
             if is_read_closed && !service.see_hang_up(handle) {
                 let awaits_last_replies =
                     service.core().close_of(handle) == Close::AfterReply && service.input_ended(handle);
@@ -131,8 +132,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         self.arrivals.clear();
     }
 
-    /// Serves the connections with work from earlier turns. The greedy ones have only a part of the turn. The rest comes first in the
-    /// next turn.
+    /// Serves the connections with work from earlier turns. The greedy ones have only a part of the turn.
+    /// The rest comes first in the next turn.
     fn serve_queued<S: ClientService<Link = L>>(&mut self, service: &mut S, host: &mut S::Host) {
         if self.queued.is_empty() {
             return;

@@ -1,7 +1,7 @@
 //! Looks up host names outside the event loop.
 //!
-//! A lookup of the system blocks its thread, and cannot be cancelled. So each name gets its own thread, and a slow name delays no
-//! other name. All questions for one name share the lookup that is running.
+//! A lookup of the system blocks its thread, and cannot be cancelled. So each name gets its own thread, and a
+//! slow name delays no other name. All questions for one name share the lookup that is running.
 
 use crate::error_text::error_text;
 use std::collections::{BTreeSet, VecDeque};

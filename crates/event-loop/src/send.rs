@@ -7,7 +7,8 @@ use std::io::{self, IoSlice, Write};
 const SLICES_PER_WRITE: usize = 64;
 /// The maximum output of one connection in one turn. The system copies it in about [`SENDING_US`].
 const WRITTEN_PER_TURN_BYTES: usize = 1024 * 1024;
-/// After this time in one turn, only connections with little output are served. The others follow in the next turn.
+/// After this time in one turn, only connections with little output are served.
+/// The others follow in the next turn.
 const SENDING_US: u64 = 500;
 const LITTLE_BYTES: usize = 16 * 1024;
 /// New output begins to leave in its turn also after that time. So its client can work on the first replies.
@@ -25,8 +26,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         let mut pending = std::mem::take(&mut self.pending);
         service.take_pending(&mut pending);
         pending.append(&mut self.writable);
-        // Nothing is closed before everything is sent. Otherwise, an output could tell about a change that the end of another
-        // connection has caused, and which is not committed yet.
+        // Nothing is closed before everything is sent. Otherwise, an output could tell about a change that
+        // the end of another connection has caused, and which is not committed yet.
         let mut closing = Vec::new();
         let now_us = host.stopwatch_us();
         self.shares.committed(now_us);
@@ -61,7 +62,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
     }
 
-    /// Sends at most `max_bytes` of the output of a connection. Returns true if the connection must be closed.
+    /// Sends at most `max_bytes` of the output of a connection.
+    /// Returns true if the connection must be closed.
     fn write<S: ClientService<Link = L>>(
         &mut self,
         service: &mut S,
@@ -75,7 +77,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             return false;
         };
         if service.core().close_of(handle) == Close::Now {
-            // No more output is sent on a closed connection. A replica would treat it as a part of the stream.
+            // No more output is sent on a closed connection.
+            // A replica would treat it as a part of the stream.
             return true;
         }
         if connection.is_leaving {
@@ -108,7 +111,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 {
                     return true;
                 }
-                // The client has left. Its requests still run, and the end of its input closes the connection.
+                // The client has left. Its requests still run, and the end of its input closes the
+                // connection.
                 Err(_) => {
                     service.output_sent(handle, offered_bytes);
                     written += offered_bytes;
@@ -123,7 +127,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         let has_output = service.has_output(handle);
         connection.is_behind = has_output;
         if has_output && !connection.is_write_blocked && written >= max_bytes {
-            // The rest follows in the next turn, after the output of other clients. The service reports held output again itself.
+            // The rest follows in the next turn, after the output of other clients.
+            // The service reports held output again itself.
             service.core_mut().clients.mark_pending(handle);
         }
         let close = service.core().close_of(handle);
@@ -137,7 +142,8 @@ fn may_have_work(service: &impl ClientService, handle: Handle) -> bool {
     session.is_some_and(|session| session.kind == ClientKind::Normal && session.close == Close::No)
 }
 
-/// Cuts the slices after `room` bytes. A header leaves together with its large value, because each write wakes the client.
+/// Cuts the slices after `room` bytes. A header leaves together with its large value, because each write
+/// wakes the client.
 fn first_bytes<'a>(slices: &'a [IoSlice<'_>], mut room: usize) -> Vec<IoSlice<'a>> {
     let cut = |slice: &'a IoSlice<'_>| {
         let count = slice.len().min(room);

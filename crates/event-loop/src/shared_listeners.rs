@@ -1,4 +1,5 @@
-//! The listening sockets for clients. The event loop accepts connections on them, and `CONFIG SET` can replace them.
+//! The listening sockets for clients. The event loop accepts connections on them, and `CONFIG SET` can
+//! replace them.
 
 use crate::connection::Stream;
 use crate::door::{Arrival, Door};

@@ -1,7 +1,8 @@
-//! Divides a turn among the clients. One with little work must not wait until all others have finished much work.
+//! Divides a turn among the clients. One with little work must not wait until all others have finished much
+//! work.
 //!
-//! Each client can run requests for a short time. If it has more of them, or sends much at once, it is greedy: then its work waits in a
-//! queue, which has only a part of each turn.
+//! Each client can run requests for a short time. If it has more of them, or sends much at once, it is
+//! greedy: then its work waits in a queue, which has only a part of each turn.
 
 use crate::connection::Connection;
 use crate::turn_time::TurnTime;
@@ -17,8 +18,8 @@ pub(crate) const GREEDY_BYTES: usize = READ_MIN_BYTES;
 
 /// The time for all greedy clients in one turn.
 const QUEUE_US: u64 = 500;
-/// It grows to the time that the last changes needed to become safe, so that each sync of a disk is for many requests. This is its
-/// maximum.
+/// It grows to the time that the last changes needed to become safe, so that each sync of a disk is for many
+/// requests. This is its maximum.
 const QUEUE_MAX_US: u64 = 20_000;
 
 /// The input that busy clients share in one turn. Large arguments need less work for each byte.

@@ -34,7 +34,8 @@ pub(crate) const FIRST_CONNECTION: usize = 64;
 pub(crate) const FIRST_OPENING: usize = usize::MAX / 2;
 
 const EVENTS_PER_TURN: usize = 1024;
-/// Waking up a little late is better than too early. A poll that ends before the deadline would only cause another turn.
+/// Waking up a little late is better than too early.
+/// A poll that ends before the deadline would only cause another turn.
 const LATENESS: Duration = Duration::from_micros(500);
 
 /// The tokens of the program for which events have arrived.
@@ -103,7 +104,8 @@ pub struct Sockets<L> {
 }
 
 impl<L: Copy + Send + 'static> Sockets<L> {
-    /// The sockets of a program that listens on these. `unix_path` is the path of the Unix socket, as users see it.
+    /// The sockets of a program that listens on these.
+    /// `unix_path` is the path of the Unix socket, as users see it.
     ///
     /// # Errors
     /// Returns the system's error.
@@ -195,8 +197,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         !self.queued.is_empty() || !self.accept_on.is_empty() || !self.ended.is_empty()
     }
 
-    /// Accepts new connections. Clients that have disconnected must not count against `maxclients`, so this is done at the end of
-    /// a turn.
+    /// Accepts new connections. Clients that have disconnected must not count against `maxclients`, so this
+    /// is done at the end of a turn.
     pub(crate) fn accept<S: ClientService<Link = L>>(&mut self, service: &mut S, host: &mut S::Host) {
         for token in std::mem::take(&mut self.accept_on) {
             self.accept_on_listener(service, host, token);
@@ -231,7 +233,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 Some(Ok(stream)) => self.welcome(service, stream),
                 Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Some(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-                // New clients and files need the descriptors more than connections that have their last reply.
+                // New clients and files need the descriptors more than connections that have their last
+                // reply.
                 Some(Err(_)) if !self.farewells.is_empty() => self.farewells = Farewells::default(),
                 Some(Err(error)) => {
                     // The process has no free descriptor, so one of its connections must end first.

@@ -1,7 +1,7 @@
 //! The local address of connections to other servers.
 //!
-//! Other servers take this address for the one of this server, and tell it to clients. So this server must listen on it. The system
-//! does not know that, and chooses the first address of the network card.
+//! Other servers take this address for the one of this server, and tell it to clients. So this server must
+//! listen on it. The system does not know that, and chooses the first address of the network card.
 
 use crate::marks::tcp_socket;
 use mio::net::TcpStream;
@@ -9,8 +9,8 @@ use socket2::SockAddr;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// Begins to connect to a server. `configured` is the local address for this, or empty. `listening` has the addresses on which this
-/// server listens. `own` is the one of them by which others know it.
+/// Begins to connect to a server. `configured` is the local address for this, or empty. `listening` has the
+/// addresses on which this server listens. `own` is the one of them by which others know it.
 ///
 /// # Errors
 /// Returns the system's error, or an error if `configured` is not a valid address.
@@ -40,7 +40,8 @@ fn choose(
         listening.iter().any(serves)
     };
     let is_here = target.is_loopback() || usual == Some(target);
-    // Inside a machine, every address reaches every other one. But other machines cannot use a loopback address.
+    // Inside a machine, every address reaches every other one.
+    // But other machines cannot use a loopback address.
     let can_reach =
         |own: &IpAddr| own.is_ipv4() == target.is_ipv4() && (!own.is_loopback() || target.is_loopback());
     if is_here && let Some(own) = own.filter(can_reach).filter(|own| is_served(*own)) {

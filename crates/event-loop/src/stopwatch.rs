@@ -1,8 +1,8 @@
 //! A stopwatch for commands. It takes only a third of the time that a reading of the system's clock takes.
 //!
-//! The stopwatch reads the time stamp counter of the processor. It regularly compares the counter with the monotonic clock
-//! to find its speed. The counter is used only if it is the clock source of Linux itself. Only then is it known to be steady
-//! and equal on all cores. Otherwise, the stopwatch reads the clock.
+//! The stopwatch reads the time stamp counter of the processor. It regularly compares the counter with the
+//! monotonic clock to find its speed. The counter is used only if it is the clock source of Linux itself.
+//! Only then is it known to be steady and equal on all cores. Otherwise, the stopwatch reads the clock.
 
 #![allow(unsafe_code, reason = "the processor's time stamp counter has no safe interface")]
 
@@ -10,12 +10,14 @@ use crate::clock::Clock;
 
 /// The minimum time of observation before the speed of the counter is used, in microseconds.
 const FIRST_INTERVAL_US: u64 = 200_000;
-/// The maximum difference between the counter and the clock at a comparison. Above it, the counter is not used any more.
+/// The maximum difference between the counter and the clock at a comparison.
+/// Above it, the counter is not used any more.
 const DRIFT_MAX_US: u64 = 20_000;
 /// The number of fraction bits in the speed, which is in microseconds per tick.
 const FRACTION_BITS: u32 = 40;
 
-/// Returns microseconds of the monotonic clock. It uses the counter of the processor if the counter is reliable.
+/// Returns microseconds of the monotonic clock. It uses the counter of the processor if the counter is
+/// reliable.
 #[derive(Debug)]
 pub struct Stopwatch {
     clock: Clock,
@@ -63,8 +65,8 @@ impl Stopwatch {
 }
 
 impl Reading {
-    /// Reads both clocks several times, and returns the most exact reading. The thread may have been interrupted during the
-    /// others.
+    /// Reads both clocks several times, and returns the most exact reading.
+    /// The thread may have been interrupted during the others.
     fn take(clock: Clock) -> Option<Self> {
         const TRIES: usize = 4;
         let one = || {
@@ -77,7 +79,8 @@ impl Reading {
     }
 }
 
-/// The speed of the counter. `None` if the readings are too close to each other, or if one of the clocks went backwards.
+/// The speed of the counter. `None` if the readings are too close to each other, or if one of the clocks went
+/// backwards.
 fn speed(first: Reading, now: Reading) -> Option<u64> {
     let elapsed_us = now.at_us.checked_sub(first.at_us).filter(|&us| us >= FIRST_INTERVAL_US)?;
     let elapsed_ticks = now.ticks.checked_sub(first.ticks).filter(|&ticks| ticks > 0)?;

@@ -3,7 +3,8 @@
 use shoal_server_core::CoreHost;
 use shoal_state_machine::Now;
 
-/// Both clocks at the begin of a turn, and the stopwatch at that time. The stopwatch costs much less to read than the clocks.
+/// Both clocks at the begin of a turn, and the stopwatch at that time.
+/// The stopwatch costs much less to read than the clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TurnTime {
     began: Now,

@@ -1,5 +1,5 @@
-//! The records that define search indexes, aliases, synonyms and dictionaries. Snapshots, replicas and other shards get the same
-//! form. See `docs/development/search.md`.
+//! The records that define search indexes, aliases, synonyms and dictionaries.
+//! Snapshots, replicas and other shards get the same form. See `docs/development/search.md`.
 
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::value::encode_request;
@@ -16,7 +16,8 @@ pub enum Kind {
     Index,
     /// The only word is the name of the index.
     Alias,
-    /// The owner is an index, and the part a term. The words are pairs of a group and the time from which it applies.
+    /// The owner is an index, and the part a term.
+    /// The words are pairs of a group and the time from which it applies.
     Synonym,
     /// The owner is a dictionary, and the part one of its words.
     Word,

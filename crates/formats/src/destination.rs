@@ -1,5 +1,5 @@
-//! The record that a destination of `shoal copy` keeps with its data. It is the argument of an ECHO in streams and append-only
-//! files, and the field [`AUX`] of snapshots.
+//! The record that a destination of `shoal copy` keeps with its data.
+//! It is the argument of an ECHO in streams and append-only files, and the field [`AUX`] of snapshots.
 //!
 //! ```text
 //! shoal-copy-1 STATE SEQUENCE TIME SLOTS
@@ -30,7 +30,8 @@ pub struct CopyRecord {
     pub state: CopyState,
     /// The number of the last batch. All shards have the same one.
     pub sequence: u64,
-    /// The data have all writes of the source up to this time. It is in milliseconds since 1970, and 0 while they are incomplete.
+    /// The data have all writes of the source up to this time.
+    /// It is in milliseconds since 1970, and 0 while they are incomplete.
     pub time_ms: u64,
     /// The slots whose keys have all batches up to the last one.
     pub slots: SlotRanges,

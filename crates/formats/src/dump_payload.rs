@@ -1,5 +1,5 @@
-//! The payload of DUMP, RESTORE and MIGRATE. It holds a value in the RDB format, a version of two bytes, and a CRC-64
-//! checksum of eight bytes. The checksum covers value and version. Both numbers are little endian.
+//! The payload of DUMP, RESTORE and MIGRATE. It holds a value in the RDB format, a version of two bytes, and
+//! a CRC-64 checksum of eight bytes. The checksum covers value and version. Both numbers are little endian.
 
 use crate::crc64::{Crc64, crc64};
 use crate::lzf::Compressor;
@@ -45,7 +45,8 @@ pub struct PayloadWriter {
 }
 
 impl PayloadWriter {
-    /// Creates a writer for a receiver of version `newest`, see [`version_to_write`]. With `compress`, long strings are compressed.
+    /// Creates a writer for a receiver of version `newest`, see [`version_to_write`].
+    /// With `compress`, long strings are compressed.
     pub fn new(newest: u16, compress: bool) -> Self {
         let compressor = compress.then(Compressor::new);
         let version = version_to_write(newest, Features::NONE);
@@ -76,7 +77,8 @@ impl PayloadWriter {
         self.layout = layout;
     }
 
-    /// Begins a hash of `count` fields, whose earliest expiry is `base_ms`. The caller writes the fields next.
+    /// Begins a hash of `count` fields, whose earliest expiry is `base_ms`.
+    /// The caller writes the fields next.
     pub fn open_timed_hash(&mut self, base_ms: u64, count: u64) {
         self.version = version_to_write(self.newest, Features::TIMED_HASHES);
         self.layout = timed_hash_layout(self.version);
@@ -132,8 +134,8 @@ pub(crate) fn seal(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
     payload
 }
 
-/// Returns a reader for the value in a payload. The checksum is compared if `check_checksum` is set. Bytes after the value
-/// are ignored, as in Redis.
+/// Returns a reader for the value in a payload. The checksum is compared if `check_checksum` is set.
+/// Bytes after the value are ignored, as in Redis.
 ///
 /// # Errors
 /// The payload is too short, has an unknown version, or has a wrong checksum.

@@ -1,5 +1,5 @@
-//! The payload of FUNCTION DUMP and FUNCTION RESTORE. It holds the code of each library in the RDB format. Version and
-//! checksum follow, as in the payload of DUMP.
+//! The payload of FUNCTION DUMP and FUNCTION RESTORE. It holds the code of each library in the RDB format.
+//! Version and checksum follow, as in the payload of DUMP.
 
 use crate::crc64::crc64;
 use crate::dump_payload::seal;

@@ -1,4 +1,5 @@
-//! Intsets. An intset keeps a small set of sorted integers in one block. Memory, files and DUMP payloads use the same bytes.
+//! Intsets. An intset keeps a small set of sorted integers in one block.
+//! Memory, files and DUMP payloads use the same bytes.
 //!
 //! ```text
 //! ┌ bytes per integer 32 ┬ integers 32 ┬ integer … ┐      little endian; 2, 4 or 8 bytes each, ascending
@@ -43,7 +44,8 @@ impl Intset {
         Self::with_width(width, integers.into_iter())
     }
 
-    /// The integers that both sets have. The time is in proportion to both lengths together, unless `other` is far longer.
+    /// The integers that both sets have. The time is in proportion to both lengths together, unless `other`
+    /// is far longer.
     pub fn intersection(&self, other: &Self) -> Self {
         /// A binary search takes about as long as this many steps through a set.
         const STEPS_PER_SEARCH: usize = 8;

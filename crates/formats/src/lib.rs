@@ -1,5 +1,5 @@
-//! Byte layouts that memory, files and network share. They are small collections, the checksum, the string compression and
-//! the snapshot format of Redis.
+//! Byte layouts that memory, files and network share.
+//! They are small collections, the checksum, the string compression and the snapshot format of Redis.
 
 pub mod aof;
 pub mod catalogue;

@@ -23,15 +23,18 @@ const MATCH_MAX: usize = 264;
 const MATCH_MIN: usize = 3;
 /// The compressed size of the longest back reference.
 const MATCH_PIECE_BYTES: usize = 3;
-/// The size of the position table, as a number of hash bits. The table grows with the longest text, within these limits.
+/// The size of the position table, as a number of hash bits.
+/// The table grows with the longest text, within these limits.
 const HASH_BITS_MIN: u32 = 10;
 const HASH_BITS_MAX: u32 = 13;
-/// After this many positions without a match, a step of the search skips one position for every `SKIPPED_SHARE` further ones, but
-/// at most `SKIPPED_MAX`. So short texts have the same compressed form as in Redis, mostly.
+/// After this many positions without a match, a step of the search skips one position for every
+/// `SKIPPED_SHARE` further ones, but at most `SKIPPED_MAX`. So short texts have the same compressed form as
+/// in Redis, mostly.
 const SKIPPED_AFTER: usize = 256;
 const SKIPPED_SHARE: usize = 32;
 const SKIPPED_MAX: usize = 27;
-/// Short pieces are copied with this fixed length, and the surplus is removed. This needs neither a call nor a branch.
+/// Short pieces are copied with this fixed length, and the surplus is removed.
+/// This needs neither a call nor a branch.
 const COPY_BYTES: usize = 16;
 /// A piece of up to this length is copied word by word, without a call. It may overlap its source.
 const WORDS_MAX_BYTES: usize = 96;
@@ -44,7 +47,8 @@ const COLLECTED_BYTES: usize = 256;
 /// Compresses texts. The compressor keeps its position table, so use one compressor for many texts.
 #[derive(Debug, Default)]
 pub struct Compressor {
-    /// The lower bits of the last position of three bytes with this hash. Those of earlier texts are only wrong guesses.
+    /// The lower bits of the last position of three bytes with this hash.
+    /// Those of earlier texts are only wrong guesses.
     places: Vec<u16>,
     /// A buffer for compressed text. It is kept for the next text.
     pub(crate) scratch: Vec<u8>,
@@ -57,8 +61,8 @@ impl Compressor {
         Self { places: Vec::new(), scratch: Vec::new(), prospects: Prospects::new() }
     }
 
-    /// Appends the compressed form of `input` to `output` if it takes at most `max_bytes`. Otherwise `output` stays unchanged
-    /// and the result is false.
+    /// Appends the compressed form of `input` to `output` if it takes at most `max_bytes`.
+    /// Otherwise `output` stays unchanged and the result is false.
     pub fn compress(&mut self, input: &[u8], max_bytes: usize, output: &mut Vec<u8>) -> bool {
         let bits = (usize::BITS - input.len().leading_zeros() + 1).clamp(HASH_BITS_MIN, HASH_BITS_MAX);
         if self.places.len() < 1 << bits {
@@ -77,7 +81,8 @@ impl Compressor {
     }
 }
 
-/// Writes all pieces up to the last back reference, or until `output` is longer than `limit`. Returns the rest of the input.
+/// Writes all pieces up to the last back reference, or until `output` is longer than `limit`.
+/// Returns the rest of the input.
 fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &mut Vec<u8>) -> &'a [u8] {
     let mut pieces = [0; COLLECTED_BYTES + 2 * COPY_BYTES];
     let mut filled = 0;
@@ -115,8 +120,8 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
 
 /// The position and the distance of the first match from `at` on, which is not 0.
 ///
-/// Each step stores the two positions before `at`, which end the last match, and tries the next four. Far from the last match,
-/// the steps skip positions, so that a text that cannot be compressed costs little.
+/// Each step stores the two positions before `at`, which end the last match, and tries the next four.
+/// Far from the last match, the steps skip positions, so that a text that cannot be compressed costs little.
 #[inline]
 fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
     let first = at;
@@ -174,7 +179,8 @@ fn write_literals(bytes: &[u8], output: &mut Vec<u8>) {
     }
 }
 
-/// Whether `compressed_bytes` can hold a text of `length` bytes. Callers check this before they reserve memory.
+/// Whether `compressed_bytes` can hold a text of `length` bytes.
+/// Callers check this before they reserve memory.
 pub fn is_plausible(compressed_bytes: usize, length: usize) -> bool {
     length <= compressed_bytes.saturating_mul(MATCH_MAX).div_ceil(MATCH_PIECE_BYTES)
 }
@@ -198,7 +204,8 @@ pub fn decompress(input: &[u8], length: usize, output: &mut Vec<u8>) -> Result<(
     if is_whole { Ok(()) } else { Err(Malformed) }
 }
 
-/// Returns the length of the text, unless it is above `limit`. `text` has room for one more piece after the limit.
+/// Returns the length of the text, unless it is above `limit`.
+/// `text` has room for one more piece after the limit.
 fn read_pieces(mut input: &[u8], limit: usize, text: &mut [u8]) -> Option<usize> {
     let mut at = 0;
     while let [control, rest @ ..] = input {

@@ -1,4 +1,5 @@
-//! The marks that give the replication stream times for a backup. Each is the argument of an ECHO, which every replica can read.
+//! The marks that give the replication stream times for a backup.
+//! Each is the argument of an ECHO, which every replica can read.
 //!
 //! ```text
 //! shoal-mark-1 TIME CONFIRMED LEASE first|next [OWN;IMPORTING;MIGRATING]
@@ -7,7 +8,8 @@
 use std::fmt;
 
 pub const PREFIX: &str = "shoal-mark-1 ";
-/// The times of marks are multiples of this. So the marks of all shards divide their changes at the same moments.
+/// The times of marks are multiples of this. So the marks of all shards divide their changes at the same
+/// moments.
 pub const STEP_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,8 @@ pub struct StreamTimestamp<'a> {
     pub lease_s: u64,
     /// The changes since the previous mark may have had no marks.
     pub is_first: bool,
-    /// The own, importing and migrating slots of a cluster node, each as a text such as `5,7-9`. Only a change repeats them.
+    /// The own, importing and migrating slots of a cluster node, each as a text such as `5,7-9`.
+    /// Only a change repeats them.
     pub slots: Option<[&'a str; 3]>,
 }
 

@@ -1,8 +1,10 @@
 //! Notices that strings do not compress, so that a snapshot spends little time on them.
 //!
-//! Strings of a similar length usually have the same origin, such as images or JSON. So each power of two has its own count.
+//! Strings of a similar length usually have the same origin, such as images or JSON.
+//! So each power of two has its own count.
 
-/// The number of failures in a row from which strings are skipped. Each further one doubles the gap between two tries.
+/// The number of failures in a row from which strings are skipped.
+/// Each further one doubles the gap between two tries.
 const FAILURES_MIN: u8 = 12;
 /// The largest gap is 2 to this power.
 const GAP_BITS_MAX: u8 = 6;

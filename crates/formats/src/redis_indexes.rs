@@ -4,8 +4,9 @@
 //! count  (name  flags  attributes  HASH or JSON  settings  stop words  synonyms  lifetime  aliases)…
 //! ```
 //!
-//! The layout comes from real files; `docs/development/rdb.md` describes it. The reader first divides the fields into indexes by
-//! their shape, which needs no version. An index gets commands only if all its fields and flags are known.
+//! The layout comes from real files; `docs/development/rdb.md` describes it. The reader first divides the
+//! fields into indexes by their shape, which needs no version. An index gets commands only if all its fields
+//! and flags are known.
 
 mod definition;
 #[cfg(test)]
@@ -33,7 +34,8 @@ pub struct StoredIndex {
 
 /// Reads the indexes in the AUX data of [`INDEXES_TYPE`]. The fields are not trusted.
 ///
-/// If the data announces more indexes than the reader finds, the last entry has an empty name and no commands.
+/// If the data announces more indexes than the reader finds, the last entry has an empty name and no
+/// commands.
 pub fn read(version: u16, fields: &[Field]) -> Vec<StoredIndex> {
     let mut indexes = Vec::new();
     let mut rest = &fields[leading_numbers(fields)..];

@@ -51,7 +51,8 @@ impl StreamId {
         self.as_number().to_be_bytes()
     }
 
-    /// The difference between this id and `base`, for each part, as stream nodes store it. The differences wrap around.
+    /// The difference between this id and `base`, for each part, as stream nodes store it.
+    /// The differences wrap around.
     pub const fn delta_from(self, base: Self) -> (i64, i64) {
         (self.ms.wrapping_sub(base.ms) as i64, self.sequence.wrapping_sub(base.sequence) as i64)
     }

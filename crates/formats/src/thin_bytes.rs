@@ -6,13 +6,14 @@
 //! ┌ length 32, ROOMY ┬ distance 32, PACKED ┬ 0 ┬ bytes … ┐                 a part of a [`Pack`]
 //! ```
 //!
-//! A `Vec<u8>` takes three words in its owner, and this type takes one. Bytes that often change at their ends can be made
-//! *roomy*. They then have free space before and after them, and a change moves only the bytes up to the nearer end. The
-//! `unsafe` code relies on two facts. The block was allocated with the layout that follows from its length, or from its
-//! block word if it is roomy. The number of initialised bytes is the stored length.
+//! A `Vec<u8>` takes three words in its owner, and this type takes one. Bytes that often change at their ends
+//! can be made *roomy*. They then have free space before and after them, and a change moves only the bytes up
+//! to the nearer end. The `unsafe` code relies on two facts. The block was allocated with the layout that
+//! follows from its length, or from its block word if it is roomy. The number of initialised bytes is the
+//! stored length.
 //!
-//! Bytes that will hardly change again can share a block with others ([`ThinBytes::pack`]). They get their own block with the
-//! first change of their length.
+//! Bytes that will hardly change again can share a block with others ([`ThinBytes::pack`]).
+//! They get their own block with the first change of their length.
 
 #![allow(unsafe_code, reason = "bytes behind one thin pointer, for small collections")]
 
@@ -32,7 +33,8 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 const ALIGNMENT: usize = 8;
 /// The bit of the length word that marks a roomy block, which has two more header words.
 const ROOMY: u32 = 1 << 31;
-/// The bit of the block word that marks a part of a pack. The rest of the word is the distance from the start of the pack.
+/// The bit of the block word that marks a part of a pack.
+/// The rest of the word is the distance from the start of the pack.
 const PACKED: u32 = 1 << 31;
 /// The size of the header. Its words are the length, the block size and the gap.
 const ROOMY_HEADER_BYTES: usize = 3 * size_of::<u32>();
@@ -49,7 +51,8 @@ unsafe impl Send for ThinBytes {}
 // SAFETY: a shared reference only reads.
 unsafe impl Sync for ThinBytes {}
 
-/// The size of a new roomy block for `length` bytes. It has space for a quarter more bytes, plus a fixed reserve.
+/// The size of a new roomy block for `length` bytes.
+/// It has space for a quarter more bytes, plus a fixed reserve.
 const fn roomy_block_bytes(length: usize) -> usize {
     const ROOM_MIN_BYTES: usize = 64;
     size_class(ROOMY_HEADER_BYTES + length + length / 4 + ROOM_MIN_BYTES)
@@ -217,8 +220,8 @@ impl ThinBytes {
         if after > before {
             self.resize_block(before, after);
         }
-        // SAFETY: the block grows before the bytes move and shrinks after that, so it holds both the old and the new bytes. The
-        // tail moves as a whole. The gap before it is as long as all pieces together.
+        // SAFETY: the block grows before the bytes move and shrinks after that, so it holds both the old and
+        // the new bytes. The tail moves as a whole. The gap before it is as long as all pieces together.
         unsafe {
             let bytes = self.block.as_ptr().add(LENGTH_BYTES);
             if removed != added {
@@ -233,7 +236,8 @@ impl ThinBytes {
         unsafe { self.block.cast::<u32>().write(after as u32) };
     }
 
-    /// Same as [`ThinBytes::splice`], for roomy bytes. The caller has checked the range and the resulting length.
+    /// Same as [`ThinBytes::splice`], for roomy bytes.
+    /// The caller has checked the range and the resulting length.
     fn splice_roomy<const COUNT: usize>(
         &mut self,
         at: usize,
@@ -259,9 +263,9 @@ impl ThinBytes {
             *self = self.roomy_with(at, removed, pieces, in_front);
             return;
         }
-        // SAFETY: a block consists of header, gap, bytes and slack. A change near the front moves the prefix, and the gap has
-        // space for the difference. A change near the end moves the tail, and the slack has space for the difference. In both
-        // cases the pieces fit between prefix and tail.
+        // SAFETY: a block consists of header, gap, bytes and slack. A change near the front moves the prefix,
+        // and the gap has space for the difference. A change near the end moves the tail, and the slack has
+        // space for the difference. In both cases the pieces fit between prefix and tail.
         unsafe {
             let bytes = self.block.as_ptr().add(ROOMY_HEADER_BYTES + gap);
             let to = if in_front {
@@ -278,8 +282,8 @@ impl ThinBytes {
         }
     }
 
-    /// Returns a roomy copy in which `pieces` replace `removed` bytes from `at` on. All free space is at one end, at the front
-    /// if `in_front` is set.
+    /// Returns a roomy copy in which `pieces` replace `removed` bytes from `at` on.
+    /// All free space is at one end, at the front if `in_front` is set.
     fn roomy_with(&self, at: usize, removed: usize, pieces: &[&[u8]], in_front: bool) -> Self {
         let prefix = &self[..at];
         let tail = &self[at + removed..];
@@ -319,7 +323,8 @@ impl Deref for ThinBytes {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: the block holds this number of initialised bytes at the offset. They live as long as the borrow.
+        // SAFETY: the block holds this number of initialised bytes at the offset.
+        // They live as long as the borrow.
         unsafe { std::slice::from_raw_parts(self.block.as_ptr().add(self.offset()), self.length()) }
     }
 }

@@ -82,8 +82,8 @@ impl<'a> Ziplist<'a> {
     }
 }
 
-/// Returns the stored length of the previous element, the first element, and the bytes after it. `None` if the element is
-/// malformed or missing.
+/// Returns the stored length of the previous element, the first element, and the bytes after it.
+/// `None` if the element is malformed or missing.
 fn split_element(bytes: &[u8]) -> Option<(usize, Element<'_>, &[u8])> {
     let (&first, rest) = bytes.split_first()?;
     let (before, rest) = match first {
@@ -203,8 +203,8 @@ mod tests {
         for cut in 0..good.len() {
             assert_eq!(Ziplist::new(&good[..cut]).err(), Some(Malformed));
         }
-        // The damaged bytes are total size, tail offset, count, length of the first string, previous length and encoding of the
-        // second element, and end mark.
+        // The damaged bytes are total size, tail offset, count, length of the first string, previous length
+        // and encoding of the second element, and end mark.
         for at in [0, 4, 8, 11, 15, 16, good.len() - 1] {
             let mut bad = good.clone();
             bad[at] ^= 0x32;

@@ -7,9 +7,10 @@
 //!
 //! Searches compare the query with each unlinked node. So a graph that never links is an exact, flat index.
 //!
-//! The algorithm is that of Malkov and Yashunin, "Efficient and robust approximate nearest neighbor search using Hierarchical
-//! Navigable Small World graphs" (2016, arXiv:1603.09320). Unlike there, each link exists in both directions. So a deletion
-//! finds all links to its node. Redis also requires this of a stored vector set.
+//! The algorithm is that of Malkov and Yashunin, "Efficient and robust approximate nearest neighbor search
+//! using Hierarchical Navigable Small World graphs" (2016, arXiv:1603.09320). Unlike there, each link exists
+//! in both directions. So a deletion finds all links to its node. Redis also requires this of a stored vector
+//! set.
 
 mod graph;
 mod kernels;

@@ -1,11 +1,13 @@
 //! The kinds of vectors, their bytes and their distances.
 //!
-//! A *row* has the elements of a vector in little-endian order, and then an `f32`, the scale. The scale is the inverse of the
-//! length, so the cosine needs no normalised elements. A row of [`Element::Q8`] has its range before the scale.
+//! A *row* has the elements of a vector in little-endian order, and then an `f32`, the scale. The scale is
+//! the inverse of the length, so the cosine needs no normalised elements. A row of [`Element::Q8`] has its
+//! range before the scale.
 //!
-//! A query ranks nodes by their *distance*. Links are chosen by the *gap* of two nodes. The two differ only for the inner product.
-//! There the few longest vectors are the nearest of all others, and have no room for all these links. So the gap is the
-//! Euclidean one after the mapping x → x / |x|² (Zhou et al., "Möbius Transformation for Fast Inner Product Search on Graph", 2019).
+//! A query ranks nodes by their *distance*. Links are chosen by the *gap* of two nodes. The two differ only
+//! for the inner product. There the few longest vectors are the nearest of all others, and have no room for
+//! all these links. So the gap is the Euclidean one after the mapping x → x / |x|² (Zhou et al., "Möbius
+//! Transformation for Fast Inner Product Search on Graph", 2019).
 
 use crate::kernels::{Kernel, portable};
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,7 +18,8 @@ const SCALE_BYTES: usize = size_of::<f32>();
 const RANGE_BYTES: usize = size_of::<f32>();
 /// With a product of scales outside this range, a sum in `f32` can overflow or become 0.
 const ORDINARY_SCALES: std::ops::Range<f64> = 1e-30..1e30;
-/// Lengths that differ by at most this share count as equal. It allows for the rounding of normalised vectors.
+/// Lengths that differ by at most this share count as equal.
+/// It allows for the rounding of normalised vectors.
 const LENGTH_TOLERANCE: f32 = 0.02;
 /// The largest element of [`Element::Q8`].
 const Q8_MAX: f32 = 127.0;
@@ -30,7 +33,8 @@ pub enum Element {
     BF16,
     I8,
     U8,
-    /// Bytes from -127 to 127, as shares of the largest magnitude (the *range*). The metric is always the inner product.
+    /// Bytes from -127 to 127, as shares of the largest magnitude (the *range*).
+    /// The metric is always the inner product.
     Q8,
     /// One bit for each sign, in words of 64 bits. The metric is always the cosine.
     Bin,
@@ -301,7 +305,8 @@ impl Space {
         if scale == 0.0 { 0.0 } else { Kernel::wide(self.element, self.metric).run(left, right) }
     }
 
-    /// Returns NaN if a number is not finite. The sum uses no kernel, so that all processors give the same fingerprint.
+    /// Returns NaN if a number is not finite. The sum uses no kernel, so that all processors give the same
+    /// fingerprint.
     fn scale(&self, numbers: &[f64]) -> f32 {
         if !numbers.iter().all(|number| number.is_finite()) {
             return f32::NAN;

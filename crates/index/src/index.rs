@@ -96,7 +96,8 @@ impl Index {
         self.definition = definition;
     }
 
-    /// Adds a document, or changes the fields that differ. A known document keeps its stamp. Returns the work in nanoseconds.
+    /// Adds a document, or changes the fields that differ. A known document keeps its stamp.
+    /// Returns the work in nanoseconds.
     ///
     /// The caller has checked the type, the prefix and the FILTER.
     pub fn update(&mut self, entry: &Entry, now_ms: u64, stamp: u64) -> usize {
@@ -138,7 +139,8 @@ impl Index {
         work_ns
     }
 
-    /// Applies the synonyms up to this time to each older document from its next change. The order of the documents stays.
+    /// Applies the synonyms up to this time to each older document from its next change.
+    /// The order of the documents stays.
     pub fn renew_stamps_before(&mut self, stamp: u64) {
         self.synonyms_since = self.synonyms_since.max(stamp);
     }

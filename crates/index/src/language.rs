@@ -220,7 +220,8 @@ pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> 
     all.filter(|(_, word)| !word.is_empty())
 }
 
-/// The parts before and after the first separator that is not in ASCII. A symbol ends a word too, and is a word itself.
+/// The parts before and after the first separator that is not in ASCII.
+/// A symbol ends a word too, and is a word itself.
 pub fn split_once(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut first_bytes = text.iter().enumerate().filter(|(_, byte)| **byte >= 0xc0);
     first_bytes.find_map(|(at, byte)| {

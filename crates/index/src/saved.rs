@@ -5,7 +5,8 @@
 //!  node:   id │ key │ position among the vectors of the key │ fingerprint │ levels
 //! ```
 //!
-//! All numbers are varints. The key, the levels and each level follow their length in bytes. A level has the ids of the neighbours.
+//! All numbers are varints. The key, the levels and each level follow their length in bytes.
+//! A level has the ids of the neighbours.
 
 use crate::fields::FieldIndex;
 use crate::fields::vector::VectorField;
@@ -30,7 +31,8 @@ pub struct Saved {
     pieces_bytes: usize,
     /// The next node: its piece, and its offset behind the header.
     next: (usize, usize),
-    /// The field, the saved id, the document and the position of each adopted node. A removal can change its present id.
+    /// The field, the saved id, the document and the position of each adopted node.
+    /// A removal can change its present id.
     adopted: Tree<(u32, NodeId, DocumentId, u32)>,
     claim: Option<Arc<Claim>>,
 }
@@ -54,8 +56,8 @@ impl Index {
                 .any(|field| field.unlinked_len() > 0 || field.has_orphans())
     }
 
-    /// Adopts saved links, removes orphans, and then links the other vectors. Only linked nodes become orphans, so this order
-    /// bounds their number. It takes at least one step. No scan may be running.
+    /// Adopts saved links, removes orphans, and then links the other vectors. Only linked nodes become
+    /// orphans, so this order bounds their number. It takes at least one step. No scan may be running.
     pub fn work(&mut self, budget: &mut Budget) {
         while self
             .adopt_next()
@@ -100,7 +102,8 @@ impl Index {
         }
     }
 
-    /// Counts the loaded pieces for this account until they are adopted. They are not data, so they must cause no eviction.
+    /// Counts the loaded pieces for this account until they are adopted.
+    /// They are not data, so they must cause no eviction.
     pub fn charge_loaded_graphs(&mut self, account: &Account) {
         self.saved.claim = Some(account.claim(self.saved.size_bytes()).into());
     }

@@ -1,4 +1,5 @@
-//! Converts INFO and CLUSTER INFO to the text format of Prometheus, with the names of redis_exporter. So its dashboards work here.
+//! Converts INFO and CLUSTER INFO to the text format of Prometheus, with the names of redis_exporter.
+//! So its dashboards work here.
 
 use super::names::{FIELDS, Kind};
 use shoal_protocol::info::info_fields;
@@ -13,7 +14,8 @@ const EMPTY_DATABASES_MAX: u32 = 1024;
 const KEPT: [&str; 5] = ["cluster_", "sentinel_", "config_", "slowlog_", "last_slow_"];
 const LATENCIES: &str = "latency_percentiles_usec";
 
-/// The metrics by name, each with its kind and its values. A value's key is the text behind the name, so no line appears twice.
+/// The metrics by name, each with its kind and its values.
+/// A value's key is the text behind the name, so no line appears twice.
 #[derive(Default)]
 struct Metrics {
     all: BTreeMap<String, (Kind, BTreeMap<String, f64>)>,

@@ -1,5 +1,5 @@
-//! The fields of INFO and CLUSTER INFO that are metrics, with the names that redis_exporter gives to them. Other fields of CLUSTER INFO
-//! keep their names.
+//! The fields of INFO and CLUSTER INFO that are metrics, with the names that redis_exporter gives to them.
+//! Other fields of CLUSTER INFO keep their names.
 
 /// The kind of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

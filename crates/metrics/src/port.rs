@@ -1,4 +1,5 @@
-//! A port on which each connection gets one answer. One thread serves all connections, and waits for none of them.
+//! A port on which each connection gets one answer.
+//! One thread serves all connections, and waits for none of them.
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
@@ -11,7 +12,8 @@ use std::time::{Duration, Instant};
 const CONNECTIONS_MAX: usize = 128;
 /// The time after which a connection is closed.
 const LIFETIME: Duration = Duration::from_secs(10);
-/// The time between two searches for old connections, and between two attempts to accept without a free descriptor.
+/// The time between two searches for old connections, and between two attempts to accept without a free
+/// descriptor.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_MAX_BYTES: usize = 8 * 1024;
 const LISTENERS: Token = Token(0);
@@ -122,7 +124,8 @@ impl Connection {
                 let count = self.stream.write(unsent)?;
                 unsent.drain(..count);
             }
-            // The client closes first. Otherwise late input would reset the connection, and destroy the answer.
+            // The client closes first. Otherwise late input would reset the connection, and destroy the
+            // answer.
             self.stream.shutdown(Shutdown::Write)?;
         }
         read

@@ -1,12 +1,13 @@
 //! jemalloc with size classes of 8 bytes.
 //!
-//! The build sets `--with-lg-quantum=3` (see `.cargo/config.toml`). So a block of 24 or 40 bytes needs no extra memory.
-//! Blocks of these sizes have an alignment of only 8 bytes. The wrapper in the jemalloc crate requests an alignment only
-//! above 16 bytes. So this module has its own wrapper.
+//! The build sets `--with-lg-quantum=3` (see `.cargo/config.toml`). So a block of 24 or 40 bytes needs no
+//! extra memory. Blocks of these sizes have an alignment of only 8 bytes. The wrapper in the jemalloc crate
+//! requests an alignment only above 16 bytes. So this module has its own wrapper.
 //!
-//! This module counts the allocated bytes, because the server checks `maxmemory` before every command. The statistics of
-//! jemalloc are expensive to read. They also leave out the memory that threads keep for later allocations. Each thread has
-//! its own counter and adds it to the shared counter when the difference is large enough.
+//! This module counts the allocated bytes, because the server checks `maxmemory` before every command. The
+//! statistics of jemalloc are expensive to read. They also leave out the memory that threads keep for later
+//! allocations. Each thread has its own counter and adds it to the shared counter when the difference is
+//! large enough.
 
 #![allow(unsafe_code, reason = "the global allocator's interface")]
 
@@ -19,12 +20,13 @@ use tikv_jemalloc_sys as jemalloc;
 /// The alignment of all blocks without an explicit request.
 const QUANTUM_BYTES: usize = 8;
 
-/// The options of jemalloc, under the symbol name that jemalloc reads. Freed pages return to the system after half a second,
-/// because growing tables free many pages. Blocks of 8 KiB, the parts of long lists, share groups of 128 KiB. By default each
-/// of them would need 128 bytes of administration. Large blocks begin at the start of a page. By default each of them would need
-/// a page more, to begin at a random place.
+/// The options of jemalloc, under the symbol name that jemalloc reads. Freed pages return to the system after
+/// half a second, because growing tables free many pages. Blocks of 8 KiB, the parts of long lists, share
+/// groups of 128 KiB. By default each of them would need 128 bytes of administration. Large blocks begin at
+/// the start of a page. By default each of them would need a page more, to begin at a random place.
 ///
-/// `slab_sizes` counts the pages of jemalloc. On Arm they have 64 KiB, whatever the kernel uses (see `.cargo/config.toml`).
+/// `slab_sizes` counts the pages of jemalloc. On Arm they have 64 KiB, whatever the kernel uses (see
+/// `.cargo/config.toml`).
 #[unsafe(export_name = "_rjem_malloc_conf")]
 pub static OPTIONS: &[u8] = if cfg!(target_arch = "aarch64") {
     b"dirty_decay_ms:500,muzzy_decay_ms:0,slab_sizes:8192-8192:2,cache_oblivious:false\0"
@@ -46,13 +48,13 @@ static APART_BYTES: AtomicI64 = AtomicI64::new(0);
 thread_local! {
     /// The share of this thread in [`APART_BYTES`], while it counts.
     static OWN_APART_BYTES: Cell<Option<i64>> = const { Cell::new(None) };
-    /// The bytes of this thread that are not yet in the shared counter. The value needs no destructor, so it is usable while a
-    /// thread starts or ends.
+    /// The bytes of this thread that are not yet in the shared counter.
+    /// The value needs no destructor, so it is usable while a thread starts or ends.
     static UNTOLD_BYTES: Cell<i64> = const { Cell::new(0) };
 }
 
-/// Returns the number of allocated bytes. The bytes of the calling thread are exact. Each other thread can differ by up to
-/// 2 KiB. The result is zero unless [`Jemalloc`] is the global allocator.
+/// Returns the number of allocated bytes. The bytes of the calling thread are exact. Each other thread can
+/// differ by up to 2 KiB. The result is zero unless [`Jemalloc`] is the global allocator.
 pub fn used_bytes() -> u64 {
     let used = USED_BYTES.load(Ordering::Relaxed) + UNTOLD_BYTES.try_with(Cell::get).unwrap_or(0);
     u64::try_from(used).unwrap_or(0)
@@ -68,8 +70,8 @@ pub fn apart_bytes() -> u64 {
     u64::try_from(APART_BYTES.load(Ordering::Relaxed)).unwrap_or(0)
 }
 
-/// The largest size for which this module computes the size class itself. Up to this size there are four classes per
-/// doubling, at least 8 bytes apart. For larger blocks it asks jemalloc.
+/// The largest size for which this module computes the size class itself. Up to this size there are four
+/// classes per doubling, at least 8 bytes apart. For larger blocks it asks jemalloc.
 const SMALL_MAX_BYTES: usize = 4096;
 
 /// The real size of a block for this requested size, which must not be zero.
@@ -126,8 +128,9 @@ fn flags(layout: Layout) -> c_int {
     if layout.align() <= QUANTUM_BYTES { 0 } else { layout.align().trailing_zeros() as c_int }
 }
 
-// SAFETY: every call passes the size and the alignment of the layout to jemalloc. The size is never zero, as `GlobalAlloc`
-// guarantees. So blocks have the requested size and alignment. All threads may call jemalloc, and it does not unwind.
+// SAFETY: every call passes the size and the alignment of the layout to jemalloc. The size is never zero, as
+// `GlobalAlloc` guarantees. So blocks have the requested size and alignment. All threads may call jemalloc,
+// and it does not unwind.
 unsafe impl GlobalAlloc for Jemalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {

@@ -1,4 +1,5 @@
-//! The certificates that the configuration names: their loading, their reloading, and warnings before they expire.
+//! The certificates that the configuration names: their loading, their reloading, and warnings before they
+//! expire.
 
 use crate::log_line;
 use shoal_config::{AuthClients, Config, Reconfigured, SecretRequired};
@@ -123,7 +124,8 @@ impl Certificates {
         }
     }
 
-    /// Does what is due: warns of certificates that expire soon, and loads changed files if the configuration wants that.
+    /// Does what is due: warns of certificates that expire soon, and loads changed files if the configuration
+    /// wants that.
     pub fn tick(&mut self, now: Now) {
         let now_s = now.unix_s();
         if now_s >= self.next_warning_unix_s {

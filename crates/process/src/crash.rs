@@ -1,9 +1,9 @@
 //! The crash report for panics and fatal signals.
 //!
-//! The report goes to the log. It begins with `=== REDIS BUG REPORT START`, because tools search for this text. It contains
-//! the version, the cause, a backtrace and the state of the server. Then the same signal ends the process, or SIGABRT after
-//! a panic. So supervisors and core dumps see the real cause. The report itself can fail if the memory is damaged. An alarm
-//! ends the process in this case.
+//! The report goes to the log. It begins with `=== REDIS BUG REPORT START`, because tools search for this
+//! text. It contains the version, the cause, a backtrace and the state of the server. Then the same signal
+//! ends the process, or SIGABRT after a panic. So supervisors and core dumps see the real cause. The report
+//! itself can fail if the memory is damaged. An alarm ends the process in this case.
 
 use std::backtrace::Backtrace;
 use std::panic::PanicHookInfo;
@@ -15,8 +15,8 @@ use shoal_system::fatal::{self, FatalSignal, Origin};
 
 use crate::logging;
 
-/// Writes the state of the server, section by section. The function runs on any thread of a crashing process. It must not
-/// wait for locks, and it may fail at any point.
+/// Writes the state of the server, section by section. The function runs on any thread of a crashing process.
+/// It must not wait for locks, and it may fail at any point.
 pub type Describe = fn(&mut dyn FnMut(&str));
 
 static DESCRIBE: Mutex<Option<Describe>> = Mutex::new(None);
@@ -30,14 +30,14 @@ pub fn set_describe(describe: Describe) {
     }
 }
 
-/// Applies the directive `use-exit-on-panic`. If `exits` is true, a panic ends the process with exit code 1 instead of a
-/// signal.
+/// Applies the directive `use-exit-on-panic`. If `exits` is true, a panic ends the process with exit code 1
+/// instead of a signal.
 pub fn set_exit_on_panic(exits: bool) {
     EXITS_ON_PANIC.store(exits, Ordering::Relaxed);
 }
 
-/// Installs the crash report. Every panic on any thread then writes a report and ends the process. Fatal signals do the same
-/// if `reports_signals` is true (directive `crash-log-enabled`).
+/// Installs the crash report. Every panic on any thread then writes a report and ends the process.
+/// Fatal signals do the same if `reports_signals` is true (directive `crash-log-enabled`).
 pub fn install(reports_signals: bool) {
     std::panic::set_hook(Box::new(report_panic));
     set_signals_reported(reports_signals);
@@ -101,7 +101,8 @@ mod tests {
     use std::os::unix::process::ExitStatusExt;
     use std::process::Command;
 
-    /// Crashes as the environment variable requests, in a child process of the test below. Does nothing without the variable.
+    /// Crashes as the environment variable requests, in a child process of the test below.
+    /// Does nothing without the variable.
     #[test]
     fn crash_on_purpose() {
         let Ok(way) = std::env::var("SHOAL_TEST_CRASH") else { return };

@@ -20,8 +20,9 @@ const MESSAGES_MAX_BYTES: u64 = 64 * 1024;
 /// The calling process waits, and reads the standard error of this one.
 static IS_AWAITED: AtomicBool = AtomicBool::new(false);
 
-/// Moves the server to the background. Its child continues in a new session. The calling process ends with 0 at [`report_ready`].
-/// If the child ends before that, it prints the child's warnings and ends with 1. Must be called before the first thread starts.
+/// Moves the server to the background. Its child continues in a new session. The calling process ends with 0
+/// at [`report_ready`]. If the child ends before that, it prints the child's warnings and ends with 1. Must
+/// be called before the first thread starts.
 ///
 /// # Errors
 /// The system cannot create a process. The caller is still in the foreground then.

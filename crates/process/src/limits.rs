@@ -18,8 +18,8 @@ const FILES_MAX: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooFewFiles;
 
-/// Raises the limit of open files for `maxclients` clients, and logs the result as Redis does. Returns the number of clients
-/// that are possible.
+/// Raises the limit of open files for `maxclients` clients, and logs the result as Redis does.
+/// Returns the number of clients that are possible.
 ///
 /// # Errors
 /// [`TooFewFiles`] if not even one client is possible.
@@ -80,8 +80,8 @@ fn file_limits() -> (u64, u64) {
     (limits.current.unwrap_or(u64::MAX), limits.maximum.unwrap_or(u64::MAX))
 }
 
-/// Sets the highest limit between `current` and `needed` that the operating system accepts. Returns this limit and the last
-/// error.
+/// Sets the highest limit between `current` and `needed` that the operating system accepts.
+/// Returns this limit and the last error.
 fn raise(current: u64, highest: u64, needed: u64) -> (u64, Option<io::Error>) {
     let mut last_error = None;
     for wanted in attempts(current, highest, needed) {
@@ -96,7 +96,8 @@ fn raise(current: u64, highest: u64, needed: u64) -> (u64, Option<io::Error>) {
 
 fn attempts(current: u64, highest: u64, needed: u64) -> impl Iterator<Item = u64> {
     let first = if highest == u64::MAX { needed.min(FILES_MAX) } else { needed };
-    // Without privileges, the system refuses all values above the hard limit. So the hard limit is the next attempt.
+    // Without privileges, the system refuses all values above the hard limit.
+    // So the hard limit is the next attempt.
     let next = move |wanted: &u64| if *wanted > highest { Some(highest) } else { wanted.checked_sub(STEP) };
     std::iter::successors(Some(first), next).take_while(move |wanted| *wanted > current)
 }

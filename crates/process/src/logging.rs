@@ -1,5 +1,5 @@
-//! The log. Lines go to the log file or the standard output, and optionally to syslog. There is one log per process, and all
-//! threads use it. Commands do not log, because this would slow them down.
+//! The log. Lines go to the log file or the standard output, and optionally to syslog. There is one log per
+//! process, and all threads use it. Commands do not log, because this would slow them down.
 
 mod line;
 mod syslog;
@@ -127,7 +127,8 @@ pub fn write_raw(text: &str) {
     }
 }
 
-/// Writes text without time and level from a crashing thread. The thread may hold any lock, so this function never waits.
+/// Writes text without time and level from a crashing thread.
+/// The thread may hold any lock, so this function never waits.
 pub fn write_emergency(text: &str) {
     match LOG.try_lock() {
         Ok(mut log) => log.put(text.as_bytes()),
@@ -136,7 +137,8 @@ pub fn write_emergency(text: &str) {
     }
 }
 
-/// Writes text without time and level from a signal handler. It uses a single system call, no locks and no allocation.
+/// Writes text without time and level from a signal handler.
+/// It uses a single system call, no locks and no allocation.
 pub fn write_from_signal(text: &'static str) {
     shoal_system::write_descriptor(DESCRIPTOR.load(Ordering::Relaxed), text.as_bytes());
 }
@@ -151,7 +153,8 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 impl Log {
-    /// Writes to the file or the standard output. Errors are ignored, because no other place could report them.
+    /// Writes to the file or the standard output.
+    /// Errors are ignored, because no other place could report them.
     fn put(&mut self, bytes: &[u8]) {
         self.follow_the_name();
         let _ = match (&mut self.file, &self.path) {

@@ -29,7 +29,8 @@ const LOGO: &str = include_str!("logo.txt");
 /// A configured process. It already runs in the background if the configuration requires this.
 #[derive(Debug)]
 pub struct Prepared {
-    /// The configuration. `dir` is absolute and is the working directory. `maxclients` fits the limit of open files.
+    /// The configuration. `dir` is absolute and is the working directory.
+    /// `maxclients` fits the limit of open files.
     pub config: Config,
     pub mode: Mode,
     /// The supervisor that receives status messages.
@@ -77,8 +78,8 @@ impl Prepared {
         Ok(prepared)
     }
 
-    /// Writes the pid file, the title and the first log messages. Must be called after the listeners are open and before the
-    /// data is loaded.
+    /// Writes the pid file, the title and the first log messages.
+    /// Must be called after the listeners are open and before the data is loaded.
     pub fn announce(&mut self) {
         let config = &self.config;
         if self.mode == Mode::Server {
@@ -136,8 +137,8 @@ impl Prepared {
         }
     }
 
-    /// Removes the pid file and logs the end. Before that, `close` closes the data and the listeners. It returns the connections,
-    /// which end last.
+    /// Removes the pid file and logs the end. Before that, `close` closes the data and the listeners.
+    /// It returns the connections, which end last.
     pub fn finish<Connections>(&mut self, close: impl FnOnce() -> Connections) {
         self.supervisor.stopping("Stopping");
         let _connections = close();
@@ -200,8 +201,8 @@ impl Prepared {
     }
 }
 
-/// Sets the out-of-memory score of the process as `oom-score-adj` requires. Must be called again after a change of the role
-/// or the directive. `no` restores the original score if the server has changed it.
+/// Sets the out-of-memory score of the process as `oom-score-adj` requires. Must be called again after a
+/// change of the role or the directive. `no` restores the original score if the server has changed it.
 pub fn set_oom_score(config: &Config) {
     static FOUND: Mutex<Option<i32>> = Mutex::new(None);
     let Ok(mut found) = FOUND.lock() else { return };

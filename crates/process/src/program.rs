@@ -1,4 +1,5 @@
-//! What the server and Sentinel have in common at their start: the log, random numbers, and the sockets for clients.
+//! What the server and Sentinel have in common at their start: the log, random numbers, and the sockets for
+//! clients.
 
 use crate::log_line;
 use crate::logging;
@@ -102,7 +103,8 @@ pub fn identity(config: &Config, prepared: &Prepared, listeners: &Listeners, see
     ServerIdentity { listeners: shown, ..process_identity(&prepared.program, &prepared.supervisor, seed) }
 }
 
-/// Like [`identity`], without the listeners. `program` is shown if the system does not know the path of the binary.
+/// Like [`identity`], without the listeners. `program` is shown if the system does not know the path of the
+/// binary.
 pub fn process_identity(program: &str, supervisor: &Supervisor, seed: u64) -> ServerIdentity {
     ServerIdentity {
         run_id: String::from_utf8_lossy(&Rng::new(seed).hex_id()).into_owned(),

@@ -6,7 +6,8 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Sets the commit. Only the last crate of the build knows it, so that a new commit does not rebuild the others.
+/// Sets the commit. Only the last crate of the build knows it, so that a new commit does not rebuild the
+/// others.
 pub fn set_commit(commit: &'static str) {
     let _ = COMMIT.set(commit);
 }

@@ -1,7 +1,7 @@
 //! Status messages to the supervisor that started the server.
 //!
-//! The protocol of systemd uses datagrams with `NAME=value` lines. They go to the Unix socket that `NOTIFY_SOCKET` names
-//! (sd_notify(3)). A name that begins with `@` is in the abstract namespace.
+//! The protocol of systemd uses datagrams with `NAME=value` lines. They go to the Unix socket that
+//! `NOTIFY_SOCKET` names (sd_notify(3)). A name that begins with `@` is in the abstract namespace.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

@@ -16,8 +16,8 @@ const HUGE_PAGES: &str = "You have Transparent Huge Pages (THP) support enabled 
     /sys/kernel/mm/transparent_hugepage/enabled' as root, and add it to your /etc/rc.local in order to retain the \
     setting after a reboot. Redis must be restarted after THP is disabled (set to 'madvise' or 'never').";
 
-/// Logs warnings about memory settings that are bad for a server. Disables transparent huge pages for this process if
-/// `disable-thp` is set.
+/// Logs warnings about memory settings that are bad for a server.
+/// Disables transparent huge pages for this process if `disable-thp` is set.
 pub fn warn_of_memory_settings(config: &Config) {
     if config.snapshot_method == SnapshotMethod::Fork && overcommit_is_off() {
         log_line!(Warning, "WARNING {OVERCOMMIT}");

@@ -11,7 +11,8 @@
 //! | `subcommands` | instead of `handler`: rows with names such as `json.debug\|help` |
 //! | `tips`, `properties`, `targets`, `join`, `doc_flags` | optional, as in the other tables |
 //!
-//! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category for it.
+//! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category
+//! for it.
 
 use crate::{list, number, strings, syntax, text};
 use serde_json::{Value, json};

@@ -1,11 +1,12 @@
-//! Generates static Rust data from the command tables. `commands.json` holds the commands of Redis 7.2, with their later
-//! options. `later-commands.json` holds the commands of later versions of Redis and Valkey that Shoal supports. Later
-//! subcommands are separate entries there, with the name `container|name`. `sentinel-commands.json` holds SENTINEL.
-//! `families.rs` describes the files of the built-in modules.
+//! Generates static Rust data from the command tables. `commands.json` holds the commands of Redis 7.2, with
+//! their later options. `later-commands.json` holds the commands of later versions of Redis and Valkey that
+//! Shoal supports. Later subcommands are separate entries there, with the name `container|name`.
+//! `sentinel-commands.json` holds SENTINEL. `families.rs` describes the files of the built-in modules.
 //!
-//! A row has the fields of COMMAND INFO and COMMAND DOCS, and four more. `properties` are members of `Properties`. `targets`
-//! and `join` name variants of `Targets` and `JoinKind`, for a command that needs several servers. `handlers` are
-//! paths such as `store::string::get::get`. They begin with `store`, `core` or `node`, and continue in that crate's `commands`.
+//! A row has the fields of COMMAND INFO and COMMAND DOCS, and four more. `properties` are members of
+//! `Properties`. `targets` and `join` name variants of `Targets` and `JoinKind`, for a command that needs
+//! several servers. `handlers` are paths such as `store::string::get::get`. They begin with `store`, `core`
+//! or `node`, and continue in that crate's `commands`.
 
 #![allow(clippy::print_stdout, reason = "Cargo reads the output")]
 
@@ -17,7 +18,8 @@ use serde_json::Value;
 use std::fmt::Write as _;
 use std::{env, fs, path::Path};
 
-/// The slots of the name table. This power of two is far above the number of commands, so searches stay short.
+/// The slots of the name table. This power of two is far above the number of commands, so searches stay
+/// short.
 const NAME_SLOTS: usize = 2048;
 const SHORT_NAME_SLOTS: usize = 512;
 

@@ -1,7 +1,7 @@
 //! Reads the reply of CLUSTER NODES.
 //!
-//! A line of CLUSTER NODES is `id host:port@bus-port[,hostname] flags primary-id ping pong epoch link slot …`. A slot is
-//! `7`, `0-5460`, `[7->-id]` (migrating) or `[7-<-id]` (importing).
+//! A line of CLUSTER NODES is `id host:port@bus-port[,hostname] flags primary-id ping pong epoch link slot
+//! …`. A slot is `7`, `0-5460`, `[7->-id]` (migrating) or `[7-<-id]` (importing).
 
 use crate::SlotRanges;
 use crate::address::split_address;

@@ -1,4 +1,5 @@
-//! The command table of Redis 7.2, with later commands and options of Redis and Valkey: one row per command and subcommand.
+//! The command table of Redis 7.2, with later commands and options of Redis and Valkey: one row per command
+//! and subcommand.
 //!
 //! Routing, ACL, documentation and checks use these rows. The data is generated from `commands.json`,
 //! `later-commands.json` and `families/`. The table also lists commands that this program does not implement.
@@ -11,7 +12,8 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags(pub u32);
 
-/// A set of facts about a command that decide how a server treats it. Unlike [`Flags`], clients do not see them.
+/// A set of facts about a command that decide how a server treats it.
+/// Unlike [`Flags`], clients do not see them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Properties(pub u32);
 
@@ -23,8 +25,8 @@ pub struct Categories(pub u32);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyFlags(pub u32);
 
-/// Declares the members of a bit set, with the names that Redis prints for them. The members are in the order in which Redis
-/// prints them.
+/// Declares the members of a bit set, with the names that Redis prints for them.
+/// The members are in the order in which Redis prints them.
 macro_rules! bit_set {
     ($set:ident { $($member:ident = $bit:literal, $name:literal;)* }) => {
         impl $set {
@@ -142,8 +144,8 @@ bit_set!(KeyFlags {
 pub enum BeginSearch {
     /// The keys start at this argument. The command's name is argument 0.
     Index(i32),
-    /// The keys start after this keyword. The search begins at argument `start_from`. If that is negative, the search runs
-    /// backwards from the end.
+    /// The keys start after this keyword. The search begins at argument `start_from`.
+    /// If that is negative, the search runs backwards from the end.
     Keyword {
         /// The keyword. Case is ignored.
         keyword: &'static str,
@@ -162,7 +164,8 @@ pub enum FindKeys {
         last_key: i32,
         /// The distance between two keys.
         key_step: i32,
-        /// A limit for a negative `last_key`. 2 stops at half of the remaining arguments, 3 at a third. 0 and 1 mean no limit.
+        /// A limit for a negative `last_key`. 2 stops at half of the remaining arguments, 3 at a third.
+        /// 0 and 1 mean no limit.
         limit: i32,
     },
     /// An argument gives the number of keys.
@@ -365,7 +368,8 @@ impl Command {
         self.name.rsplit('|').next().unwrap_or(self.name)
     }
 
-    /// For a command that is split by its keys: the number of words that belong to each key, the key included.
+    /// For a command that is split by its keys: the number of words that belong to each key, the key
+    /// included.
     pub fn words_per_key(&self) -> usize {
         usize::from(self.key_step.unsigned_abs()).max(1)
     }
@@ -390,8 +394,9 @@ impl Command {
     }
 }
 
-/// Packs a name of up to eight bytes into one integer, with the case bit set in each byte. [`SHORT_NAMES`] holds only names
-/// of letters. For these, two results are equal if and only if the names are equal, ignoring case.
+/// Packs a name of up to eight bytes into one integer, with the case bit set in each byte. [`SHORT_NAMES`]
+/// holds only names of letters. For these, two results are equal if and only if the names are equal, ignoring
+/// case.
 #[inline]
 pub fn fold_short(name: &[u8]) -> Option<u64> {
     let count = name.len();
@@ -414,7 +419,8 @@ pub fn fold_short(name: &[u8]) -> Option<u64> {
     Some(word | 0x2020_2020_2020_2020 >> (64 - 8 * count))
 }
 
-/// The first slot to search for a folded name. It comes from the product with 2⁶⁴ / φ, as in the generated table.
+/// The first slot to search for a folded name. It comes from the product with 2⁶⁴ / φ, as in the generated
+/// table.
 #[inline]
 fn short_slot(folded: u64) -> usize {
     (folded.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize % SHORT_NAMES.len()

@@ -1,5 +1,5 @@
-//! Numbers with a fixed count of digits after the point, as `printf` prints them. The formatting of the standard library takes
-//! several times as long.
+//! Numbers with a fixed count of digits after the point, as `printf` prints them.
+//! The formatting of the standard library takes several times as long.
 
 use std::fmt::Write as _;
 

@@ -1,10 +1,10 @@
 //! Glob patterns for KEYS, SCAN, PSUBSCRIBE, CONFIG GET and ACL rules.
 //!
-//! The syntax is that of Redis (`stringmatchlen` of 7.0). `*` matches any bytes, `?` one byte, and `\x` the byte `x`. The
-//! classes `[abc]` and `[a-z]` match one byte of the class, and `[^a]` one byte outside it. A class without a closing
-//! bracket extends to the end of the pattern. All elements except `*` match exactly one byte. So a failed match needs to
-//! retry only from the last `*`, and the cost is at most the product of both lengths. As in Redis, a pattern matches nothing
-//! after a thousand stars.
+//! The syntax is that of Redis (`stringmatchlen` of 7.0). `*` matches any bytes, `?` one byte, and `\x` the
+//! byte `x`. The classes `[abc]` and `[a-z]` match one byte of the class, and `[^a]` one byte outside it. A
+//! class without a closing bracket extends to the end of the pattern. All elements except `*` match exactly
+//! one byte. So a failed match needs to retry only from the last `*`, and the cost is at most the product of
+//! both lengths. As in Redis, a pattern matches nothing after a thousand stars.
 
 /// Whether the case of ASCII letters matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,8 @@ pub enum Case {
     Insensitive,
 }
 
-/// The maximum number of stars in a match, without those at the end. A pattern with more stars matches nothing.
+/// The maximum number of stars in a match, without those at the end.
+/// A pattern with more stars matches nothing.
 const STARS_MAX: usize = 1000;
 
 pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
@@ -29,8 +30,8 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     let common = pattern.iter().zip(text).take_while(is_plain_and_equal).count();
     let mut pattern_at = common;
     let mut text_at = common;
-    // The position for a retry when an element after the last star fails. It is after the star in the pattern, and one byte
-    // further in the text.
+    // The position for a retry when an element after the last star fails.
+    // It is after the star in the pattern, and one byte further in the text.
     let mut retry: Option<(usize, usize)> = None;
     let mut stars = 0;
     loop {
@@ -71,8 +72,8 @@ pub fn is_pattern(pattern: &[u8]) -> bool {
     pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'['))
 }
 
-/// Matches one byte against the first element of `pattern` and returns the length of the element. `None` if it does not
-/// match or the pattern is empty.
+/// Matches one byte against the first element of `pattern` and returns the length of the element.
+/// `None` if it does not match or the pattern is empty.
 fn match_one(pattern: &[u8], byte: u8, case: Case) -> Option<usize> {
     match pattern {
         [] => None,
@@ -86,7 +87,8 @@ fn match_one(pattern: &[u8], byte: u8, case: Case) -> Option<usize> {
     }
 }
 
-/// Reads a class after its `[`. Returns whether `byte` matches, and the length of the class with the closing bracket.
+/// Reads a class after its `[`. Returns whether `byte` matches, and the length of the class with the closing
+/// bracket.
 fn match_class(class: &[u8], byte: u8, case: Case) -> (bool, usize) {
     let is_negated = class.first() == Some(&b'^');
     let mut at = usize::from(is_negated);

@@ -13,7 +13,8 @@ pub struct KeyPosition {
     pub flags: KeyFlags,
 }
 
-/// Appends the positions of all keys of `request`. False if the arguments do not match the syntax of the command.
+/// Appends the positions of all keys of `request`.
+/// False if the arguments do not match the syntax of the command.
 ///
 /// The caller provides `positions`, so the fast path needs no allocation.
 pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
@@ -33,7 +34,8 @@ pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPos
     command.key_specs.iter().all(|spec| find_by_spec(spec, request, positions))
 }
 
-/// The key of a request whose command always has one key, as its first argument. It needs no list, unlike [`find`].
+/// The key of a request whose command always has one key, as its first argument.
+/// It needs no list, unlike [`find`].
 #[inline]
 pub fn only_key(command: &Command, request: &Request<'_>) -> Option<KeyPosition> {
     let [spec] = command.key_specs else { return None };
@@ -159,7 +161,8 @@ fn positions_of(spec: &KeySpec, request: &Request<'_>) -> Option<StepBy<Range<us
     (first >= 0 && last_key < count).then(|| (first as usize..last_key as usize + 1).step_by(step as usize))
 }
 
-/// Searches from `start_from` to the end. If `start_from` is negative, the search runs backwards from the end.
+/// Searches from `start_from` to the end. If `start_from` is negative, the search runs backwards from the
+/// end.
 fn find_keyword(request: &Request<'_>, keyword: &str, start_from: i32) -> Option<usize> {
     let matches = |index: &usize| request.argument(*index).eq_ignore_ascii_case(keyword.as_bytes());
     if start_from >= 0 {
@@ -243,8 +246,8 @@ fn find_sort(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPo
     true
 }
 
-/// Finds the keys of MIGRATE: one key, or an empty argument and a list after KEYS. A key together with a list is an error, which
-/// the command reports.
+/// Finds the keys of MIGRATE: one key, or an empty argument and a list after KEYS.
+/// A key together with a list is an error, which the command reports.
 fn find_migrate(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     let flags = flags_of(command, 0);
     let mut index = 6;
@@ -267,8 +270,8 @@ fn find_migrate(command: &Command, request: &Request<'_>, positions: &mut Vec<Ke
     true
 }
 
-/// Finds the keys of GEORADIUS and GEORADIUSBYMEMBER. These are the first argument and the destination after the last STORE
-/// or STOREDIST.
+/// Finds the keys of GEORADIUS and GEORADIUSBYMEMBER.
+/// These are the first argument and the destination after the last STORE or STOREDIST.
 fn find_store(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     positions.push(KeyPosition { index: 1, flags: flags_of(command, 0) });
     let mut store = None;

@@ -1,5 +1,5 @@
-//! The settings that filters, series and queries get if a command gives none. The directives `bf-*`, `cf-*`, `ts-*` and `search-*`
-//! change them.
+//! The settings that filters, series and queries get if a command gives none.
+//! The directives `bf-*`, `cf-*`, `ts-*` and `search-*` change them.
 
 use crate::number::parse_i64;
 

@@ -1,5 +1,5 @@
-//! The modules of Redis 8 and Valkey. Shoal has some of them built in, as families of commands and types. For the others, errors
-//! name the missing feature.
+//! The modules of Redis 8 and Valkey. Shoal has some of them built in, as families of commands and types.
+//! For the others, errors name the missing feature.
 
 use crate::features::Features;
 use crate::value_types::ValueType;

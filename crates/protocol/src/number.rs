@@ -3,7 +3,8 @@
 use std::fmt;
 use std::num::IntErrorKind;
 
-/// Reads a signed 64-bit integer in its canonical form. Spaces, a plus sign, leading zeros and `-0` are not allowed.
+/// Reads a signed 64-bit integer in its canonical form.
+/// Spaces, a plus sign, leading zeros and `-0` are not allowed.
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -18,7 +19,8 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// Reads an unsigned 64-bit integer as `strtoull` does, but without leading spaces. A negative number wraps around.
+/// Reads an unsigned 64-bit integer as `strtoull` does, but without leading spaces.
+/// A negative number wraps around.
 pub fn parse_wrapping_u64(text: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?;
     match text.strip_prefix('-') {
@@ -63,10 +65,11 @@ fn parse_digits(digits: &[u8]) -> Option<u64> {
     })
 }
 
-/// Reads a double as `strtod` does. The text must not contain anything else. Decimal and hexadecimal numbers, `inf` and
-/// `infinity` are allowed, each with an optional sign.
+/// Reads a double as `strtod` does. The text must not contain anything else.
+/// Decimal and hexadecimal numbers, `inf` and `infinity` are allowed, each with an optional sign.
 ///
-/// `nan` and surrounding spaces are rejected. So are finite numbers that a double can only represent as infinity or zero.
+/// `nan` and surrounding spaces are rejected. So are finite numbers that a double can only represent as
+/// infinity or zero.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     if let Some(value) = parse_short_decimal(text) {
         return Some(value);
@@ -88,8 +91,8 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
     (!value.is_nan() && (is_named || (value.is_finite() && !lost_all))).then_some(value)
 }
 
-/// Reads a number of at most 15 characters that has only digits and perhaps a point. The digits and the power of ten are then
-/// exact doubles, so their quotient is rounded correctly (Clinger, 1990).
+/// Reads a number of at most 15 characters that has only digits and perhaps a point. The digits and the power
+/// of ten are then exact doubles, so their quotient is rounded correctly (Clinger, 1990).
 #[inline]
 fn parse_short_decimal(text: &[u8]) -> Option<f64> {
     const EXACT_DIGITS: usize = 15;
@@ -119,8 +122,8 @@ const POWERS_OF_TEN: [u128; 22] = {
     powers
 };
 
-/// Reads a bound of a score range as `strtod` does. Leading spaces are skipped, and an empty text is zero. Numbers that are
-/// too large become infinite, and numbers that are too small become zero.
+/// Reads a bound of a score range as `strtod` does. Leading spaces are skipped, and an empty text is zero.
+/// Numbers that are too large become infinite, and numbers that are too small become zero.
 pub fn parse_f64_leniently(text: &[u8]) -> Option<f64> {
     let is_space = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
     if text.is_empty() {
@@ -134,8 +137,8 @@ pub fn parse_f64_leniently(text: &[u8]) -> Option<f64> {
     })
 }
 
-/// Reads the number at the start of a text, as `strtod` does, and returns it with the length of its text. Leading spaces are not
-/// skipped. Large numbers are infinite, and small ones are zero.
+/// Reads the number at the start of a text, as `strtod` does, and returns it with the length of its text.
+/// Leading spaces are not skipped. Large numbers are infinite, and small ones are zero.
 pub fn parse_f64_prefix(text: &[u8]) -> Option<(f64, usize)> {
     let sign_length = usize::from(matches!(text.first(), Some(b'+' | b'-')));
     let unsigned = &text[sign_length..];
@@ -160,7 +163,8 @@ pub fn parse_f64_prefix(text: &[u8]) -> Option<(f64, usize)> {
     Some((value, sign_length + length))
 }
 
-/// The length of a number, with an optional point and an optional exponent. `None` if the text does not begin with a number.
+/// The length of a number, with an optional point and an optional exponent.
+/// `None` if the text does not begin with a number.
 fn number_length(text: &[u8], is_digit: fn(&u8) -> bool, exponent_mark: u8) -> Option<usize> {
     let count = |from: usize, is_digit: fn(&u8) -> bool| {
         text.get(from..).unwrap_or_default().iter().take_while(|byte| is_digit(byte)).count()
@@ -198,8 +202,8 @@ fn nan_detail_length(text: &[u8]) -> usize {
     }
 }
 
-/// Reads a hexadecimal number after `0x`. It has a mantissa with an optional point, and an optional binary exponent after
-/// `p`.
+/// Reads a hexadecimal number after `0x`. It has a mantissa with an optional point, and an optional binary
+/// exponent after `p`.
 fn parse_hexadecimal(text: &str) -> Option<f64> {
     /// With a larger exponent, every possible mantissa gives infinity or zero.
     const EXPONENT_MAX: i64 = 1 << 20;
@@ -255,8 +259,8 @@ fn scale(mantissa: u64, exponent: i64) -> f64 {
         let rest = mantissa - floor.checked_shl(dropped as u32).unwrap_or(0);
         floor + u64::from(rest > half || (rest == half && floor & 1 == 1))
     };
-    // The kept bits fit exactly into a double, and multiplying by powers of two is exact. Several steps are needed, because
-    // each factor must be a finite double.
+    // The kept bits fit exactly into a double, and multiplying by powers of two is exact.
+    // Several steps are needed, because each factor must be a finite double.
     let mut value = kept as f64;
     let mut left = (exponent + dropped).clamp(-4000, 4000);
     while left != 0 {
@@ -277,8 +281,8 @@ impl DoubleText {
     /// The maximum length. A text has a sign, 17 digits, and the zeros or the exponent.
     const MAX_BYTES: usize = 40;
 
-    /// Formats a double as Redis 7.2 does in replies. Integers of up to 62 bits have all their digits. Other numbers are those
-    /// of [`DoubleText::with_fewest_digits`].
+    /// Formats a double as Redis 7.2 does in replies. Integers of up to 62 bits have all their digits.
+    /// Other numbers are those of [`DoubleText::with_fewest_digits`].
     pub fn shortest(value: f64) -> Self {
         let Some(integer) = whole(value).filter(|integer| *integer != 0) else {
             return Self::with_fewest_digits(value);
@@ -288,8 +292,8 @@ impl DoubleText {
         text
     }
 
-    /// Formats a double with the fewest digits that give the same double again, and with an exponent if that is shorter. The
-    /// other texts are `inf`, `-inf` and `nan`. Redis 7.2 uses this form in digests.
+    /// Formats a double with the fewest digits that give the same double again, and with an exponent if that
+    /// is shorter. The other texts are `inf`, `-inf` and `nan`. Redis 7.2 uses this form in digests.
     pub fn with_fewest_digits(value: f64) -> Self {
         let mut text = Self { bytes: [0; Self::MAX_BYTES], length: 0 };
         if value == 0.0 {
@@ -302,7 +306,8 @@ impl DoubleText {
         text
     }
 
-    /// Like [`DoubleText::with_fewest_digits`], with at most 19 given digits. The last digit has the value `10^last_power`.
+    /// Like [`DoubleText::with_fewest_digits`], with at most 19 given digits.
+    /// The last digit has the value `10^last_power`.
     pub fn of_digits(is_negative: bool, digits: u64, last_power: i32) -> Self {
         let mut text = Self { bytes: [0; Self::MAX_BYTES], length: 0 };
         text.push(if is_negative { b"-" } else { b"" });
@@ -363,8 +368,8 @@ impl DoubleText {
         self.push_digits(&digits[..count], exponent - (count as i32 - 1));
     }
 
-    /// Appends digits by the rule of the conversion routine in Redis 7.2. The digits and the power of ten of the last digit
-    /// decide which of three forms is used.
+    /// Appends digits by the rule of the conversion routine in Redis 7.2.
+    /// The digits and the power of ten of the last digit decide which of three forms is used.
     fn push_digits(&mut self, digits: &[u8], last_power: i32) {
         let count = digits.len() as i32;
         let exponent = last_power + count - 1;
@@ -424,12 +429,14 @@ pub fn whole(value: f64) -> Option<i64> {
     ((-BOUND..=BOUND).contains(&value) && integer as f64 == value).then_some(integer)
 }
 
-/// The fewest digits that give the magnitude of this double again, and the power of ten of the last digit. `None` unless the
-/// magnitude is between about 2^-17 and 2^52. In this range, integers of 128 bits compute the digits exactly.
+/// The fewest digits that give the magnitude of this double again, and the power of ten of the last digit.
+/// `None` unless the magnitude is between about 2^-17 and 2^52. In this range, integers of 128 bits compute
+/// the digits exactly.
 ///
-/// The double is scaled so that its neighbours are 1 to 10 away. The numbers that round to it then include at most one
-/// multiple of ten, which has the fewest digits. Otherwise the nearest integer has. Source: Raffaello Giulietti, "The
-/// Schubfach way to render doubles" (2020). Ties round up, as in the standard library.
+/// The double is scaled so that its neighbours are 1 to 10 away. The numbers that round to it then include at
+/// most one multiple of ten, which has the fewest digits. Otherwise the nearest integer has. Source:
+/// Raffaello Giulietti, "The Schubfach way to render doubles" (2020). Ties round up, as in the standard
+/// library.
 fn shortest_fraction(value: f64) -> Option<(u64, i32)> {
     const FRACTION_BITS: u32 = 52;
     const EXPONENT_BIAS: u32 = 1023;

@@ -1,12 +1,14 @@
 //! The exchange between a command and its *partners*: keys in other slots that its own keys are linked with.
-//! `docs/development/spanning.md` describes it. Only the family of a value understands its questions and answers.
+//! `docs/development/spanning.md` describes it. Only the family of a value understands its questions and
+//! answers.
 
 use crate::encoded::{array_reply, bulk_reply};
 use crate::scanner::{bulk, elements};
 use crate::{ErrorReply, OwnedRequest};
 use std::collections::BTreeMap;
 
-/// A handler fails with this error before it changes anything. The node then runs the request as a span, if it can.
+/// A handler fails with this error before it changes anything.
+/// The node then runs the request as a span, if it can.
 pub const NEEDS_PARTNERS: ErrorReply = ErrorReply::new(
     "CROSSSLOT A compaction rule links this key with another slot. Use a forwarding port, or give both keys the same {tag}",
 );

@@ -1,8 +1,9 @@
 //! The quoting of configuration files, inline commands and the client's prompt.
 //!
-//! The rules are those of Redis (`sdssplitargs` and `sdscatrepr` of 7.0). White space separates arguments. Double quotes
-//! support the escapes `\n \r \t \b \a \xHH`, and `\` before any other byte. Single quotes support only `\'`. After a
-//! closing quote, white space or the end must follow. A NUL byte outside quotes ends the line, because it ends a C string.
+//! The rules are those of Redis (`sdssplitargs` and `sdscatrepr` of 7.0). White space separates arguments.
+//! Double quotes support the escapes `\n \r \t \b \a \xHH`, and `\` before any other byte. Single quotes
+//! support only `\'`. After a closing quote, white space or the end must follow. A NUL byte outside quotes
+//! ends the line, because it ends a C string.
 
 use std::fmt;
 
@@ -40,8 +41,8 @@ pub fn split_arguments(line: &[u8]) -> Result<Vec<Vec<u8>>, UnbalancedQuotes> {
     }
 }
 
-/// Writes `bytes` in double quotes, so that [`split_arguments`] can read them. Printable ASCII characters stay, except
-/// quotes and backslashes. All other bytes are escaped.
+/// Writes `bytes` in double quotes, so that [`split_arguments`] can read them.
+/// Printable ASCII characters stay, except quotes and backslashes. All other bytes are escaped.
 pub fn quote(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() + 2);
     text.push('"');

@@ -5,7 +5,8 @@ pub struct Redirection {
     /// Only the next request belongs to the other node, and not the whole slot.
     pub is_ask: bool,
     pub slot: u16,
-    /// An address of IPv6 has no brackets here. An empty one means the host of the node that has sent the error.
+    /// An address of IPv6 has no brackets here. An empty one means the host of the node that has sent the
+    /// error.
     pub host: String,
     pub port: u16,
 }

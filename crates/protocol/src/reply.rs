@@ -21,8 +21,8 @@ impl ErrorReply {
         Self(Cow::Borrowed(text.as_bytes()))
     }
 
-    /// Creates an error that repeats words of a client. Each `{}` in the template is replaced by a word. The words may have any
-    /// bytes.
+    /// Creates an error that repeats words of a client. Each `{}` in the template is replaced by a word.
+    /// The words may have any bytes.
     pub fn with_words(template: &str, words: &[&[u8]]) -> Self {
         let mut text =
             Vec::with_capacity(template.len() + words.iter().map(|word| word.len()).sum::<usize>());

@@ -7,8 +7,9 @@
 //! an argument of 32 KiB or more ──────────────────▶ a block of its own, shared, never copied again
 //! ```
 //!
-//! The reader does not copy requests. A [`Request`] is a list of ranges in the buffer. The reader keeps its position between
-//! calls, so it reads each byte only once. The same input gives the same requests, independent of how it is split.
+//! The reader does not copy requests. A [`Request`] is a list of ranges in the buffer. The reader keeps its
+//! position between calls, so it reads each byte only once. The same input gives the same requests,
+//! independent of how it is split.
 
 mod ahead;
 mod error;
@@ -56,7 +57,8 @@ const UNAUTHENTICATED_MAX_ARGUMENTS: i64 = 10;
 const UNAUTHENTICATED_MAX_BULK_BYTES: i64 = 16384;
 /// The maximum length of an inline request before authentication.
 const UNAUTHENTICATED_MAX_INLINE_BYTES: usize = 8 * 1024;
-/// The maximum number of received bytes of an incomplete request before authentication. The buffer then stays within 32 KiB.
+/// The maximum number of received bytes of an incomplete request before authentication.
+/// The buffer then stays within 32 KiB.
 const UNAUTHENTICATED_MAX_BUFFER_BYTES: usize = 24 * 1024;
 /// The number of word locations reserved before the words arrive.
 const RESERVED_ARGUMENTS: usize = 1024;
@@ -94,8 +96,8 @@ enum State {
     Arguments { remaining: usize },
     /// The reader is in an argument of this length. Its bytes are in the buffer.
     Body { remaining: usize, length: usize },
-    /// The reader is in an argument of this length, which has a block of its own. `stands_at` is the position in the buffer
-    /// after the length line.
+    /// The reader is in an argument of this length, which has a block of its own.
+    /// `stands_at` is the position in the buffer after the length line.
     LargeBody { remaining: usize, length: usize, stands_at: usize },
     /// The bytes of a large argument are complete. Only its line end is missing.
     LargeEnd { remaining: usize },
@@ -149,7 +151,8 @@ impl RequestReader {
         }
     }
 
-    /// The free space for the next read from the socket. Call [`RequestReader::advance`] with the number of bytes read.
+    /// The free space for the next read from the socket.
+    /// Call [`RequestReader::advance`] with the number of bytes read.
     pub fn space(&mut self) -> &mut [u8] {
         self.release();
         if let State::LargeBody { length, .. } = self.state {
@@ -181,8 +184,8 @@ impl RequestReader {
         &mut self.buffer[self.filled..]
     }
 
-    /// Like [`RequestReader::space`]. If the space reaches the end of a large argument, a second one takes some bytes after it.
-    /// So a pipeline of large arguments needs one read for each, and hardly any copying.
+    /// Like [`RequestReader::space`]. If the space reaches the end of a large argument, a second one takes
+    /// some bytes after it. So a pipeline of large arguments needs one read for each, and hardly any copying.
     pub fn spaces(&mut self) -> [&mut [u8]; 2] {
         let State::LargeBody { length, .. } = self.state else { return [self.space(), &mut []] };
         self.space();
@@ -191,8 +194,9 @@ impl RequestReader {
         [&mut self.large[self.position..], &mut self.buffer[self.filled..end]]
     }
 
-    /// Lets `read` append at most the given number of bytes to the block of a large argument. That saves filling the space
-    /// with zeros first. Returns `None` if the block has less room than [`DIRECT_MIN_BYTES`].
+    /// Lets `read` append at most the given number of bytes to the block of a large argument. That saves
+    /// filling the space with zeros first. Returns `None` if the block has less room than
+    /// [`DIRECT_MIN_BYTES`].
     pub fn read_directly<R>(&mut self, read: impl FnOnce(&mut Vec<u8>, usize) -> R) -> Option<R> {
         let State::LargeBody { length, .. } = self.state else { return None };
         let room = length.min(self.large.capacity()).saturating_sub(self.position);
@@ -246,9 +250,10 @@ impl RequestReader {
         }
     }
 
-    /// Calls `visit` with the first words after the name, for each of up to `limit` pending requests. These words are probably
-    /// a key and a field, so the caller can prefetch their memory. Requests without arguments are skipped, and missing words
-    /// are empty. The function stops at the first request that is unusual or incomplete.
+    /// Calls `visit` with the first words after the name, for each of up to `limit` pending requests. These
+    /// words are probably a key and a field, so the caller can prefetch their memory. Requests without
+    /// arguments are skipped, and missing words are empty. The function stops at the first request that is
+    /// unusual or incomplete.
     pub fn upcoming<'a>(&'a self, limit: usize, mut visit: impl FnMut(UpcomingWords<'a>)) {
         let skip = if self.complete { self.position } else { 0 };
         if self.state != State::Idle {
@@ -288,7 +293,8 @@ impl RequestReader {
         self.filled - self.start + large
     }
 
-    /// The bytes of all words that have arrived, and the bytes not read yet. The length lines of complete words do not count.
+    /// The bytes of all words that have arrived, and the bytes not read yet.
+    /// The length lines of complete words do not count.
     pub fn waiting_bytes(&self) -> usize {
         let unread = match self.state {
             // The buffer holds only the bytes before the word.
@@ -298,8 +304,8 @@ impl RequestReader {
         self.word_bytes + unread
     }
 
-    /// The memory held beside the waiting bytes: free space, without that of a lent buffer, and what an incomplete request needs to
-    /// find its words.
+    /// The memory held beside the waiting bytes: free space, without that of a lent buffer, and what an
+    /// incomplete request needs to find its words.
     pub fn free_bytes(&self) -> usize {
         let buffer = if self.is_lent { 0 } else { self.buffer.len() - self.filled };
         let words = match self.state {
@@ -325,8 +331,8 @@ impl RequestReader {
             && (self.filled == self.start || self.complete && self.start + self.position == self.filled)
     }
 
-    /// Lends a buffer to a reader that holds few bytes. Idle connections then need no buffer of their own. The last returned
-    /// request is discarded.
+    /// Lends a buffer to a reader that holds few bytes. Idle connections then need no buffer of their own.
+    /// The last returned request is discarded.
     pub fn lend(&mut self, buffer: &mut Vec<u8>) {
         self.release();
         let rest = self.start..self.filled;
@@ -345,8 +351,8 @@ impl RequestReader {
         matches!(self.state, State::LargeBody { length, .. } if self.position_in_large() < length)
     }
 
-    /// Returns the lent buffer. The bytes of an unfinished request move to a buffer of their exact size. A buffer of the reader
-    /// itself is freed if it is empty.
+    /// Returns the lent buffer. The bytes of an unfinished request move to a buffer of their exact size.
+    /// A buffer of the reader itself is freed if it is empty.
     pub fn give_back(&mut self, buffer: &mut Vec<u8>) {
         self.release();
         if self.is_lent && buffer.is_empty() {
@@ -439,7 +445,8 @@ impl RequestReader {
         }
     }
 
-    /// The fast path for complete, usual requests. It discards the last request. If the result is false, the slow path takes over.
+    /// The fast path for complete, usual requests. It discards the last request.
+    /// If the result is false, the slow path takes over.
     fn take_whole(&mut self, limits: &Limits) -> bool {
         self.release();
         let is_at_begin = self.state == State::Idle && self.position == 0;
@@ -467,8 +474,8 @@ impl RequestReader {
         true
     }
 
-    /// Finds up to `limit` complete requests of usual form in the buffer, so that [`RequestReader::next`] only has to take them.
-    /// The last request is discarded.
+    /// Finds up to `limit` complete requests of usual form in the buffer, so that [`RequestReader::next`]
+    /// only has to take them. The last request is discarded.
     pub fn look_ahead(&mut self, limit: usize) {
         self.release();
         if self.state == State::Idle && self.position == 0 {
@@ -516,8 +523,8 @@ impl RequestReader {
         }
     }
 
-    /// Reads a line at `position` that has a number after `kind`. Returns the number and the position of the next line, or
-    /// `None` if the line is incomplete. The number is `None` if it is invalid.
+    /// Reads a line at `position` that has a number after `kind`. Returns the number and the position of the
+    /// next line, or `None` if the line is incomplete. The number is `None` if it is invalid.
     #[inline]
     fn number_line(
         &self,
@@ -579,8 +586,8 @@ impl RequestReader {
         Ok(true)
     }
 
-    /// Moves the bytes of a large argument from the buffer into a block of its own. If the argument is incomplete, later reads
-    /// go directly into the block.
+    /// Moves the bytes of a large argument from the buffer into a block of its own.
+    /// If the argument is incomplete, later reads go directly into the block.
     fn begin_large(&mut self, remaining: usize, length: usize) {
         let from = self.start + self.position;
         let arrived = (self.filled - from).min(length);

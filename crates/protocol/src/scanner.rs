@@ -1,6 +1,7 @@
 //! Finds the ends and the parts of replies without decoding them.
 //!
-//! The scanner keeps its position between calls, so it reads each byte of a reply once, however the reply is split.
+//! The scanner keeps its position between calls, so it reads each byte of a reply once, however the reply is
+//! split.
 
 use memchr::memchr;
 use std::fmt;
@@ -26,16 +27,16 @@ impl std::error::Error for NotAReply {}
 
 #[derive(Debug, Default)]
 pub struct ReplyScanner {
-    /// The position after the last complete line or string, from the begin of the reply. It can be after the end of the received
-    /// bytes.
+    /// The position after the last complete line or string, from the begin of the reply.
+    /// It can be after the end of the received bytes.
     position: usize,
     /// The number of values that are still missing. Both are 0 between two replies.
     missing: u64,
 }
 
 impl ReplyScanner {
-    /// Returns the length of the reply at the start of `bytes`, or `None` if it is incomplete. The next call must then begin with
-    /// the same bytes.
+    /// Returns the length of the reply at the start of `bytes`, or `None` if it is incomplete.
+    /// The next call must then begin with the same bytes.
     ///
     /// # Errors
     /// The bytes are not a reply.
@@ -78,8 +79,9 @@ impl ReplyScanner {
         Ok(Some(length))
     }
 
-    /// Skips the beginning of an incomplete reply of which `length` bytes have arrived, for a caller that does not keep replies. Returns
-    /// the number of skipped bytes. The next call of [`Self::end`] must begin after them, and counts from there.
+    /// Skips the beginning of an incomplete reply of which `length` bytes have arrived, for a caller that
+    /// does not keep replies. Returns the number of skipped bytes. The next call of [`Self::end`] must begin
+    /// after them, and counts from there.
     pub fn skip(&mut self, length: usize) -> usize {
         let skipped = self.position.min(length);
         self.position -= skipped;
@@ -117,7 +119,8 @@ pub fn elements(reply: &[u8]) -> Option<Vec<&[u8]>> {
     Some(elements)
 }
 
-/// The cursors of all servers in one: the cursor of a server times this number, plus the number of the server.
+/// The cursors of all servers in one: the cursor of a server times this number, plus the number of the
+/// server.
 pub const CURSORS_PER_SERVER: u64 = 1024;
 
 /// Replaces the cursor in the reply of SCAN. After the last page of a server, the next server follows.

@@ -9,7 +9,8 @@ pub struct SecretText {
 }
 
 impl SecretText {
-    /// Leaves out a byte order mark, and white space at both ends. Bytes that are not a text stay as they are.
+    /// Leaves out a byte order mark, and white space at both ends.
+    /// Bytes that are not a text stay as they are.
     pub fn read(bytes: &[u8]) -> Self {
         let trimmed =
             |bytes: &[u8]| bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii().to_vec();
@@ -20,7 +21,8 @@ impl SecretText {
     }
 }
 
-/// A warning if a secret has characters that its owner probably did not mean. They stay, because servers can have them.
+/// A warning if a secret has characters that its owner probably did not mean.
+/// They stay, because servers can have them.
 ///
 /// `source` is the name of the variable or the file.
 pub fn warning_about(source: &str, value: &[u8]) -> Option<String> {
@@ -37,7 +39,8 @@ pub fn warning_about(source: &str, value: &[u8]) -> Option<String> {
     ))
 }
 
-/// Decodes UTF-16 or UTF-32, and keeps a byte order mark. Without that mark, only a text in ASCII is recognised.
+/// Decodes UTF-16 or UTF-32, and keeps a byte order mark.
+/// Without that mark, only a text in ASCII is recognised.
 pub fn decode_wide(bytes: &[u8]) -> Option<String> {
     let forms = [(4, false), (4, true), (2, false), (2, true)];
     forms.into_iter().find_map(|(unit_bytes, is_big_endian)| decode(bytes, unit_bytes, is_big_endian))

@@ -1,4 +1,5 @@
-//! The words of a request that are secret. MONITOR, SLOWLOG, crash reports and the history of the client leave them out.
+//! The words of a request that are secret. MONITOR, SLOWLOG, crash reports and the history of the client
+//! leave them out.
 
 use crate::{Command, CommandId};
 
@@ -36,8 +37,9 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// The secrets after options, from a position. Each option has a name and the number of its secrets. `skipped` is the number of other
-/// words that follow an option without secrets. The keys after KEYS are data.
+/// The secrets after options, from a position. Each option has a name and the number of its secrets.
+/// `skipped` is the number of other words that follow an option without secrets. The keys after KEYS are
+/// data.
 fn after_options(words: &[&[u8]], from: usize, options: &[(&str, usize)], skipped: usize) -> Vec<usize> {
     let mut secrets = Vec::new();
     let mut index = from;

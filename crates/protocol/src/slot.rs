@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 pub const SLOT_COUNT: u16 = 16384;
 
-/// The table for CRC16 with polynomial 0x1021 and initial value 0, not reflected (XMODEM). It has one entry per byte value.
+/// The table for CRC16 with polynomial 0x1021 and initial value 0, not reflected (XMODEM).
+/// It has one entry per byte value.
 const CRC16_TABLE: [u16; 256] = {
     let mut table = [0u16; 256];
     let mut index = 0;
@@ -54,8 +55,8 @@ pub fn crc16(bytes: &[u8]) -> u16 {
     rest.iter().fold(crc, |crc, &byte| (crc << 8) ^ CRC16_TABLE[usize::from((crc >> 8) as u8 ^ byte)])
 }
 
-/// The part of a key that decides its slot. This is the text between the first `{` and the next `}`, or the whole key if
-/// that text is missing or empty.
+/// The part of a key that decides its slot. This is the text between the first `{` and the next `}`, or the
+/// whole key if that text is missing or empty.
 pub fn hash_tag(key: &[u8]) -> &[u8] {
     if !may_have_brace(key) {
         return key;
@@ -85,8 +86,8 @@ fn may_have_brace(key: &[u8]) -> bool {
     has_brace(u64::from_le_bytes(*begin)) || has_brace(u64::from_le_bytes(*end))
 }
 
-/// Whether one of the eight bytes is `{`. The subtraction sets the upper bit of a byte that becomes zero, and other carries only
-/// follow after such a byte.
+/// Whether one of the eight bytes is `{`. The subtraction sets the upper bit of a byte that becomes zero, and
+/// other carries only follow after such a byte.
 const fn has_brace(bytes: u64) -> bool {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     let zero_if_brace = bytes ^ (ONES * b'{' as u64);

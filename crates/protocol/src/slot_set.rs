@@ -145,8 +145,8 @@ impl SlotSet {
         set
     }
 
-    /// Returns the set as ranges. This runs for each node whenever nodes.conf is saved, so it processes whole words instead of
-    /// single slots.
+    /// Returns the set as ranges. This runs for each node whenever nodes.conf is saved, so it processes whole
+    /// words instead of single slots.
     pub fn ranges(&self) -> SlotRanges {
         let mut ranges = SlotRanges::default();
         for (index, &word) in self.words.iter().enumerate() {
@@ -156,8 +156,8 @@ impl SlotSet {
                 let start = rest.trailing_zeros();
                 let length = (rest >> start).trailing_ones();
                 ranges.insert_range(base + start as u16, base + (start + length - 1) as u16);
-                // Adding the lowest bit of a run clears the run and sets the next higher bit. That bit was not set before, so
-                // the `&` removes it.
+                // Adding the lowest bit of a run clears the run and sets the next higher bit.
+                // That bit was not set before, so the `&` removes it.
                 rest &= rest.wrapping_add(1 << start);
             }
         }

@@ -1,14 +1,17 @@
 //! The client side of RESP2 and RESP3. It decodes replies and encodes requests.
 //!
-//! A [`Decoder`] receives bytes in chunks of any size and returns complete replies. It keeps its position in an unfinished
-//! reply, so it reads each byte only once. The formats follow the RESP2 and RESP3 specifications, as Redis 7.2 sends them.
-//! Streamed strings and aggregates are rejected, because Redis never sends them.
+//! A [`Decoder`] receives bytes in chunks of any size and returns complete replies. It keeps its position in
+//! an unfinished reply, so it reads each byte only once. The formats follow the RESP2 and RESP3
+//! specifications, as Redis 7.2 sends them. Streamed strings and aggregates are rejected, because Redis never
+//! sends them.
 
 use std::fmt;
 
-/// The maximum length in bytes of a line with a status, an error, a number or a length. The line end does not count.
+/// The maximum length in bytes of a line with a status, an error, a number or a length.
+/// The line end does not count.
 pub const LINE_LENGTH_MAX: usize = 1024 * 1024;
-/// The maximum length in bytes of a bulk string or verbatim string. Memory is allocated only as the bytes arrive.
+/// The maximum length in bytes of a bulk string or verbatim string.
+/// Memory is allocated only as the bytes arrive.
 pub const BULK_LENGTH_MAX: u64 = 1 << 32;
 /// The maximum number of elements in an aggregate. Memory is allocated only as the elements arrive.
 pub const ELEMENTS_MAX: u64 = (1 << 32) - 1;
@@ -112,7 +115,8 @@ impl Value {
         matches!(self, Self::Null(_))
     }
 
-    /// Finds `name` in a map, or in an array of alternating names and values. RESP2 sends maps as such arrays.
+    /// Finds `name` in a map, or in an array of alternating names and values.
+    /// RESP2 sends maps as such arrays.
     pub fn field(&self, name: &str) -> Option<&Self> {
         match self {
             Self::Map(pairs) => {
@@ -134,8 +138,8 @@ pub enum DecodeError {
     UnknownType(u8),
     /// A line is longer than [`LINE_LENGTH_MAX`].
     LineTooLong,
-    /// A string is longer than [`BULK_LENGTH_MAX`], an aggregate has more than [`ELEMENTS_MAX`] elements, or the length is not
-    /// a number.
+    /// A string is longer than [`BULK_LENGTH_MAX`], an aggregate has more than [`ELEMENTS_MAX`] elements, or
+    /// the length is not a number.
     BadLength,
     /// Aggregates are nested deeper than [`DEPTH_MAX`].
     TooDeep,
@@ -239,8 +243,8 @@ impl Decoder {
         self.open.is_empty() && self.string.is_none() && self.consumed == self.buffer.len()
     }
 
-    /// Removes and returns the bytes not decoded yet. This is for streams that switch from RESP to other data, such as an RDB
-    /// payload.
+    /// Removes and returns the bytes not decoded yet.
+    /// This is for streams that switch from RESP to other data, such as an RDB payload.
     pub fn take_rest(&mut self) -> Vec<u8> {
         let rest = self.buffer.split_off(self.consumed);
         self.buffer.clear();

@@ -1,4 +1,5 @@
-//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ. They are all its rows, or [a portion](crate::portion).
+//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ.
+//! They are all its rows, or [a portion](crate::portion).
 
 use crate::pipeline::{Row, Table};
 use crate::reply::Rows;
@@ -40,7 +41,8 @@ pub(crate) struct Opening {
 #[derive(Clone, Debug)]
 pub(crate) struct Refill {
     pub id: u64,
-    /// The number of earlier refills. Two clients can read one cursor, and only one of them may add the portion.
+    /// The number of earlier refills. Two clients can read one cursor, and only one of them may add the
+    /// portion.
     pub earlier: u64,
     pub now_ms: u64,
     /// The cursor is not idle while a read shares this.
@@ -69,8 +71,8 @@ impl Cursors {
         Self { open: self.open.clone(), account: account.clone() }
     }
 
-    /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to later reads.
-    /// If the cursor needs its next portion, the returned plan replies instead.
+    /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to
+    /// later reads. If the cursor needs its next portion, the returned plan replies instead.
     ///
     /// # Errors
     /// The index does not have this cursor.

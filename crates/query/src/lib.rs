@@ -1,7 +1,7 @@
 //! The search commands that read.
 //!
-//! A [`Plan`] asks each shard a [`Question`]. A [`Task`] computes the [`Answer`] of one shard. The plan joins the
-//! answers, and then asks again or replies. The reply does not depend on how the documents are spread.
+//! A [`Plan`] asks each shard a [`Question`]. A [`Task`] computes the [`Answer`] of one shard. The plan joins
+//! the answers, and then asks again or replies. The reply does not depend on how the documents are spread.
 //!
 //! | module | job |
 //! |---|---|

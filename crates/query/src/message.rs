@@ -149,7 +149,8 @@ impl Answer {
         input.take().filter(|_| input.is_empty())
     }
 
-    /// The estimated work of encoding the answer, or of joining it and replying. A sum of many cannot overflow.
+    /// The estimated work of encoding the answer, or of joining it and replying.
+    /// A sum of many cannot overflow.
     pub fn work_ns(&self) -> usize {
         self.work_ns.min(u32::MAX as usize)
     }

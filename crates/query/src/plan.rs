@@ -13,8 +13,8 @@ use shoal_protocol::{ErrorReply, Outcome, Reply};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A command that reads an index. The caller passes each [`Self::question`] to the shards, and their answers to
-/// [`Self::take`].
+/// A command that reads an index. The caller passes each [`Self::question`] to the shards, and their answers
+/// to [`Self::take`].
 #[derive(Debug)]
 pub struct Plan {
     question: Question,

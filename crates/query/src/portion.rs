@@ -1,7 +1,9 @@
-//! A cursor without sorting or grouping gets its rows in portions, so its result can be larger than the memory.
+//! A cursor without sorting or grouping gets its rows in portions, so its result can be larger than the
+//! memory.
 //!
-//! Each portion is a new query for the matches after the last one. A shard stops at a limit, and names its last match. The lowest of
-//! these marks ends the portion. So each document that matches all the time appears once, also while slots move.
+//! Each portion is a new query for the matches after the last one. A shard stops at a limit, and names its
+//! last match. The lowest of these marks ends the portion. So each document that matches all the time appears
+//! once, also while slots move.
 
 use crate::pipeline::Table;
 use crate::request::Header;

@@ -1,7 +1,7 @@
 //! The encoding of questions and answers.
 //!
-//! Integers are LEB128, and doubles have eight bytes with the lowest first. A text or a list follows its length.
-//! A choice follows the number of its variant.
+//! Integers are LEB128, and doubles have eight bytes with the lowest first.
+//! A text or a list follows its length. A choice follows the number of its variant.
 
 use crate::value::{Fields, Value};
 use std::collections::BTreeMap;

@@ -30,7 +30,8 @@ pub enum Refusal {
     Wanted,
     /// The data of the replica has another history.
     OtherHistory,
-    /// The replica has continued with the second replication ID. This node has used that ID only up to this offset.
+    /// The replica has continued with the second replication ID.
+    /// This node has used that ID only up to this offset.
     LeftBehind(u64),
     /// The stream does not have the bytes any more.
     TooOld,

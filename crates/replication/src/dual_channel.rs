@@ -1,5 +1,5 @@
-//! A full synchronisation on two connections, as in Valkey 8. One connection carries the snapshot, and the other one the
-//! stream.
+//! A full synchronisation on two connections, as in Valkey 8.
+//! One connection carries the snapshot, and the other one the stream.
 //!
 //! ```text
 //! main connection                                   snapshot connection
@@ -92,7 +92,8 @@ impl SnapshotChannel {
         Self { phase, lines: LineReader::default() }
     }
 
-    /// Handles bytes from the primary. Returns how many of them belong to the handshake. The snapshot follows them.
+    /// Handles bytes from the primary. Returns how many of them belong to the handshake.
+    /// The snapshot follows them.
     pub fn receive(&mut self, bytes: &[u8], outputs: &mut Vec<Output>) -> usize {
         self.receive_lines(bytes, outputs)
     }
@@ -163,7 +164,8 @@ enum MainPhase {
     Over,
 }
 
-/// The replica side of the second handshake on the main connection. It starts when the end of the snapshot is known.
+/// The replica side of the second handshake on the main connection.
+/// It starts when the end of the snapshot is known.
 #[derive(Debug)]
 pub struct MainChannel {
     end: SnapshotEnd,
@@ -179,7 +181,8 @@ impl MainChannel {
         Self { end, phase: MainPhase::AwaitOk, lines: LineReader::default() }
     }
 
-    /// Handles bytes from the primary. Returns how many of them belong to the handshake. The stream follows them.
+    /// Handles bytes from the primary. Returns how many of them belong to the handshake.
+    /// The stream follows them.
     pub fn receive(&mut self, bytes: &[u8], outputs: &mut Vec<Output>) -> usize {
         self.receive_lines(bytes, outputs)
     }

@@ -12,8 +12,8 @@
 //!                   ◀ -ERR                                ▶ SYNC   ◀ $… snapshot
 //! ▶ PSYNC id next FAILOVER                                asks the other node to become the primary; no SYNC after an error
 //! ```
-//! Empty lines keep the connection alive while the primary prepares a snapshot. Tools greet the primary in their own
-//! ways, and begin at PSYNC or SYNC.
+//! Empty lines keep the connection alive while the primary prepares a snapshot.
+//! Tools greet the primary in their own ways, and begin at PSYNC or SYNC.
 
 use crate::id::ReplicationId;
 use crate::introduction::{Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
@@ -25,7 +25,8 @@ use shoal_protocol::Features;
 const NEEDS_PASSWORD: &str =
     "The master needs a password. Set masterauth on this replica; with ACLs also masteruser.";
 
-/// The newest version of Valkey whose snapshots a replica can load. Primaries choose the format of the snapshot by this version.
+/// The newest version of Valkey whose snapshots a replica can load.
+/// Primaries choose the format of the snapshot by this version.
 pub(crate) const VALKEY_VERSION: &[u8] = b"9.1.2";
 
 /// The maximum length of a line from the primary.
@@ -57,7 +58,8 @@ pub struct HandshakeSettings {
     pub is_failover: bool,
     /// The snapshot may arrive on a separate connection. See [`crate::SnapshotChannel`].
     pub has_dual_channel: bool,
-    /// The size of the stream that the primary should keep during a full synchronisation. `None` leaves it to the primary.
+    /// The size of the stream that the primary should keep during a full synchronisation.
+    /// `None` leaves it to the primary.
     pub sync_buffer_bytes: Option<u64>,
     /// The conditions for the other server. `None` accepts any server.
     pub expectation: Option<Expectation>,
@@ -88,19 +90,19 @@ pub enum Output {
     Send(Vec<u8>),
     /// Write a line to the log.
     Log(Note, String),
-    /// The stream continues from its end. The value is the new replication ID, if the primary has sent one. The handshake is
-    /// over.
+    /// The stream continues from its end. The value is the new replication ID, if the primary has sent one.
+    /// The handshake is over.
     Continue(Option<ReplicationId>),
     /// A snapshot begins with the next byte. The handshake is over.
     Snapshot {
-        /// The replication ID of the stream after the snapshot, and the offset of the last byte before it. `None` if the
-        /// primary only supports SYNC.
+        /// The replication ID of the stream after the snapshot, and the offset of the last byte before it.
+        /// `None` if the primary only supports SYNC.
         origin: Option<(ReplicationId, u64)>,
         /// The way to find the end of the snapshot.
         framing: Framing,
     },
-    /// The snapshot needs a separate connection. This connection waits until the end of the snapshot is known. The handshake is
-    /// over.
+    /// The snapshot needs a separate connection. This connection waits until the end of the snapshot is
+    /// known. The handshake is over.
     DualChannel,
     /// The end position of the snapshot that follows.
     SnapshotEnd(crate::SnapshotEnd),
@@ -187,7 +189,8 @@ impl Handshake {
         matches!(self.phase, Phase::AwaitPsync | Phase::AwaitHeader)
     }
 
-    /// The origin of [`Output::Snapshot`]. The primary names it before it prepares the snapshot, which can take long.
+    /// The origin of [`Output::Snapshot`]. The primary names it before it prepares the snapshot, which can
+    /// take long.
     pub fn origin(&self) -> Option<(ReplicationId, u64)> {
         self.origin
     }
@@ -197,13 +200,14 @@ impl Handshake {
         self.refusal.as_deref()
     }
 
-    /// Handles bytes from the primary. Returns how many of them belong to the handshake. After the handshake, a snapshot or the
-    /// stream follows.
+    /// Handles bytes from the primary. Returns how many of them belong to the handshake.
+    /// After the handshake, a snapshot or the stream follows.
     pub fn receive(&mut self, bytes: &[u8], outputs: &mut Vec<Output>) -> usize {
         self.receive_lines(bytes, outputs)
     }
 
-    /// Handles the reply to PING. A primary with a password refuses PING before the login, which is not an error.
+    /// Handles the reply to PING. A primary with a password refuses PING before the login, which is not an
+    /// error.
     fn handle_pong(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
         // A primary that cannot save its data also refuses PING. Such a primary especially needs a replica.
         // A full server of Shoal gives a place to the REPLCONF that follows.
@@ -502,7 +506,8 @@ pub(crate) fn encode(words: &[&[u8]]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// Feeds the bytes of the primary in pieces of this size. Returns the outputs in a short form, and the remaining bytes.
+    /// Feeds the bytes of the primary in pieces of this size.
+    /// Returns the outputs in a short form, and the remaining bytes.
     fn run(settings: HandshakeSettings, bytes: &[u8], piece: usize) -> (Vec<String>, Vec<u8>) {
         let mut outputs = Vec::new();
         let mut handshake = Handshake::new(settings, &mut outputs);

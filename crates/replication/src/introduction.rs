@@ -1,6 +1,7 @@
 //! The facts that a primary states about itself before PSYNC, and the reasons of a replica not to follow it.
 //!
-//! An address does not identify a server. Another one may have taken it, or the primary may have returned without its data.
+//! An address does not identify a server. Another one may have taken it, or the primary may have returned
+//! without its data.
 
 use crate::history::{Comparison, History};
 use crate::id::ReplicationId;

@@ -1,7 +1,7 @@
 //! Handshake, backlog, offsets and the choice between full and partial synchronisation.
 //!
-//! This crate receives bytes, and returns bytes and events. It has no access to connections, clocks or keyspaces. The
-//! protocol is PSYNC, as in Redis 2.8 to 7.2.
+//! This crate receives bytes, and returns bytes and events.
+//! It has no access to connections, clocks or keyspaces. The protocol is PSYNC, as in Redis 2.8 to 7.2.
 
 mod choice;
 mod dual_channel;

@@ -38,8 +38,8 @@ pub(crate) trait ByLine {
 }
 
 impl LineReader {
-    /// Takes bytes up to the end of a line. Returns how many it has taken, and the line without its end if the line is
-    /// complete.
+    /// Takes bytes up to the end of a line. Returns how many it has taken, and the line without its end if
+    /// the line is complete.
     ///
     /// # Errors
     /// Returns [`TooLong`] if a line is too long. The connection is then useless.

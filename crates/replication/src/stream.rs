@@ -8,8 +8,8 @@
 //!              replica A           replica B      new bytes come here
 //! ```
 //!
-//! Offsets count bytes from 1, as in PSYNC. `end` is the offset of the next byte. A reader is only an offset. The owner
-//! calls [`Stream::trim`] with the oldest offset that is still needed.
+//! Offsets count bytes from 1, as in PSYNC. `end` is the offset of the next byte. A reader is only an offset.
+//! The owner calls [`Stream::trim`] with the oldest offset that is still needed.
 
 use shoal_protocol::block_bytes;
 use std::collections::VecDeque;

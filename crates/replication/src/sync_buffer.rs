@@ -1,7 +1,9 @@
-//! The size of the stream that may wait for a replica during its full synchronisation, beyond the limits of its output.
+//! The size of the stream that may wait for a replica during its full synchronisation, beyond the limits of
+//! its output.
 //!
-//! A replica of Redis 8 buffers that much itself, so the directives of the replica decide the size. A replica of Shoal leaves these
-//! bytes at its primary, and announces the size as a capability. Other servers and older releases ignore it.
+//! A replica of Redis 8 buffers that much itself, so the directives of the replica decide the size. A replica
+//! of Shoal leaves these bytes at its primary, and announces the size as a capability. Other servers and
+//! older releases ignore it.
 
 use shoal_protocol::number::parse_i64;
 

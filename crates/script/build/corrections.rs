@@ -2,8 +2,8 @@
 
 /// A file, a text in it, and the replacement of that text. `$0` is the old text.
 pub const CORRECTIONS: &[(&str, &str, &str)] = &[
-    // Similar strings get different hashes. Up to 1 KiB the hash is that of Redis, because it decides the order of `pairs`. The
-    // rest is hashed in words, for speed.
+    // Similar strings get different hashes. Up to 1 KiB the hash is that of Redis, because it decides the
+    // order of `pairs`. The rest is hashed in words, for speed.
     ("lstring.c", "step = (l>>5)+1;", "step = 1;"),
     (
         "lstring.c",
@@ -59,7 +59,8 @@ pub const CORRECTIONS: &[(&str, &str, &str)] = &[
     ),
     // Between two cycles all objects are white, so a full collection needs no first sweep.
     ("lgc.c", "if (g->gcstate <= GCSpropagate) {", "if (g->gcstate == GCSpause) g->gcstate = GCSfinalize; $0"),
-    // A cycle only halves the table of strings, and the buffer in which Lua joins strings. A full collection frees all surplus.
+    // A cycle only halves the table of strings, and the buffer in which Lua joins strings.
+    // A full collection frees all surplus.
     (
         "lgc.c",
         "  setthreshold(g);\n}\n\n\nvoid luaC_barrierf",
@@ -69,8 +70,8 @@ pub const CORRECTIONS: &[(&str, &str, &str)] = &[
         if (luaZ_sizebuffer(&g->buff) > LUA_MINBUFFER) luaZ_resizebuffer(L, &g->buff, LUA_MINBUFFER);
         $0",
     ),
-    // A walk through the table of strings would wait for the memory of each string. So it prefetches those of later buckets.
-    // GCC removes calls of a function that only prefetches, unless it is inlined.
+    // A walk through the table of strings would wait for the memory of each string. So it prefetches those of
+    // later buckets. GCC removes calls of a function that only prefetches, unless it is inlined.
     (
         "lstring.h",
         "#define sizestring(s)",

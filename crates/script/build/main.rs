@@ -1,4 +1,5 @@
-//! Compiles Lua 5.1.5 from the crate `lua-src`, with corrections. The authors of Lua no longer maintain that version.
+//! Compiles Lua 5.1.5 from the crate `lua-src`, with corrections.
+//! The authors of Lua no longer maintain that version.
 
 mod corrections;
 
@@ -35,7 +36,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     if env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() {
         build.define("LUA_USE_APICHECK", None);
     }
-    // Lua tests for an overflow after it has happened. Without `-fwrapv`, the compiler may remove such a test.
+    // Lua tests for an overflow after it has happened.
+    // Without `-fwrapv`, the compiler may remove such a test.
     Ok(build
         .files(sources)
         .define("LUA_USE_POSIX", None)

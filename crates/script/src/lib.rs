@@ -2,10 +2,10 @@
 //!
 //! This crate has no keys and no clients. A running script calls a [`Server`] for both.
 //!
-//! - The bindings are `mlua-sys`. The `mlua` layer would wrap errors in objects, but scripts of Redis expect texts and
-//!   tables.
-//! - `crates/script/build` compiles Lua 5.1.5 from `lua-src` with corrections. LuaJIT's interpreter is faster, but lacks parts
-//!   of 5.1 and changes the order of `pairs` with each start.
+//! - The bindings are `mlua-sys`. The `mlua` layer would wrap errors in objects, but scripts of Redis expect
+//!   texts and tables.
+//! - `crates/script/build` compiles Lua 5.1.5 from `lua-src` with corrections.
+//!   LuaJIT's interpreter is faster, but lacks parts of 5.1 and changes the order of `pairs` with each start.
 //! - Lua has no read-only tables. Scripts see empty tables whose metatables allow only reads
 //!   (`crates/script/src/lua/sandbox.rs`).
 

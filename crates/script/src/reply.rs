@@ -173,8 +173,8 @@ fn push_error(stack: &mut Stack, text: &[u8]) {
     stack.raw_set_field(-2, IS_COUNTED);
 }
 
-/// Returns the part of a text that Redis writes into a line. It ends at the first zero byte, and has no line ends at its
-/// end.
+/// Returns the part of a text that Redis writes into a line.
+/// It ends at the first zero byte, and has no line ends at its end.
 fn line(text: &[u8]) -> &[u8] {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let end = text.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |last| last + 1);
@@ -194,7 +194,8 @@ pub(crate) fn write(stack: &mut Stack, reply: &mut Reply<'_>, is_script_resp3: b
     writer.failure
 }
 
-/// The number of slots for one level of a result. Redis reserves the same number, so the maximum depth is the same.
+/// The number of slots for one level of a result.
+/// Redis reserves the same number, so the maximum depth is the same.
 const WRITER_SLOTS: usize = 4;
 
 struct Writer<'a, 'b> {
@@ -340,15 +341,15 @@ impl Writer<'_, '_> {
     }
 }
 
-/// Converts a Lua number to the integer of a reply. The fraction is cut off. A number out of range becomes the smallest
-/// integer, as in Redis on common processors.
+/// Converts a Lua number to the integer of a reply. The fraction is cut off.
+/// A number out of range becomes the smallest integer, as in Redis on common processors.
 pub(crate) fn integer(value: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-LIMIT..LIMIT).contains(&value) { value as i64 } else { i64::MIN }
 }
 
-/// Writes the error on the top of the stack, which ended a script. `name` is the hash of the script or the name of the
-/// function.
+/// Writes the error on the top of the stack, which ended a script.
+/// `name` is the hash of the script or the name of the function.
 pub(crate) fn write_error(stack: &mut Stack, reply: &mut Reply<'_>, name: &str) -> Failure {
     let mut failure = message(stack);
     if stack.kind(-1) == Kind::Table

@@ -7,7 +7,8 @@ pub trait Server {
     /// Runs a command and writes its reply, for `redis.call` and `redis.pcall`.
     fn call(&mut self, command: &mut Command) -> Turn;
 
-    /// Returns whether the user may run a command, for `redis.acl_check_cmd`. Returns `None` if the command does not exist.
+    /// Returns whether the user may run a command, for `redis.acl_check_cmd`.
+    /// Returns `None` if the command does not exist.
     fn may_run(&mut self, request: &Request<'_>) -> Option<bool>;
 
     /// Writes a line to the log, for `redis.log`. The level is between 0 (debug) and 3 (warning).

@@ -63,7 +63,8 @@ impl Fixture {
     }
 }
 
-/// The commands are `echo WORD`, `words WORD …` and `reply TYPE`. `reply` returns an example of the given type.
+/// The commands are `echo WORD`, `words WORD …` and `reply TYPE`.
+/// `reply` returns an example of the given type.
 impl Server for SmallServer {
     fn call(&mut self, command: &mut Command) -> Turn {
         let mut writer = Reply::new(&mut command.reply, command.is_resp3);

@@ -1,5 +1,5 @@
-//! `shoal sentinel --check FILE`: connects to the servers and Sentinels of each group, and explains what would prevent a
-//! failover.
+//! `shoal sentinel --check FILE`: connects to the servers and Sentinels of each group, and explains what
+//! would prevent a failover.
 
 use super::state;
 use rustix::fs::Access;
@@ -88,7 +88,8 @@ impl Findings {
     }
 }
 
-/// Checks a configuration file and what it describes. Returns the exit code, which is 1 if there is a problem.
+/// Checks a configuration file and what it describes.
+/// Returns the exit code, which is 1 if there is a problem.
 pub fn run(config: &Config) -> i32 {
     // The reader of the configuration has already reported an error in these lines.
     let Ok((state, warnings)) = state::read(config) else { return 1 };

@@ -116,8 +116,8 @@ impl Process {
         Ok(())
     }
 
-    /// Closes all other resources and returns the connections. The caller drops them last, because clients take the end of
-    /// their connection as the end of the Sentinel.
+    /// Closes all other resources and returns the connections. The caller drops them last, because clients
+    /// take the end of their connection as the end of the Sentinel.
     #[must_use]
     fn close(self) -> impl Sized {
         let SentinelIo { sockets, .. } = self.io;

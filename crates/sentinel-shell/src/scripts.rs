@@ -15,8 +15,8 @@ pub struct Scripts {
 }
 
 impl Scripts {
-    /// Starts a script. It has the environment, the directory and the standard files of this process, and no other open files.
-    /// Returns the process ID, or `None` if the script cannot be started.
+    /// Starts a script. It has the environment, the directory and the standard files of this process, and no
+    /// other open files. Returns the process ID, or `None` if the script cannot be started.
     pub fn start(&mut self, script: u64, words: &[String]) -> Option<u32> {
         let (path, arguments) = words.split_first()?;
         match Command::new(path).args(arguments).spawn() {

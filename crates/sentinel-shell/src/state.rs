@@ -16,7 +16,8 @@ use std::time::Duration;
 /// The interval at which the file is checked, so that a problem is known before an election needs the file.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
-/// Reads the state from the `sentinel` lines of the configuration. Also returns a warning for each line that was left out.
+/// Reads the state from the `sentinel` lines of the configuration.
+/// Also returns a warning for each line that was left out.
 ///
 /// # Errors
 /// Returns the first line that cannot be used.
@@ -63,8 +64,8 @@ impl StateFile {
         &self.path
     }
 
-    /// Writes the state. `users` are the new arguments of the `user` lines. Without them, these lines stay as they are. A crash
-    /// leaves the old or the new file, unless it can only be changed in place.
+    /// Writes the state. `users` are the new arguments of the `user` lines. Without them, these lines stay as
+    /// they are. A crash leaves the old or the new file, unless it can only be changed in place.
     ///
     /// # Errors
     /// Returns the reason. The old file still exists.
@@ -104,7 +105,8 @@ impl StateFile {
 pub fn replace(disk: &SharedDisk, path: &Path, text: &[u8]) -> io::Result<()> {
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     disk::replace(&**disk, &target, text).or_else(|error| match error.kind() {
-        // A file that a container mounts, in a read-only directory or on a full disk cannot be replaced, but maybe changed.
+        // A file that a container mounts, in a read-only directory or on a full disk cannot be replaced, but
+        // maybe changed.
         ErrorKind::ResourceBusy
         | ErrorKind::PermissionDenied
         | ErrorKind::ReadOnlyFilesystem
@@ -114,7 +116,8 @@ pub fn replace(disk: &SharedDisk, path: &Path, text: &[u8]) -> io::Result<()> {
     })
 }
 
-/// The file first grows by empty lines, so a full disk leaves the old content. Then one write replaces all of it.
+/// The file first grows by empty lines, so a full disk leaves the old content.
+/// Then one write replaces all of it.
 fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     let old_bytes = file.metadata()?.len();

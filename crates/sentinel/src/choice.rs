@@ -32,8 +32,9 @@ impl fmt::Display for NoReplica {
 }
 
 impl Group {
-    /// Of the replicas with the data, the one with the smallest priority, then the greatest offset, then the smallest run ID.
-    /// With `durability`, the newest data come before the priority, unless the master can still send its data.
+    /// Of the replicas with the data, the one with the smallest priority, then the greatest offset, then the
+    /// smallest run ID. With `durability`, the newest data come before the priority, unless the master can
+    /// still send its data.
     pub fn choose(&self, common: &Common) -> Result<Address, NoReplica> {
         let mut refused = Vec::new();
         let mut usable = Vec::new();
@@ -91,7 +92,8 @@ impl Group {
         }
     }
 
-    /// A replica with newer data than `best` that is restarting. It has `down-after-milliseconds` to answer again.
+    /// A replica with newer data than `best` that is restarting.
+    /// It has `down-after-milliseconds` to answer again.
     fn awaited(&self, common: &Common, best: &Server) -> Option<&Server> {
         self.master.down_since?;
         self.replicas.values().find(|server| {
@@ -105,7 +107,8 @@ impl Group {
         })
     }
 
-    /// Whether a server has continued the history at the master's address. A master from before a failover has not.
+    /// Whether a server has continued the history at the master's address.
+    /// A master from before a failover has not.
     pub fn continues_history(&self, server: &Server) -> bool {
         let master = &self.master.sighting.report().dataset;
         master.id.as_ref().is_none_or(|id| server.sighting.report().dataset.ids().any(|own| own == id))

@@ -26,7 +26,8 @@ pub(crate) struct Common {
     /// The time of the current input.
     pub now: Now,
     pub settings: Settings,
-    /// The credentials for other Sentinels before the last change. See [`crate::group::Group::previous_auth`].
+    /// The credentials for other Sentinels before the last change.
+    /// See [`crate::group::Group::previous_auth`].
     pub previous_auth: Option<Vec<String>>,
     pub timing: Timing,
     /// The highest epoch that this Sentinel knows.
@@ -48,7 +49,8 @@ pub(crate) struct Common {
 }
 
 impl Common {
-    /// Writes and publishes an event. An event of the level warning also starts the script at `script`, if there is one.
+    /// Writes and publishes an event. An event of the level warning also starts the script at `script`, if
+    /// there is one.
     pub fn event(&mut self, script: &str, name: &'static str, text: String, cause: impl Into<String>) {
         let level = level_of(name);
         if level == Level::Warning && !script.is_empty() {

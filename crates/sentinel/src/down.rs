@@ -101,7 +101,8 @@ impl Group {
             return Some("its host refuses connections, so the process has ended".to_owned());
         }
         let role_ms = now.ms_since(master.role_since);
-        // A master that another Sentinel has demoted is still the same process. The news of that failover gets time to arrive.
+        // A master that another Sentinel has demoted is still the same process.
+        // The news of that failover gets time to arrive.
         let news_ms = if master.found_at == master.role_since {
             0
         } else {
@@ -161,8 +162,8 @@ impl Group {
         }
     }
 
-    /// Whether the last refusal is recent enough to act on it. Otherwise the host is tried again, because the process may have
-    /// started in the meantime. A long silence needs no refusal.
+    /// Whether the last refusal is recent enough to act on it. Otherwise the host is tried again, because the
+    /// process may have started in the meantime. A long silence needs no refusal.
     fn is_still_refused(&self, common: &mut Common) -> bool {
         let now = common.now.monotonic;
         let Some(link) = common.links.get_mut(self.master.link) else { return true };

@@ -25,8 +25,8 @@ const DELAY_MS: u64 = 1000;
 const RANK_DELAY_MS: u64 = 200;
 /// The time that other Sentinels have to object to a forced failover.
 const FORCED_WAIT_MS: u64 = 500;
-/// A forced failover without enough votes skips a random number of epochs, up to this one. So it does not share its epoch with
-/// an elected Sentinel.
+/// A forced failover without enough votes skips a random number of epochs, up to this one.
+/// So it does not share its epoch with an elected Sentinel.
 const FORCED_EPOCHS: u64 = 1 << 20;
 /// The time to wait for the current offsets of all replicas.
 const OFFSETS_WAIT_MS: u64 = 500;
@@ -229,7 +229,8 @@ impl Group {
         self.event(common, "+failover-state-select-slave", &Instance::Master, "the election is over");
     }
 
-    /// Moves a failover without enough votes to an epoch of its own. The majority may elect another Sentinel in the next epochs.
+    /// Moves a failover without enough votes to an epoch of its own.
+    /// The majority may elect another Sentinel in the next epochs.
     fn leave_common_epochs(&mut self, common: &mut Common) {
         let epoch = common.epoch + 1 + common.rng.below(FORCED_EPOCHS);
         raise_epoch(common, &self.settings.notification_script, epoch, "the failover has not enough votes");
@@ -261,7 +262,8 @@ impl Group {
         }
     }
 
-    /// Gives up a failover that this Sentinel leads. If no replica was told to take over, the next one need not wait.
+    /// Gives up a failover that this Sentinel leads.
+    /// If no replica was told to take over, the next one need not wait.
     fn abort(&mut self, common: &mut Common, event: &'static str, cause: &str) {
         self.event(common, event, &Instance::Master, cause);
         if self.failover.phase < Phase::WaitPromotion {
@@ -412,15 +414,16 @@ impl Group {
         }
     }
 
-    /// Makes a server a master, or a replica of `master`. Its clients are disconnected, so that they ask for the address again.
-    /// Returns false if the link is down, or if the server must keep its data or its role.
+    /// Makes a server a master, or a replica of `master`. Its clients are disconnected, so that they ask for
+    /// the address again. Returns false if the link is down, or if the server must keep its data or its role.
     pub fn send_role(&self, common: &mut Common, member: &Instance, master: Option<&Address>) -> bool {
         let Some(server) = self.server(member) else { return false };
         let followed = master.map(|address| self.replicas.get(address).unwrap_or(&self.master));
         if followed.is_some_and(|followed| !self.may_follow(server, followed)) {
             return false;
         }
-        // A later failover may have promoted this server, because the other one has died. The group would have no master.
+        // A later failover may have promoted this server, because the other one has died.
+        // The group would have no master.
         if server.role == Role::Master && followed.is_some_and(|followed| !followed.is_reachable(common)) {
             return false;
         }
@@ -437,7 +440,8 @@ impl Group {
             &["EXEC"],
         ];
         let mut requests = requests.map(|words| self.request(words)).to_vec();
-        // Another server can take the address before the replica connects. Shoal reads the intended history from the name.
+        // Another server can take the address before the replica connects.
+        // Shoal reads the intended history from the name.
         if let Some(id) = followed.and_then(|followed| followed.sighting.report().dataset.id.as_ref())
             && server.sighting.report().is_shoal
         {

@@ -1,7 +1,8 @@
 //! The `sentinel` lines of the configuration file, which also hold the state.
 //!
-//! Sentinel writes some of these lines itself, such as `known-replica`. Repeated or outdated ones are left out with a warning, so
-//! that no such line keeps a Sentinel from starting. The order of the lines does not matter.
+//! Sentinel writes some of these lines itself, such as `known-replica`. Repeated or outdated ones are left
+//! out with a warning, so that no such line keeps a Sentinel from starting. The order of the lines does not
+//! matter.
 
 use crate::interface::Address;
 use crate::settings::{GroupSettings, GroupState, RefusalPolicy, Settings, State};
@@ -20,8 +21,8 @@ const NOT_AN_ADDRESS: &str =
 const HISTORY: &str = "# shoal-history ";
 const UNKNOWN: &str = "Unrecognized sentinel configuration statement.";
 
-/// Reads the lines. `settings` has the values that other directives of the file give, and `is_executable` checks the path of a
-/// script. Also returns a warning for each line that was left out.
+/// Reads the lines. `settings` has the values that other directives of the file give, and `is_executable`
+/// checks the path of a script. Also returns a warning for each line that was left out.
 ///
 /// # Errors
 /// Returns the first line that cannot be used.
@@ -323,7 +324,8 @@ fn group_lines(name: &str, group: &GroupState, add: &mut dyn FnMut(&str, &[&str]
     }
 }
 
-/// Reads the histories from the text of the file. A line counts only while `sentinel monitor` names the same master.
+/// Reads the histories from the text of the file.
+/// A line counts only while `sentinel monitor` names the same master.
 pub fn read_histories(state: &mut State, text: &[u8]) {
     let text = String::from_utf8_lossy(text);
     for (name, group) in &mut state.groups {

@@ -24,7 +24,8 @@ pub enum Reconfiguration {
     Done,
 }
 
-/// The times of the last message about the group that a member was sent, and of the last one that it has accepted.
+/// The times of the last message about the group that a member was sent, and of the last one that it has
+/// accepted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HelloTimes {
     pub asked_at: Option<Monotonic>,
@@ -121,8 +122,8 @@ pub(crate) struct Vote {
 pub(crate) struct Group {
     pub name: String,
     pub settings: GroupSettings,
-    /// The credentials for the servers before the last change. A server accepts one of the two while its password is being
-    /// changed.
+    /// The credentials for the servers before the last change.
+    /// A server accepts one of the two while its password is being changed.
     pub previous_auth: Option<Vec<String>>,
     pub config_epoch: u64,
     /// The version of the stored state that contains `config_epoch`.

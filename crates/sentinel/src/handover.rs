@@ -16,7 +16,8 @@ use shoal_state_machine::Monotonic;
 
 /// The time that the replica has to receive the last write.
 const CATCH_UP_MS: u64 = 5000;
-/// The time after which an unconfirmed promotion is given up. It leaves time to demote the master during its pause.
+/// The time after which an unconfirmed promotion is given up.
+/// It leaves time to demote the master during its pause.
 const PROMOTION_MS: u64 = 8000;
 const PAUSE_MS: u64 = 10_000;
 

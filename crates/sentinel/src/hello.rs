@@ -17,7 +17,8 @@ use std::fmt;
 /// The channel of these messages on all servers.
 pub const CHANNEL: &str = "__sentinel__:hello";
 
-/// The maximum number of other Sentinels of a group. Further ones are ignored, because anyone can publish messages.
+/// The maximum number of other Sentinels of a group.
+/// Further ones are ignored, because anyone can publish messages.
 pub(crate) const PEERS_MAX: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -72,7 +72,8 @@ pub struct Dataset {
     pub is_loading: bool,
     /// The process had no keys after its start. Only Shoal reports this.
     pub has_started_empty: bool,
-    /// New IDs of this server begin like its old ones. The versions of Shoal that report `started_empty` do this.
+    /// New IDs of this server begin like its old ones.
+    /// The versions of Shoal that report `started_empty` do this.
     pub keeps_prefix: bool,
 }
 

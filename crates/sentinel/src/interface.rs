@@ -109,8 +109,8 @@ pub enum Output {
         connection: ConnectionId,
         requests: Vec<Vec<String>>,
     },
-    /// Replace the state on the disk, and answer [`Input::Saved`] or [`Input::SaveFailed`]. There is at most one request at a
-    /// time.
+    /// Replace the state on the disk, and answer [`Input::Saved`] or [`Input::SaveFailed`].
+    /// There is at most one request at a time.
     Save {
         version: u64,
         state: Arc<State>,

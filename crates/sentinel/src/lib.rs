@@ -1,5 +1,5 @@
-//! Sentinel as a state machine: it watches masters, agrees with other Sentinels about failures, and replaces a failed master by
-//! a replica.
+//! Sentinel as a state machine: it watches masters, agrees with other Sentinels about failures, and replaces
+//! a failed master by a replica.
 //!
 //! ```text
 //!                 ┌──────────────────── Sentinel ────────────────────┐
@@ -9,8 +9,8 @@
 //!                 └───────────────────────────────────────────────────┘
 //! ```
 //!
-//! The machine has no clock, sockets or files. Times of the protocol and texts of events are those of Redis Sentinel 7.2. Groups
-//! can contain Sentinels of both programs.
+//! The machine has no clock, sockets or files. Times of the protocol and texts of events are those of Redis
+//! Sentinel 7.2. Groups can contain Sentinels of both programs.
 
 mod choice;
 pub mod commands;

@@ -1,12 +1,14 @@
 //! Recognises the data of a group, at whatever address they are.
 //!
-//! A server reports its replication ID and the one before. Promotions and restarts from a snapshot thus form a chain.
-//! Shoal also keeps the beginning of the ID. Only there an unknown ID proves foreign data, because a chain can have unseen links.
+//! A server reports its replication ID and the one before. Promotions and restarts from a snapshot thus form
+//! a chain. Shoal also keeps the beginning of the ID. Only there an unknown ID proves foreign data, because a
+//! chain can have unseen links.
 
 use crate::info::{Report, Role};
 use shoal_state_machine::Monotonic;
 
-/// The number of IDs that a group remembers. Those that no server has reported for the longest time are forgotten.
+/// The number of IDs that a group remembers. Those that no server has reported for the longest time are
+/// forgotten.
 const IDS_MAX: usize = 32;
 /// The number of digits that Shoal keeps when it changes the ID.
 const PREFIX_DIGITS: usize = 16;
@@ -102,7 +104,8 @@ pub(crate) enum Standing {
     #[default]
     Unknown,
     Own,
-    /// Nothing speaks against its data. For example, an append-only file of Redis does not name their history.
+    /// Nothing speaks against its data. For example, an append-only file of Redis does not name their
+    /// history.
     Unproven,
     /// It has lost the data, or never had them. It may follow the master, but not replace it.
     Lacking,
@@ -180,7 +183,8 @@ impl Standing {
     fn of_replica(report: &Report, evidence: Evidence) -> Self {
         let has_keys = report.dataset.has_keys;
         let is_link_up = report.replica.is_link_up;
-        // A replica without a history reports the offset 1, or 0 after its start. -1 seconds mean that the link has never been up.
+        // A replica without a history reports the offset 1, or 0 after its start. -1 seconds mean that the
+        // link has never been up.
         let was_never_linked = report.link_down_s == Some(-1);
         let has_no_history =
             !is_link_up && report.replica.offset == 1 || was_never_linked && report.replica.offset == 0;

@@ -1,13 +1,14 @@
 //! The connections to servers and to other Sentinels.
 //!
-//! A server has two connections: one for commands and one for messages. Another Sentinel has one, also if it monitors several
-//! groups with this one.
+//! A server has two connections: one for commands and one for messages.
+//! Another Sentinel has one, also if it monitors several groups with this one.
 
 use crate::interface::{Address, ConnectionId, Output};
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of outstanding replies, for each user of a link. Periodic requests wait while there are more.
+/// The maximum number of outstanding replies, for each user of a link.
+/// Periodic requests wait while there are more.
 pub(crate) const OUTSTANDING_MAX: usize = 100;
 
 /// A peer that closes connections earlier is not connected again at once.
@@ -145,7 +146,8 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Adds a link with one user. It counts as pinged now, so that an instance that never answers goes down in time.
+    /// Adds a link with one user. It counts as pinged now, so that an instance that never answers goes down
+    /// in time.
     pub fn add(&mut self, now: Monotonic, address: Address, has_messages: bool) -> LinkKey {
         self.last_key += 1;
         let key = LinkKey(self.last_key);
@@ -187,8 +189,8 @@ impl Links {
         outputs.push(Output::Connect { connection, address });
     }
 
-    /// Handles the end of a connection that the peer has closed. The next attempt follows at once, because it tells whether the
-    /// process has ended.
+    /// Handles the end of a connection that the peer has closed.
+    /// The next attempt follows at once, because it tells whether the process has ended.
     pub fn closed_by_peer(&mut self, now: Monotonic, connection: ConnectionId) {
         let Some((key, kind)) = self.find(connection) else { return };
         if let Some(link) = self.links.get_mut(&key)
@@ -238,8 +240,8 @@ impl Links {
         }
     }
 
-    /// Sends requests. `asked` belongs to the last one; the replies to the others do not matter. Returns false if the link is
-    /// down.
+    /// Sends requests. `asked` belongs to the last one; the replies to the others do not matter.
+    /// Returns false if the link is down.
     pub fn send(
         &mut self,
         key: LinkKey,

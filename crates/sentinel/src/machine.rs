@@ -320,7 +320,8 @@ impl Sentinel {
         }
     }
 
-    /// Handles what arrives on the connection for messages: first the replies to the greeting, then the messages.
+    /// Handles what arrives on the connection for messages: first the replies to the greeting, then the
+    /// messages.
     fn take_message(&mut self, key: LinkKey, value: &Value) {
         let common = &mut self.common;
         let Some(link) = common.links.get_mut(key) else { return };
@@ -687,7 +688,8 @@ impl Group {
     }
 }
 
-/// Finds the group and the member that a link belongs to. It is the first group for a Sentinel of several groups.
+/// Finds the group and the member that a link belongs to.
+/// It is the first group for a Sentinel of several groups.
 fn owner_of(groups: &mut BTreeMap<String, Group>, key: LinkKey) -> Option<(&mut Group, Instance)> {
     groups.values_mut().find_map(|group| group.member_of(key).map(|member| (group, member)))
 }

@@ -1,7 +1,7 @@
 //! The IP addresses of host names.
 //!
-//! A server can appear under its name and under its IP address. A name whose address is unknown may be any host, so nothing is
-//! ever changed because of it.
+//! A server can appear under its name and under its IP address.
+//! A name whose address is unknown may be any host, so nothing is ever changed because of it.
 
 use crate::interface::{Address, Output};
 use shoal_state_machine::Monotonic;

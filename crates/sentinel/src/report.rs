@@ -58,7 +58,8 @@ impl Group {
         {
             self.add_replicas(common, report.replicas);
         }
-        // The election of a new master may need a member that has joined since the last report of the old one.
+        // The election of a new master may need a member that has joined since the last report of the old
+        // one.
         if self.master.down_since.is_some()
             && self.server(member).is_some_and(|server| server.sighting.standing().has_data())
         {
@@ -77,7 +78,8 @@ impl Group {
         }
     }
 
-    /// Marks a new connection. While it lasts, Shoal lets the Sentinels decide whether a doubtful master replaces its data.
+    /// Marks a new connection. While it lasts, Shoal lets the Sentinels decide whether a doubtful master
+    /// replaces its data.
     fn introduce(&self, common: &mut Common, member: &Instance, report: &Report) {
         let Some(server) =
             self.server(member).filter(|server| report.is_shoal && !server.sighting.is_current())
@@ -116,7 +118,8 @@ impl Group {
         }
     }
 
-    /// The master reports its role. Either it has returned during its replacement, or servers wait for this confirmation.
+    /// The master reports its role. Either it has returned during its replacement, or servers wait for this
+    /// confirmation.
     fn master_confirmed(&mut self, common: &mut Common) {
         if let Some(promoted) = self.failover.promoted() {
             self.send_role(common, &Instance::Master, Some(promoted));
@@ -128,7 +131,8 @@ impl Group {
         }
     }
 
-    /// A replica with the only copy may have taken the master's address. It takes over there, so the configuration stays.
+    /// A replica with the only copy may have taken the master's address.
+    /// It takes over there, so the configuration stays.
     fn master_is_replica(&self, common: &mut Common) {
         let master = &self.master;
         let has_lasted = self
@@ -227,7 +231,8 @@ impl Group {
         }
     }
 
-    /// Whether a server does not follow the master, and a failover that this Sentinel does not know cannot be the reason.
+    /// Whether a server does not follow the master, and a failover that this Sentinel does not know cannot be
+    /// the reason.
     fn needs_repair(&self, common: &Common, server: &Server) -> bool {
         let now = common.now.monotonic;
         if self.failover.phase != Phase::None || self.master.down_since.is_some() {
@@ -279,7 +284,8 @@ impl Group {
         self.event(common, name, &member, cause);
     }
 
-    /// Makes another server the master. The old one becomes a replica. The connections stay, with the commands on their way.
+    /// Makes another server the master. The old one becomes a replica.
+    /// The connections stay, with the commands on their way.
     pub fn switch_master(&mut self, common: &mut Common, new: &Address) {
         let now = common.now.monotonic;
         if self.master.address != *new {

@@ -1,7 +1,7 @@
 //! The order of saving and speaking.
 //!
-//! A vote and the epoch of a new configuration are on the disk before other Sentinels learn about them. So a Sentinel that restarts
-//! never contradicts itself.
+//! A vote and the epoch of a new configuration are on the disk before other Sentinels learn about them.
+//! So a Sentinel that restarts never contradicts itself.
 
 use crate::interface::{Answer, Output};
 use shoal_protocol::ErrorReply;

@@ -75,7 +75,8 @@ impl Scripts {
         self.queue.iter().find(|script| script.id == id).map_or(0, |script| script.process_id)
     }
 
-    /// Starts scripts and kills those that have run for too long. Returns the paths and processes of the killed ones.
+    /// Starts scripts and kills those that have run for too long.
+    /// Returns the paths and processes of the killed ones.
     pub fn tick(&mut self, now: Monotonic, timing: &Timing, outputs: &mut Vec<Output>) -> Vec<String> {
         let mut killed = Vec::new();
         let mut running = self.queue.iter().filter(|script| script.is_running).count();
@@ -99,7 +100,8 @@ impl Scripts {
         killed
     }
 
-    /// Handles the end of a script. It runs again if it asked for that with exit code 1, or if a signal has ended it.
+    /// Handles the end of a script. It runs again if it asked for that with exit code 1, or if a signal has
+    /// ended it.
     pub fn ended(&mut self, now: Monotonic, id: u64, end: ScriptEnd, timing: &Timing) -> Option<Failure> {
         let index = self.queue.iter().position(|script| script.id == id)?;
         let script = self.queue.get_mut(index)?;

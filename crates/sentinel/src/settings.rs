@@ -21,7 +21,8 @@ pub struct Settings {
     pub announce_hostnames: bool,
     /// SENTINEL SET cannot change the paths of scripts.
     pub deny_scripts_reconfig: bool,
-    /// `requirepass`. Without a password for other Sentinels, they have this one too. It does not belong to the stored state.
+    /// `requirepass`. Without a password for other Sentinels, they have this one too.
+    /// It does not belong to the stored state.
     pub own_password: String,
     /// The user and the password for other Sentinels. Empty for none.
     pub sentinel_user: String,

@@ -267,7 +267,8 @@ fn silence_takes_longer() {
     assert!(fixture.events().contains(&"+sdown"));
 }
 
-/// CLIENT KILL and changes of the password end connections of a healthy server, maybe several times within a second.
+/// CLIENT KILL and changes of the password end connections of a healthy server, maybe several times within a
+/// second.
 #[test]
 fn a_master_that_ends_connections_is_not_down() {
     let mut fixture = Fixture::new(1, &[]);

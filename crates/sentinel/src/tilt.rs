@@ -1,7 +1,7 @@
 //! Tilt: a pause of all decisions after this process has stood still.
 //!
-//! Replies that arrived meanwhile were not read, so every other process looks dead. Changes of the system's clock do not
-//! matter, because all intervals use the monotonic clock.
+//! Replies that arrived meanwhile were not read, so every other process looks dead.
+//! Changes of the system's clock do not matter, because all intervals use the monotonic clock.
 
 use shoal_state_machine::Monotonic;
 

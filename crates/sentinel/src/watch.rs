@@ -145,7 +145,8 @@ impl Group {
     fn publish_hello(&mut self, common: &mut Common, member: &Instance) {
         let now = common.now.monotonic;
         let Some(&mut HelloTimes { asked_at, accepted_at }) = self.hello_mut(member) else { return };
-        // Others learn about a new configuration only after it is saved. If that fails, their files must keep it.
+        // Others learn about a new configuration only after it is saved.
+        // If that fails, their files must keep it.
         let is_saved = common.saves.has_saved(self.config_version) || common.saves.failure().is_some();
         // A paused master would hold back PUBLISH, and all requests behind it.
         let is_paused = *member == Instance::Master && self.failover.handover.is_some();
@@ -215,16 +216,16 @@ pub(crate) fn ask_program(common: &mut Common, key: LinkKey) {
     common.links.send(key, vec![words], Asked::Program, &mut common.outputs);
 }
 
-/// The pause after the first failures of a connection. A restarted process is then noticed early enough to prevent its
-/// replacement, and a healthy one whose connections were ended is not taken for dead.
+/// The pause after the first failures of a connection. A restarted process is then noticed early enough to
+/// prevent its replacement, and a healthy one whose connections were ended is not taken for dead.
 const QUICK_PAUSE_MS: u64 = 100;
 /// The pause between attempts to reach a replaced master. It is shorter than a tick.
 const AWAITED_PAUSE_MS: u64 = 40;
 /// After this number of refusals in a row, the pauses have the usual length.
 const QUICK_REFUSALS_MAX: u32 = 100;
 
-/// Opens the closed connections of a link. After a refusal, the next attempt follows at once, because a process that has just
-/// ended is then known as dead.
+/// Opens the closed connections of a link. After a refusal, the next attempt follows at once, because a
+/// process that has just ended is then known as dead.
 fn reconnect(common: &mut Common, key: LinkKey, is_awaited: bool) {
     let now = common.now.monotonic;
     let Some(link) = common.links.get_mut(key) else { return };

@@ -170,7 +170,8 @@ impl ClientCore {
         session.restriction.as_ref().map_or(self.users.name(session.user), |other| &other.name)
     }
 
-    /// Counts a refused request, and adds it to the log. `client` is the result of [`ClientCore::line_for_log`].
+    /// Counts a refused request, and adds it to the log.
+    /// `client` is the result of [`ClientCore::line_for_log`].
     pub fn record_denial(
         &mut self,
         now: Now,
@@ -233,8 +234,9 @@ impl ClientCore {
         }
     }
 
-    /// Replaces all users by those of a new configuration. Clients keep their users by name, and the clients of removed users are
-    /// disconnected. Returns the clients whose users may use other commands, keys or channels now.
+    /// Replaces all users by those of a new configuration. Clients keep their users by name, and the clients
+    /// of removed users are disconnected. Returns the clients whose users may use other commands, keys or
+    /// channels now.
     ///
     /// # Errors
     /// The text to show. The old users stay.
@@ -266,8 +268,9 @@ impl ClientCore {
         Ok(changed)
     }
 
-    /// Disconnects the clients of removed users, and the subscribers that lose one of their channels. `may_lose_channels` says
-    /// which users can have fewer channels than before. `session` belongs to the client that has changed the users.
+    /// Disconnects the clients of removed users, and the subscribers that lose one of their channels.
+    /// `may_lose_channels` says which users can have fewer channels than before. `session` belongs to the
+    /// client that has changed the users.
     pub fn enforce_users(
         &mut self,
         handle: Handle,
@@ -299,7 +302,8 @@ impl ClientCore {
     }
 }
 
-/// Takes all rights from a client that is about to be disconnected. Its user may already be another one with the same id.
+/// Takes all rights from a client that is about to be disconnected.
+/// Its user may already be another one with the same id.
 fn log_out(session: &mut Session) {
     session.user = UserId::DEFAULT;
     session.is_authenticated = false;

@@ -1,4 +1,5 @@
-//! The part of a server that every program with clients has: their sessions, the configuration, the statistics.
+//! The part of a server that every program with clients has: their sessions, the configuration, the
+//! statistics.
 
 use crate::access::configured_users;
 use crate::client_memory::ClientMemory;
@@ -173,8 +174,8 @@ impl ClientCore {
         }
     }
 
-    /// Records the remaining input of a client after its requests have run: the unparsed bytes, and the free space of the
-    /// buffer.
+    /// Records the remaining input of a client after its requests have run: the unparsed bytes, and the free
+    /// space of the buffer.
     #[inline]
     pub fn input_left(&mut self, handle: Handle, buffered_bytes: usize, free_bytes: usize) {
         if let Some(session) = self.clients.session_mut(handle) {
@@ -183,7 +184,8 @@ impl ClientCore {
         }
     }
 
-    /// Records that this number of requests of a client have run directly after each other. `thread` has read them.
+    /// Records that this number of requests of a client have run directly after each other.
+    /// `thread` has read them.
     #[inline]
     pub fn requests_ran(&mut self, handle: Handle, count: usize, thread: u8) {
         self.stats.pipelines.add(count);
@@ -328,7 +330,8 @@ impl ClientCore {
     }
 }
 
-/// The last reply on a connection whose input cannot be read. Redis sends none at `client-query-buffer-limit`.
+/// The last reply on a connection whose input cannot be read.
+/// Redis sends none at `client-query-buffer-limit`.
 pub fn protocol_error_reply(error: ProtocolError) -> ErrorReply {
     let advice = if error == ProtocolError::BufferLimit {
         ". Raise client-query-buffer-limit, or send less"

@@ -53,7 +53,8 @@ impl ClientType {
 /// The memory of a session without its buffers.
 const SESSION_BYTES: usize = size_of::<Session>();
 
-/// The memory that a client can use at any time. This is [`held_bytes`] plus the size that an output buffer may keep.
+/// The memory that a client can use at any time. This is [`held_bytes`] plus the size that an output buffer
+/// may keep.
 pub fn memory_bytes(session: &Session) -> usize {
     held_bytes(session) + KEPT_BYTES.saturating_sub(session.output.capacity_bytes())
 }
@@ -66,7 +67,8 @@ pub fn held_bytes(session: &Session) -> usize {
     SESSION_BYTES + session.output.capacity_bytes() + other_bytes(session)
 }
 
-/// The memory that would be free without the data of this client. Values that it shares with keys count in part.
+/// The memory that would be free without the data of this client.
+/// Values that it shares with keys count in part.
 pub fn own_bytes(session: &Session) -> usize {
     session.output.own_bytes() + other_bytes(session)
 }

@@ -1,12 +1,13 @@
-//! The memory of clients: waiting output, incomplete requests, queued commands and subscriptions. It does not count as data, so
-//! slow clients do not cause the eviction of keys. Links between nodes have their own limits.
+//! The memory of clients: waiting output, incomplete requests, queued commands and subscriptions. It does not
+//! count as data, so slow clients do not cause the eviction of keys. Links between nodes have their own
+//! limits.
 //!
-//! `maxmemory-clients` limits the total. Without this directive, the data of clients can use as much memory as `maxmemory`
-//! allows for keys. Over the limit, the server disconnects clients, the largest first.
+//! `maxmemory-clients` limits the total. Without this directive, the data of clients can use as much memory
+//! as `maxmemory` allows for keys. Over the limit, the server disconnects clients, the largest first.
 //!
-//! While there is a limit, the server updates the size of a client at three events: the end of its command or batch, new input, and a
-//! pushed message. The node does not see when the shell has sent output. So it measures all clients again before it
-//! disconnects any.
+//! While there is a limit, the server updates the size of a client at three events: the end of its command or
+//! batch, new input, and a pushed message. The node does not see when the shell has sent output. So it
+//! measures all clients again before it disconnects any.
 
 use crate::client_core::ClientCore;
 use crate::client_line::{self, IDLE_BYTES, memory_bytes, own_bytes};
@@ -16,7 +17,8 @@ use shoal_state_machine::{Monotonic, Now};
 
 /// The smallest effective limit. With a smaller limit no client could send a command.
 const LIMIT_MIN_BYTES: u64 = 128 * 1024;
-/// The time until the next attempt, after all evictable clients were disconnected and the total was still too high.
+/// The time until the next attempt, after all evictable clients were disconnected and the total was still too
+/// high.
 const RETRY_MS: u64 = 100;
 /// With less data in all clients together, growth also ends the use of a measurement.
 const SMALL_BYTES: u64 = 1024 * 1024;
@@ -123,8 +125,8 @@ impl ClientCore {
         }
     }
 
-    /// The memory that only clients use, in bytes. [`ClientCore::measure_clients`] keeps it up to date. Between measurements it can be
-    /// too high, but not too low.
+    /// The memory that only clients use, in bytes. [`ClientCore::measure_clients`] keeps it up to date.
+    /// Between measurements it can be too high, but not too low.
     pub fn client_data_bytes(&self) -> u64 {
         let memory = &self.client_memory;
         memory.measured.map_or(0, |measured| measured.own_bytes + memory.grown_bytes)
@@ -166,8 +168,8 @@ impl ClientCore {
         }
     }
 
-    /// Disconnects the largest clients if they use more than their limit. `own` is the client whose command is about to run.
-    /// This client can be disconnected too.
+    /// Disconnects the largest clients if they use more than their limit.
+    /// `own` is the client whose command is about to run. This client can be disconnected too.
     #[inline]
     pub fn evict_clients(&mut self, now: Now, host: &mut dyn CoreHost, own: Option<(Handle, &mut Session)>) {
         let limit = self.client_limit();
@@ -179,8 +181,8 @@ impl ClientCore {
         }
     }
 
-    /// The clients with the memory that their end would free. A client that must stay connected has no handle. This
-    /// works without a limit, too.
+    /// The clients with the memory that their end would free.
+    /// A client that must stay connected has no handle. This works without a limit, too.
     pub fn client_sizes(&self) -> impl Iterator<Item = (u64, Option<Handle>)> {
         self.clients.iter().filter(|(_, session)| is_counted(session)).map(|(handle, session)| {
             let bytes = own_bytes(session).saturating_sub(session.output.partly_own_bytes());

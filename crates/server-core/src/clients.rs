@@ -102,8 +102,8 @@ impl Clients {
         })
     }
 
-    /// Records that the connection of the running command has data to send that is not in its session, such as the
-    /// replication stream.
+    /// Records that the connection of the running command has data to send that is not in its session, such
+    /// as the replication stream.
     pub fn mark_running_pending(&mut self, handle: Handle, session: &mut Session) {
         if !session.has_pending_output {
             session.has_pending_output = true;

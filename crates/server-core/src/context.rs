@@ -42,8 +42,8 @@ impl ConnectionContext<'_> {
     }
 }
 
-/// All clients in the order of their ids, with the one whose command is running. Connections that end in this turn of the
-/// event loop are left out.
+/// All clients in the order of their ids, with the one whose command is running.
+/// Connections that end in this turn of the event loop are left out.
 pub fn all_clients<'a>(
     core: &'a ClientCore,
     own: Handle,

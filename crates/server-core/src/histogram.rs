@@ -1,10 +1,10 @@
 //! A histogram of durations, with log-linear buckets of two significant digits.
 //!
-//! Each duration up to 255 ns has its own bucket. Above that, each power of two has 128 equal buckets. The HDR histograms of
-//! Redis use the same buckets (two digits, 1 ns to 1 s), so the percentiles are equal.
+//! Each duration up to 255 ns has its own bucket. Above that, each power of two has 128 equal buckets.
+//! The HDR histograms of Redis use the same buckets (two digits, 1 ns to 1 s), so the percentiles are equal.
 //!
-//! Every command records its duration here. That takes two thirds of the time that the library `hdrhistogram` takes, and the
-//! memory is only as large as necessary.
+//! Every command records its duration here. That takes two thirds of the time that the library `hdrhistogram`
+//! takes, and the memory is only as large as necessary.
 
 /// The number of buckets for one power of two.
 const BUCKETS_PER_OCTAVE: u64 = 128;
@@ -53,7 +53,8 @@ impl Histogram {
         self.total
     }
 
-    /// The duration in nanoseconds that `percentile` percent of the values do not exceed. Returns zero without values.
+    /// The duration in nanoseconds that `percentile` percent of the values do not exceed.
+    /// Returns zero without values.
     pub fn percentile_ns(&self, percentile: f64) -> u64 {
         let wanted = ((percentile.clamp(0.0, 100.0) / 100.0 * self.total as f64 + 0.5) as u64).max(1);
         let mut seen = 0;
@@ -66,8 +67,8 @@ impl Histogram {
         0
     }
 
-    /// Pairs of a duration in microseconds and the number of values up to this duration. Each duration is about twice the
-    /// previous one. Steps without additional values are left out.
+    /// Pairs of a duration in microseconds and the number of values up to this duration.
+    /// Each duration is about twice the previous one. Steps without additional values are left out.
     pub fn cumulative(&self) -> Vec<(u64, u64)> {
         let mut steps = Vec::new();
         let mut index = 0;
@@ -122,7 +123,8 @@ mod tests {
         }
     }
 
-    /// The expected values come from redis-server 7.0.15, for single calls of these durations in microseconds.
+    /// The expected values come from redis-server 7.0.15, for single calls of these durations in
+    /// microseconds.
     #[test]
     fn percentiles_are_those_of_redis() {
         for (duration_us, expected_ns) in

@@ -155,7 +155,8 @@ impl ClientCore {
     pub fn server_info(&self, now: Now, mode: &str, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
         let config = &self.config;
         let identity = &self.identity;
-        // The uptime grows when the second of the clock does, as in Redis. Exporters subtract both to get the time of the start.
+        // The uptime grows when the second of the clock does, as in Redis.
+        // Exporters subtract both to get the time of the start.
         let elapsed_us = now.monotonic.0.saturating_sub(self.started_at.monotonic.0);
         let uptime_s = (self.started_at.unix_us % 1_000_000 + elapsed_us) / 1_000_000;
         lines.field("redis_version", &config.reported_redis_version);
@@ -345,7 +346,8 @@ impl ClientCore {
     }
 }
 
-/// The section CPU. The times are those of the process, its finished children, and the thread that serves clients.
+/// The section CPU. The times are those of the process, its finished children, and the thread that serves
+/// clients.
 pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
     for (index, name) in ["", "_children", "_main_thread"].into_iter().enumerate() {
         for (mode, times) in [("used_cpu_sys", system_us), ("used_cpu_user", user_us)] {
@@ -355,8 +357,8 @@ pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
     }
 }
 
-/// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone. A text of a user could
-/// otherwise add fields to INFO.
+/// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone.
+/// A text of a user could otherwise add fields to INFO.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     replacing(text, breaks_line)
 }

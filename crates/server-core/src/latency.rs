@@ -7,7 +7,8 @@ const SAMPLES_MAX: usize = 160;
 
 #[derive(Clone, Debug, Default)]
 pub struct LatencyEvent {
-    /// Pairs of the second since 1970 and the longest delay in that second in milliseconds. The oldest pair is first.
+    /// Pairs of the second since 1970 and the longest delay in that second in milliseconds.
+    /// The oldest pair is first.
     pub samples: VecDeque<(u64, u64)>,
     /// The longest delay since the start or the last reset, in milliseconds.
     pub worst_ms: u64,

@@ -1,5 +1,5 @@
-//! A server without keys: the clients and their sessions, the configuration, the statistics, and the commands that concern
-//! only them. Every program with clients is built on it.
+//! A server without keys: the clients and their sessions, the configuration, the statistics, and the commands
+//! that concern only them. Every program with clients is built on it.
 
 mod access;
 mod client_core;

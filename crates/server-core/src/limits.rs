@@ -1,7 +1,7 @@
 //! The limit for the pending output of a client: `client-output-buffer-limit`.
 //!
-//! The node checks the limits after each command of a client, and after each command that pushes output to other clients. It
-//! does this also inside a batch, so that no client can exceed its limit by much.
+//! The node checks the limits after each command of a client, and after each command that pushes output to
+//! other clients. It does this also inside a batch, so that no client can exceed its limit by much.
 
 use crate::client_core::ClientCore;
 use crate::client_line::ClientType;
@@ -11,7 +11,8 @@ use shoal_config::{ClientClass, OutputBufferLimit};
 use shoal_protocol::request::Limits;
 use shoal_state_machine::{Monotonic, Now};
 
-/// The node does not check the limits for less output than this. Redis also gives every client a buffer of this size.
+/// The node does not check the limits for less output than this.
+/// Redis also gives every client a buffer of this size.
 pub const UNCHECKED_OUTPUT_BYTES: usize = 16 * 1024;
 
 /// The limit for the input and the output of a link between nodes. It carries the requests of many clients,
@@ -19,11 +20,13 @@ pub const UNCHECKED_OUTPUT_BYTES: usize = 16 * 1024;
 pub const LINK_BUFFER_MAX_BYTES: u64 = 4 << 30;
 const OF_LINKS: OutputBufferLimit =
     OutputBufferLimit { hard_bytes: LINK_BUFFER_MAX_BYTES, soft_bytes: 0, soft_seconds: 0 };
-/// The limit for clients that have not logged in. They could otherwise fill the memory with replies that they never read.
+/// The limit for clients that have not logged in.
+/// They could otherwise fill the memory with replies that they never read.
 const BEFORE_LOGIN: OutputBufferLimit =
     OutputBufferLimit { hard_bytes: UNCHECKED_OUTPUT_BYTES as u64, soft_bytes: 0, soft_seconds: 0 };
 
-/// Whether `waiting_bytes` of output exceed a limit. The caller keeps `over_soft_since` for each client between the calls.
+/// Whether `waiting_bytes` of output exceed a limit.
+/// The caller keeps `over_soft_since` for each client between the calls.
 pub fn is_over_limit(
     limit: OutputBufferLimit,
     waiting_bytes: u64,
@@ -77,7 +80,8 @@ impl ClientCore {
             if session.is_limited() {
                 self.check_own_output(now, host, &mut session);
             }
-            // A client over its soft limit is checked again until it has read enough or the time limit has passed.
+            // A client over its soft limit is checked again until it has read enough or the time limit has
+            // passed.
             if session.memory.over_soft_limit_since.is_some() && session.is_limited() {
                 self.over_output_limit.push(handle);
             }

@@ -1,4 +1,5 @@
-//! MONITOR: shows every command to the clients that monitor. This module also records slow and large commands.
+//! MONITOR: shows every command to the clients that monitor.
+//! This module also records slow and large commands.
 
 use crate::client_core::ClientCore;
 use crate::{Handle, LINK_NAME, LogKind, Session};

@@ -47,8 +47,8 @@ impl Names {
         (self.has_handler)(command)
     }
 
-    /// Whether at least one subcommand of a container has a handler. If so, the other subcommands are reported as unknown
-    /// subcommands.
+    /// Whether at least one subcommand of a container has a handler.
+    /// If so, the other subcommands are reported as unknown subcommands.
     pub fn is_known_container(&self, id: CommandId) -> bool {
         id.row().subcommands().iter().any(|subcommand| (self.has_handler)(subcommand.id))
     }

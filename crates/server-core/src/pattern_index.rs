@@ -1,7 +1,8 @@
 //! Finds the patterns that match a channel, without a look at most others.
 //!
-//! A pattern has *anchors*: plain bytes that each matching channel has too. These are its beginning and its end, or a longer
-//! run inside. Patterns whose anchors have the same lengths share one look-up, and applications use only a few such shapes.
+//! A pattern has *anchors*: plain bytes that each matching channel has too. These are its beginning and its
+//! end, or a longer run inside. Patterns whose anchors have the same lengths share one look-up, and
+//! applications use only a few such shapes.
 
 use shoal_protocol::glob::{self, Case};
 use std::collections::{BTreeMap, BTreeSet};

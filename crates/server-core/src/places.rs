@@ -53,7 +53,8 @@ impl Place {
 }
 
 impl ClientCore {
-    /// Judges the descriptor of a new connection by the limit of the process. The system gives out the lowest free one.
+    /// Judges the descriptor of a new connection by the limit of the process.
+    /// The system gives out the lowest free one.
     pub fn files_left(&self, descriptor: i32, limit: impl FnOnce() -> u64) -> FilesLeft {
         let is_cluster = self.config.cluster_enabled;
         if !is_cluster && self.clients.count() < self.config.maxclients as usize {

@@ -7,9 +7,11 @@ use crate::session::Session;
 use crate::subscriptions::Channel;
 use shoal_protocol::{OutputBuffer, Reply, SharedBytes};
 
-/// Subscribers share one copy of a message of this size. For shorter ones, sending many pieces costs more than copying.
+/// Subscribers share one copy of a message of this size.
+/// For shorter ones, sending many pieces costs more than copying.
 const SHARED_FROM_BYTES: usize = 1024;
-/// A subscriber with this many waiting blocks gets copies in large blocks, because measuring its memory visits each block.
+/// A subscriber with this many waiting blocks gets copies in large blocks, because measuring its memory
+/// visits each block.
 const SHARING_BLOCKS_MAX: usize = 128;
 
 /// The name of a link on which a forwarding node receives key events for all its subscribers.
@@ -41,7 +43,8 @@ fn is_feed(session: &Session) -> bool {
 }
 
 impl ClientCore {
-    /// Delivers a message to the subscribers. `own` is the client whose command is running. Returns the number of receivers.
+    /// Delivers a message to the subscribers. `own` is the client whose command is running.
+    /// Returns the number of receivers.
     pub fn deliver(
         &mut self,
         channel: &[u8],
@@ -112,8 +115,8 @@ impl ClientCore {
         count
     }
 
-    /// Writes a message to those of these clients that it reaches, and returns their number. It is encoded once for each
-    /// version of the protocol.
+    /// Writes a message to those of these clients that it reaches, and returns their number.
+    /// It is encoded once for each version of the protocol.
     fn push_to_all(
         &mut self,
         news: News,
@@ -163,7 +166,8 @@ impl ClientCore {
         write: impl FnOnce(&mut Reply<'_>),
     ) {
         match own {
-            // A message to the client of the running command follows the reply, so that it does not appear inside the reply.
+            // A message to the client of the running command follows the reply, so that it does not appear
+            // inside the reply.
             Some((own_handle, session)) if *own_handle == handle => {
                 // Only clients that speak RESP3 can run scripts while they have subscriptions.
                 write(&mut Reply::new(&mut self.pushes_after_reply, session.is_resp3 || session.is_script));

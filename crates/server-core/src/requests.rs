@@ -11,7 +11,8 @@ use shoal_protocol::{Command, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
 
 impl ClientCore {
-    /// Finds the command of a request, for a program without keys. `None` if the client may not run it. The reply then says why.
+    /// Finds the command of a request, for a program without keys. `None` if the client may not run it.
+    /// The reply then says why.
     pub fn admit(
         &mut self,
         now: Now,
@@ -72,8 +73,8 @@ impl ClientCore {
         session.traffic.commands += 1;
     }
 
-    /// Puts a session back after its command has run. `mark` is the position before the reply. Returns true if the connection
-    /// must end.
+    /// Puts a session back after its command has run. `mark` is the position before the reply.
+    /// Returns true if the connection must end.
     pub fn put_back(
         &mut self,
         now: Now,
@@ -89,8 +90,8 @@ impl ClientCore {
         self.end_request(now, host, handle, session, true)
     }
 
-    /// Like [`ClientCore::put_back`], for a client that receives all its replies. Unless `is_measured`, the memory of the client is
-    /// only recorded if it has much output.
+    /// Like [`ClientCore::put_back`], for a client that receives all its replies.
+    /// Unless `is_measured`, the memory of the client is only recorded if it has much output.
     #[inline(always)]
     pub fn end_request(
         &mut self,

@@ -48,8 +48,8 @@ pub struct LinkFailure {
     pub is_refused: bool,
 }
 
-/// A program that serves clients, and connects to other servers itself. A connection to another server has a session too. The
-/// output of this session is sent, but its input goes to [`ClientService::link_input`].
+/// A program that serves clients, and connects to other servers itself. A connection to another server has a
+/// session too. The output of this session is sent, but its input goes to [`ClientService::link_input`].
 pub trait ClientService: Service<Host: CoreHost> {
     /// The purpose of a connection to another server.
     type Link: Copy;
@@ -120,19 +120,21 @@ pub trait ClientService: Service<Host: CoreHost> {
         session.is_none_or(|session| session.is_blocked || session.is_deferred || session.close != Close::No)
     }
 
-    /// Whether the next request of a client has arrived, but runs only after the client is resumed. Then its connection stays, even if
-    /// it sends no more input.
+    /// Whether the next request of a client has arrived, but runs only after the client is resumed.
+    /// Then its connection stays, even if it sends no more input.
     fn has_deferred_request(&self, _handle: Handle) -> bool {
         false
     }
 
-    /// Records that a client has closed its side. Returns true if a request that has arrived before must still run.
+    /// Records that a client has closed its side.
+    /// Returns true if a request that has arrived before must still run.
     fn see_hang_up(&mut self, handle: Handle) -> bool {
         self.core_mut().clients.session_mut(handle).into_iter().for_each(|own| own.has_ended_input = true);
         self.has_deferred_request(handle)
     }
 
-    /// A client sends no more input. Returns true if it still has to get replies. The service then closes the connection itself.
+    /// A client sends no more input. Returns true if it still has to get replies.
+    /// The service then closes the connection itself.
     fn input_ended(&mut self, _handle: Handle) -> bool {
         false
     }
@@ -166,7 +168,8 @@ pub trait ClientService: Service<Host: CoreHost> {
         self.core_mut().output_sent(handle, count);
     }
 
-    /// A connection to another server is open. Returns its session, or `None` if the connection is not needed any more.
+    /// A connection to another server is open. Returns its session, or `None` if the connection is not needed
+    /// any more.
     fn link_opened(
         &mut self,
         now: Now,

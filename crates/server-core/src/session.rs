@@ -24,7 +24,8 @@ pub enum ClientKind {
     Export,
     /// A replica that reports to this node as a member of its shard, beside the connection of its stream.
     Member,
-    /// Another server that this program has connected to. It is not a client, so lists and limits of clients leave it out.
+    /// Another server that this program has connected to.
+    /// It is not a client, so lists and limits of clients leave it out.
     Server,
 }
 
@@ -132,7 +133,8 @@ impl Default for Transaction {
 pub struct TrackingSummary {
     /// The letters in the field `flags`.
     pub letters: &'static str,
-    /// The id of the client that receives the messages. 0 is the client itself, and -1 means that it tracks no keys.
+    /// The id of the client that receives the messages.
+    /// 0 is the client itself, and -1 means that it tracks no keys.
     pub redirect_id: i64,
 }
 
@@ -196,9 +198,11 @@ pub struct Choices {
     pub no_touch: bool,
     /// The client follows the error `REDIRECT` of a replica (`CLIENT CAPA redirect`).
     pub follows_redirects: bool,
-    /// The client is a forwarding node, which runs a script itself if it needs other shards (`CLIENT CAPA trials`).
+    /// The client is a forwarding node, which runs a script itself if it needs other shards
+    /// (`CLIENT CAPA trials`).
     pub takes_trials: bool,
-    /// The client is a forwarding node. After a request that it must repeat, no later one may run (`CLIENT CAPA order`).
+    /// The client is a forwarding node. After a request that it must repeat, no later one may run
+    /// (`CLIENT CAPA order`).
     pub keeps_order: bool,
     /// The client is a node that asks all shards itself (`CLIENT CAPA shard`).
     pub answers_for_shard: bool,
@@ -219,7 +223,8 @@ pub struct MemoryRecord {
     pub input_bytes: usize,
     /// The free space in the input buffer, in bytes. The shell updates this field.
     pub(crate) input_free_bytes: usize,
-    /// The requests of a client that was disconnected to save memory. They are freed as soon as the connection is closed.
+    /// The requests of a client that was disconnected to save memory.
+    /// They are freed as soon as the connection is closed.
     pub(crate) leaving_bytes: usize,
     /// The last recorded memory of this client, for `maxmemory-clients`.
     pub(crate) counted_bytes: usize,
@@ -243,8 +248,8 @@ pub struct Session {
     /// The addresses of the connection.
     pub identity: Identity,
     pub kind: ClientKind,
-    /// The session belongs to the server itself, which reads commands from a file. The commands do not appear in the statistics
-    /// or in MONITOR.
+    /// The session belongs to the server itself, which reads commands from a file.
+    /// The commands do not appear in the statistics or in MONITOR.
     pub is_internal: bool,
     /// The session belongs to a script. Only the script reads the output.
     pub is_script: bool,
@@ -359,12 +364,14 @@ impl Session {
         Reply::new(&mut self.output, self.is_resp3)
     }
 
-    /// Whether the client can only use the commands of Pub/Sub. This is the case if it has subscriptions and speaks RESP2.
+    /// Whether the client can only use the commands of Pub/Sub.
+    /// This is the case if it has subscriptions and speaks RESP2.
     pub fn is_subscriber_only(&self) -> bool {
         !self.is_resp3 && !self.subscriptions.is_empty()
     }
 
-    /// Whether the limits of clients still apply. The memory of an unfinished reply can grow until the connection has ended.
+    /// Whether the limits of clients still apply.
+    /// The memory of an unfinished reply can grow until the connection has ended.
     pub(crate) fn is_limited(&self) -> bool {
         self.close == Close::No || self.close == Close::AfterReply && self.output.has_gap()
     }
@@ -378,7 +385,8 @@ impl Session {
             && !self.output.has_gap()
     }
 
-    /// Whether a command of this client needs no step beyond those of a node's fast path. A new field needs a decision here.
+    /// Whether a command of this client needs no step beyond those of a node's fast path.
+    /// A new field needs a decision here.
     #[rustfmt::skip]
     pub fn is_idle(&self) -> bool {
         let Self {

@@ -54,7 +54,8 @@ pub struct ThreadStats {
     pub writes: u64,
 }
 
-/// The maximum number of different error codes. Without a limit, scripts with random error codes could fill the memory.
+/// The maximum number of different error codes. Without a limit, scripts with random error codes could fill
+/// the memory.
 const ERROR_CODES_MAX: usize = 128;
 /// A longer code is cut. Telegraf stops reading INFO at a line of 64 KiB.
 const ERROR_CODE_MAX_LETTERS: usize = 128;
@@ -188,8 +189,8 @@ impl Stats {
         }
     }
 
-    /// Samples all rates. A program calls this function ten times per second. `other_input` and `other_output` are the bytes
-    /// that other servers have sent and received.
+    /// Samples all rates. A program calls this function ten times per second.
+    /// `other_input` and `other_output` are the bytes that other servers have sent and received.
     pub fn sample(&mut self, at_ms: u64, other_input: u64, other_output: u64) {
         self.command_rate.sample(self.total_commands, at_ms);
         self.input_rate.sample(self.input_bytes + other_input, at_ms);

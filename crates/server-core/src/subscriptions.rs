@@ -40,8 +40,8 @@ impl Subscriptions {
         }
     }
 
-    /// Adds or removes a subscription without [`Subscribers`], so this server delivers nothing for it. Returns false if nothing
-    /// has changed.
+    /// Adds or removes a subscription without [`Subscribers`], so this server delivers nothing for it.
+    /// Returns false if nothing has changed.
     pub fn set(&mut self, kind: Channel, name: &[u8], is_wanted: bool) -> bool {
         let names = self.of_mut(kind);
         let is_changed = if is_wanted { names.insert(name.to_vec()) } else { names.remove(name) };

@@ -53,7 +53,8 @@ pub trait Io<S: Service> {
     fn has_more(&self, service: &S) -> bool;
 }
 
-/// Proves that [`Service::commit`] has run. Only [`run_turn`] can create it, so no reply is sent before its change is safe.
+/// Proves that [`Service::commit`] has run. Only [`run_turn`] can create it, so no reply is sent before its
+/// change is safe.
 #[derive(Debug)]
 pub struct Committed(());
 

@@ -1,7 +1,8 @@
 //! Protects a server from web pages.
 //!
-//! A page can make the browser send a request to any local port. The server would refuse the lines of its head, and then run the
-//! lines of its body as commands. But `POST` or `Host:` comes before each body, so the connection ends there.
+//! A page can make the browser send a request to any local port. The server would refuse the lines of its
+//! head, and then run the lines of its body as commands. But `POST` or `Host:` comes before each body, so the
+//! connection ends there.
 
 use crate::client_core::ClientCore;
 use crate::clients::Handle;
@@ -14,8 +15,8 @@ use shoal_state_machine::Now;
 const LOG_INTERVAL_MS: u64 = 60_000;
 
 impl ClientCore {
-    /// Closes a connection without further output if the request is a line of HTTP. Returns true in this case. The caller must
-    /// then run no request of this client.
+    /// Closes a connection without further output if the request is a line of HTTP.
+    /// Returns true in this case. The caller must then run no request of this client.
     #[inline(always)]
     pub fn refuse_web_request(
         &mut self,

@@ -40,7 +40,8 @@ pub(crate) fn check_address(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// The database that a URL names. A restore into another one would overwrite keys that the user wants to keep.
+/// The database that a URL names. A restore into another one would overwrite keys that the user wants to
+/// keep.
 pub(crate) fn database_in(address: &str) -> Result<Option<u64>, &'static str> {
     let rest = address.split_once("://").map_or("", |(_, rest)| rest);
     let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);

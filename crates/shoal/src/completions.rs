@@ -1,4 +1,5 @@
-//! `shoal completions SHELL`. The options come from the help texts, because the programs have different parsers.
+//! `shoal completions SHELL`. The options come from the help texts, because the programs have different
+//! parsers.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

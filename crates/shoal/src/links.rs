@@ -119,8 +119,8 @@ const VALKEY: &str = "valkey-";
 /// A word with more typos gets no suggestion.
 const TYPOS_MAX: usize = 2;
 
-/// Runs the program that the command line selects, and returns its exit code. The first of the `arguments` is the name of
-/// the binary.
+/// Runs the program that the command line selects, and returns its exit code.
+/// The first of the `arguments` is the name of the binary.
 pub fn run(arguments: Vec<OsString>) -> i32 {
     let mut arguments = arguments.into_iter();
     let invoked = arguments.next().unwrap_or_else(|| "shoal".into());
@@ -149,8 +149,8 @@ pub fn run(arguments: Vec<OsString>) -> i32 {
     }
 }
 
-/// The arguments that make a program print its help. `words` may name a command of a cluster manager. Other words are left
-/// out, because the program could run with them.
+/// The arguments that make a program print its help. `words` may name a command of a cluster manager.
+/// Other words are left out, because the program could run with them.
 fn help_arguments(program: Program, words: &[OsString]) -> Vec<OsString> {
     let command = match (program, words) {
         (Program::Cli, [option, _, ..]) if option == "--cluster" => &words[..2],
@@ -160,7 +160,8 @@ fn help_arguments(program: Program, words: &[OsString]) -> Vec<OsString> {
     command.iter().cloned().chain(["--help".into()]).collect()
 }
 
-/// Whether a first argument is an option or a file of the server. The container image of Redis takes these without a program.
+/// Whether a first argument is an option or a file of the server.
+/// The container image of Redis takes these without a program.
 fn is_for_server(word: &str) -> bool {
     word.starts_with('-') || Path::new(word).extension().is_some_and(|extension| extension == "conf")
 }
@@ -197,7 +198,8 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
     }
 }
 
-/// Whether the arguments of `shoal status` have an address. Without one, only the value of `--dir` is not an option.
+/// Whether the arguments of `shoal status` have an address.
+/// Without one, only the value of `--dir` is not an option.
 fn has_address(arguments: &[OsString]) -> bool {
     let previous = std::iter::once(None).chain(arguments.iter().map(Some));
     arguments.iter().zip(previous).any(|(word, previous)| {
@@ -205,7 +207,8 @@ fn has_address(arguments: &[OsString]) -> bool {
     })
 }
 
-/// Returns the program for the name of a link. As in Redis, the name may have a suffix, as in `redis-server-7`.
+/// Returns the program for the name of a link. As in Redis, the name may have a suffix, as in
+/// `redis-server-7`.
 fn by_link(invoked: &OsStr) -> Option<Program> {
     let base = Path::new(invoked).file_name()?.to_str()?;
     let of_redis = base.strip_prefix(VALKEY).map(|rest| format!("{REDIS}{rest}"));

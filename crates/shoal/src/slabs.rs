@@ -1,7 +1,8 @@
 //! Tells defragmentation which blocks are in sparse slabs of jemalloc.
 //!
-//! A slab is a group of pages for blocks of one size. It returns to the system only when all its blocks are free. New blocks fill
-//! the oldest slab that has room, so copies of the blocks in sparse slabs come together.
+//! A slab is a group of pages for blocks of one size. It returns to the system only when all its blocks are
+//! free. New blocks fill the oldest slab that has room, so copies of the blocks in sparse slabs come
+//! together.
 
 #![allow(unsafe_code, reason = "the controls of jemalloc")]
 
@@ -11,7 +12,8 @@ use std::ptr::null_mut;
 use std::sync::OnceLock;
 use tikv_jemalloc_sys as jemalloc;
 
-/// The largest block in a slab. Larger blocks have pages of their own. On Arm, the pages of jemalloc have 64 KiB.
+/// The largest block in a slab. Larger blocks have pages of their own.
+/// On Arm, the pages of jemalloc have 64 KiB.
 const SLAB_BLOCK_MAX_BYTES: usize = if cfg!(target_arch = "aarch64") { 224 * 1024 } else { 14 * 1024 };
 
 /// Blocks of one size stay where they are while at most this part of their places is free.
@@ -56,7 +58,8 @@ impl Heap for Slabs {
         let mut size = size_of::<Utilization>();
         let input = (&raw mut address).cast::<c_void>();
         let output = (&raw mut found).cast::<c_void>();
-        // SAFETY: the address is in a live block of jemalloc. The input and the output have the sizes that the control expects.
+        // SAFETY: the address is in a live block of jemalloc.
+        // The input and the output have the sizes that the control expects.
         let status = unsafe {
             jemalloc::mallctlbymib(
                 self.0.as_ptr(),
@@ -88,7 +91,8 @@ impl Heap for Slabs {
 }
 
 impl Utilization {
-    /// Whether the slab has about the average share of free places, or more. Slabs with equal shares must move too.
+    /// Whether the slab has about the average share of free places, or more.
+    /// Slabs with equal shares must move too.
     fn is_sparse(&self) -> bool {
         self.all_free > self.all_places / FREE_SHARE
             && self.free * self.all_places * 8 >= self.all_free * self.places * 7

@@ -1,9 +1,9 @@
 //! The interface between the state machines of the server and the code that runs them.
 //!
-//! A machine is plain data. The shell is the code that runs it. The shell passes the time and one input. The machine changes
-//! its state, appends outputs to an ordered list and reports the time of its next timer call. A machine never reads a clock,
-//! a socket, a file or a global random generator. So the same code runs in production and in the simulator, and every run
-//! can be replayed.
+//! A machine is plain data. The shell is the code that runs it. The shell passes the time and one input. The
+//! machine changes its state, appends outputs to an ordered list and reports the time of its next timer call.
+//! A machine never reads a clock, a socket, a file or a global random generator. So the same code runs in
+//! production and in the simulator, and every run can be replayed.
 
 mod random;
 mod situations;
@@ -18,8 +18,9 @@ pub use timers::Timers;
 
 /// A state machine driven by a shell.
 ///
-/// The shell calls [`Machine::handle`] for each input, in the order of the inputs. It calls [`Machine::handle_timers`] at
-/// [`Machine::next_deadline`] or shortly after. After each call the shell executes the outputs in their order.
+/// The shell calls [`Machine::handle`] for each input, in the order of the inputs. It calls
+/// [`Machine::handle_timers`] at [`Machine::next_deadline`] or shortly after. After each call the shell
+/// executes the outputs in their order.
 pub trait Machine {
     /// An event that the machine must handle.
     type Input;

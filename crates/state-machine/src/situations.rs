@@ -1,11 +1,13 @@
 //! Lets a simulation prove that it has reached a rare branch of the code.
 //!
-//! A seed selects other events as soon as any message or delay changes. So a test that relies on a seed must check that its
-//! situation still occurs. The code names such situations with [`record_situation`], which does nothing in a release build.
+//! A seed selects other events as soon as any message or delay changes. So a test that relies on a seed must
+//! check that its situation still occurs. The code names such situations with [`record_situation`], which
+//! does nothing in a release build.
 
 use std::cell::RefCell;
 
-/// The most different situations that one run records. The array is fixed, because the simulator measures allocations.
+/// The most different situations that one run records.
+/// The array is fixed, because the simulator measures allocations.
 const SITUATIONS_MAX: usize = 64;
 
 thread_local! {

@@ -52,8 +52,8 @@ impl Sub for Monotonic {
 
 /// The values of both clocks. The shell reads them together, once per iteration of its event loop.
 ///
-/// Intervals and deadlines use [`Now::monotonic`]. Output for users and stored times (expiry, `CLUSTER NODES`, log lines)
-/// use the wall clock.
+/// Intervals and deadlines use [`Now::monotonic`].
+/// Output for users and stored times (expiry, `CLUSTER NODES`, log lines) use the wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     pub monotonic: Monotonic,

@@ -1,7 +1,7 @@
 //! Lets a test take out one safety rule, to show that the rule is necessary.
 
-/// Gives an enum of rules the methods `applies` and `without`. The latter exists only with the feature `testing` of the crate
-/// that uses this macro, so a shipped program cannot waive a rule.
+/// Gives an enum of rules the methods `applies` and `without`. The latter exists only with the feature
+/// `testing` of the crate that uses this macro, so a shipped program cannot waive a rule.
 #[macro_export]
 macro_rules! waivable {
     ($rule:ident) => {

@@ -1,5 +1,5 @@
-//! The access clocks of entries. LRU and LRM policies use seconds, LFU policies use a logarithmic counter. The adaptive
-//! policy has [its own clock](crate::eviction::Adaptive), with the counter in the same place.
+//! The access clocks of entries. LRU and LRM policies use seconds, LFU policies use a logarithmic counter.
+//! The adaptive policy has [its own clock](crate::eviction::Adaptive), with the counter in the same place.
 
 use crate::context::StoreOptions;
 use crate::database::Database;
@@ -45,8 +45,8 @@ pub fn lfu_counter(access: u32, now: Now, options: &StoreOptions) -> u32 {
     (access & 0xff).saturating_sub(periods)
 }
 
-/// The access clock after an access. The counter first decays and then may increase by one. The probability of an increase
-/// falls as the counter grows.
+/// The access clock after an access. The counter first decays and then may increase by one.
+/// The probability of an increase falls as the counter grows.
 pub fn lfu_after_access(access: u32, now: Now, options: &StoreOptions, rng: &mut Rng) -> u32 {
     let counter = lfu_counter(access, now, options);
     let above = u64::from(counter.saturating_sub(LFU_INITIAL));
@@ -54,8 +54,8 @@ pub fn lfu_after_access(access: u32, now: Now, options: &StoreOptions, rng: &mut
     minutes(now) << 8 | (counter + u32::from(raise))
 }
 
-/// The access clock of an entry from a file or payload. Uses the stored idle time or frequency if it fits the current
-/// policy. Otherwise the entry gets the clock of a new entry.
+/// The access clock of an entry from a file or payload. Uses the stored idle time or frequency if it fits the
+/// current policy. Otherwise the entry gets the clock of a new entry.
 #[inline]
 pub fn restored(keyspace: &Keyspace, now: Now, lfu: bool, idle_s: Option<u64>, frequency: Option<u8>) -> u32 {
     if let Some(adaptive) = &keyspace.adaptive {

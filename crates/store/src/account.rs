@@ -1,4 +1,5 @@
-//! Counts the memory that belongs to no key: the old values of snapshots and long reads, and values that wait to be freed.
+//! Counts the memory that belongs to no key: the old values of snapshots and long reads, and values that wait
+//! to be freed.
 //!
 //! A [`Claim`] begins before its memory is allocated or taken over, and ends after that memory is free, on
 //! any thread. Large values take long to measure, so an [`Account`] watches them:
@@ -131,7 +132,8 @@ impl Account {
             .find_map(|frozen_value| frozen_value.watch.kept.upgrade())
     }
 
-    /// Stops watching the frozen values of keys that have none of their parts any more. The arguments are a database and a key.
+    /// Stops watching the frozen values of keys that have none of their parts any more.
+    /// The arguments are a database and a key.
     pub(crate) fn end_frozen_values(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
         let watched = &mut *self.watched();
         let ended: Vec<FrozenValue> = watched
@@ -213,7 +215,8 @@ impl Watched {
 }
 
 impl FrozenValue {
-    /// Claims the parts that changes have left to the value. Returns false if the key may have none of its parts.
+    /// Claims the parts that changes have left to the value.
+    /// Returns false if the key may have none of its parts.
     fn review(&mut self, keys: &Keyspace) -> bool {
         let database = keys.database(self.database);
         let (Some(claim), Some(found)) = (self.watch.claim.upgrade(), database.find(&self.key)) else {

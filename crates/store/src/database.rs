@@ -71,12 +71,13 @@ pub struct Database {
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
     walk: Option<Box<Walk>>,
-    /// The running KEYS commands. Each method that adds or removes a key, or changes its expiry, informs them.
+    /// The running KEYS commands. Each method that adds or removes a key, or changes its expiry, informs
+    /// them.
     listings: Listings,
 }
 
-/// The result of the last look-up. Consecutive commands on one key then need no hash and no search. Every change that may
-/// move another key into the position clears it.
+/// The result of the last look-up. Consecutive commands on one key then need no hash and no search.
+/// Every change that may move another key into the position clears it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Recent {
     found: Option<Found>,
@@ -243,8 +244,8 @@ impl Database {
         tables.sum::<usize>() + self.tables.capacity() * size_of::<usize>()
     }
 
-    /// The memory usage of a key in bytes: its block, the data behind the block, and its share of the table. The size of a
-    /// collection is estimated from `samples` elements; 0 measures all.
+    /// The memory usage of a key in bytes: its block, the data behind the block, and its share of the table.
+    /// The size of a collection is estimated from `samples` elements; 0 measures all.
     pub fn memory_usage(&self, found: Found, samples: usize) -> usize {
         /// A bucket is a cache line of seven items.
         const BUCKET_SHARE_BYTES: usize = 64_usize.div_ceil(7);
@@ -302,7 +303,8 @@ impl Database {
         }
     }
 
-    /// Prefetches the entries of the keys that will be looked up next, for at most [`KNOWN_MAX`] keys. Returns their number.
+    /// Prefetches the entries of the keys that will be looked up next, for at most [`KNOWN_MAX`] keys.
+    /// Returns their number.
     pub fn prefetch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> usize {
         let mut places = [HashedKey::default(); KNOWN_MAX];
         let mut count = 0;
@@ -316,8 +318,8 @@ impl Database {
         count
     }
 
-    /// Prefetches the entries that are probably at these places. Every step reads what the last one has prefetched, so the
-    /// processor waits for all places at the same time.
+    /// Prefetches the entries that are probably at these places. Every step reads what the last one has
+    /// prefetched, so the processor waits for all places at the same time.
     fn prefetch_entries(&self, places: &[HashedKey]) {
         if self.layout == Layout::Single {
             return self
@@ -363,8 +365,8 @@ impl Database {
         self.table(found.slot()).expect("found in this table").item(found.position())
     }
 
-    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry. The tally is right only if
-    /// [`Database::record_length`] follows.
+    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
+    /// The tally is right only if [`Database::record_length`] follows.
     #[inline]
     pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
         self.save_before_change(found);
@@ -457,7 +459,8 @@ impl Database {
         count
     }
 
-    /// Continues the walk within a budget of copied bytes, and hands out what is saved. Returns true if the walk is over.
+    /// Continues the walk within a budget of copied bytes, and hands out what is saved.
+    /// Returns true if the walk is over.
     pub(crate) fn continue_walk(&mut self, budget_bytes: &mut u64, take: &mut dyn FnMut(Batch)) -> bool {
         let Some(walk) = &mut self.walk else { return true };
         let is_over = walk.advance(&mut self.tables, budget_bytes);
@@ -475,13 +478,15 @@ impl Database {
         self.walk.as_ref().map_or(0, |walk| walk.weight())
     }
 
-    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not save it first.
+    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not
+    /// save it first.
     pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<ItemMut<'_, Entry>> {
         let found = self.find(key)?;
         Some(self.table_mut(found.slot()).item_mut(found.position()))
     }
 
-    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`. Returns the place of the next one.
+    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`.
+    /// Returns the place of the next one.
     pub(crate) fn move_segment(
         &mut self,
         (from, hash): (u16, u64),
@@ -495,7 +500,8 @@ impl Database {
         Some(table.move_segment(hash, mover, visit).map_or((slot as u16 + 1, 0), |next| (slot as u16, next)))
     }
 
-    /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table per slot.
+    /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table
+    /// per slot.
     pub fn reserve(&mut self, keys: usize) {
         if self.layout == Layout::Single && self.length < keys / 2 {
             let hasher = self.hasher;
@@ -597,8 +603,8 @@ impl Database {
         entry
     }
 
-    /// Records the earliest field expiry of a hash. Call it after a field got an expiry, and after the removal of the first
-    /// fields to expire.
+    /// Records the earliest field expiry of a hash.
+    /// Call it after a field got an expiry, and after the removal of the first fields to expire.
     pub fn record_field_expiries(&mut self, found: Found) {
         let Self { tables, field_expiry: timed_hashes, .. } = self;
         let Some(table) = tables.get(usize::from(found.slot())).and_then(Option::as_deref) else {
@@ -609,8 +615,8 @@ impl Database {
         timed_hashes.record(found.slot(), entry.key(), first_expiry_ms, self.hasher);
     }
 
-    /// Visits up to `limit` keys of hashes that may have expired fields. Each call continues where the previous call ended.
-    /// Returns true at the end of a round.
+    /// Visits up to `limit` keys of hashes that may have expired fields.
+    /// Each call continues where the previous call ended. Returns true at the end of a round.
     pub fn find_due_hashes(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
         self.field_expiry.find_due(now_ms, limit, visit)
     }
@@ -711,8 +717,9 @@ impl Database {
         }
     }
 
-    /// Searches the next `segment_budget` segments for expired keys and passes each to `visit`. Ends earlier after
-    /// [`DUE_PER_SEARCH`] keys. Returns true at the end of a round. The next call then starts a new round.
+    /// Searches the next `segment_budget` segments for expired keys and passes each to `visit`. Ends earlier
+    /// after [`DUE_PER_SEARCH`] keys. Returns true at the end of a round. The next call then starts a new
+    /// round.
     pub fn find_expired(
         &mut self,
         now_ms: u64,

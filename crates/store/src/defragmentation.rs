@@ -1,6 +1,7 @@
 //! One pass of defragmentation over all keys, in short steps. The keys may change between two steps.
 //!
-//! A step takes one segment of a table, or a part of a large collection. Moving a block changes no value and no position of a key.
+//! A step takes one segment of a table, or a part of a large collection.
+//! Moving a block changes no value and no position of a key.
 
 use crate::entry::{Entry, ValueMut};
 use crate::keyspace::Keyspace;
@@ -33,7 +34,8 @@ pub struct KeyCounts {
 }
 
 impl Pass {
-    /// Runs one step. It leaves a collection after about `blocks_max` blocks. Returns false at the end of the pass.
+    /// Runs one step. It leaves a collection after about `blocks_max` blocks.
+    /// Returns false at the end of the pass.
     pub fn step(
         &mut self,
         keys: &mut Keyspace,

@@ -1,8 +1,9 @@
-//! Digests of data, as `DEBUG DIGEST` and `DEBUG DIGEST-VALUE` print them. Equal data has the same digest in this server and
-//! in Redis, except for the values of modules. The order of keys and the encodings of values do not matter.
+//! Digests of data, as `DEBUG DIGEST` and `DEBUG DIGEST-VALUE` print them. Equal data has the same digest in
+//! this server and in Redis, except for the values of modules. The order of keys and the encodings of values
+//! do not matter.
 //!
-//! Two operations build a digest. [`Digest::xor`] combines it with the SHA-1 of some bytes, so the order does not matter.
-//! [`Digest::mix`] also hashes the result, so the order matters.
+//! Two operations build a digest. [`Digest::xor`] combines it with the SHA-1 of some bytes, so the order does
+//! not matter. [`Digest::mix`] also hashes the result, so the order matters.
 
 use crate::database::{Database, Found};
 use crate::entry::{Entry, Value};

@@ -9,12 +9,13 @@
 //! └ value bytes, if inline ─────────────────────────────────────────┘
 //! ```
 //!
-//! The layout assumes an allocator with size classes of 8 bytes for small blocks. Larger classes are further apart, so a string
-//! has a block of its own if that needs less memory: 500 bytes and their key need 512 + 32 bytes instead of 640. The header
-//! then still has its length. Long and growing strings are shared with replies.
+//! The layout assumes an allocator with size classes of 8 bytes for small blocks. Larger classes are further
+//! apart, so a string has a block of its own if that needs less memory: 500 bytes and their key need 512 + 32
+//! bytes instead of 640. The header then still has its length. Long and growing strings are shared with
+//! replies.
 //!
-//! The `unsafe` code relies on three rules. The length of a block follows from its header. The value word matches the kind in
-//! the header. An [`Entry`] owns its block and the data behind the value word.
+//! The `unsafe` code relies on three rules. The length of a block follows from its header. The value word
+//! matches the kind in the header. An [`Entry`] owns its block and the data behind the value word.
 
 #![allow(unsafe_code, reason = "one heap block per key: header, key and value")]
 
@@ -97,8 +98,8 @@ impl Entry {
         let layout = layout_for(header.key_offset() + key.len() + inline.len());
         // SAFETY: the layout is not empty, because it includes the header.
         let Some(block) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
-        // SAFETY: all offsets come from the header and are inside the new block. Fields of eight bytes are aligned, because the
-        // block is aligned and all earlier fields have multiples of eight bytes.
+        // SAFETY: all offsets come from the header and are inside the new block. Fields of eight bytes are
+        // aligned, because the block is aligned and all earlier fields have multiples of eight bytes.
         unsafe {
             block.cast::<Header>().write(header);
             if let Some(expiry_ms) = expiry_ms {
@@ -159,8 +160,8 @@ impl Entry {
         NonNull::slice_from_raw_parts(start, header.string_length.into())
     }
 
-    /// The number of heap bytes. A shared value counts completely. The size of a collection is estimated from `samples`
-    /// elements; 0 measures all.
+    /// The number of heap bytes. A shared value counts completely.
+    /// The size of a collection is estimated from `samples` elements; 0 measures all.
     pub fn size_bytes(&self, samples: usize) -> usize {
         let outside = match self.value() {
             Value::String(Text::Bytes(bytes)) if self.header().kind() == KIND_APART => {
@@ -258,8 +259,8 @@ impl Entry {
         }
     }
 
-    /// A frozen view: a second entry with the same collection or long string. The next change takes the value back, or clones it
-    /// if the view still exists.
+    /// A frozen view: a second entry with the same collection or long string.
+    /// The next change takes the value back, or clones it if the view still exists.
     pub(crate) fn freeze(&mut self) -> Self {
         let mut twin = if self.kind() == Type::String {
             self.copied(self.key())
@@ -316,7 +317,8 @@ impl Entry {
             "only collections have words of one size"
         );
         self.header_mut().kind_and_flags = word.kind() | header.flags() << 4;
-        // SAFETY: the old word matches the old kind, and the new one the new kind. Both have the same place in the block.
+        // SAFETY: the old word matches the old kind, and the new one the new kind.
+        // Both have the same place in the block.
         unsafe {
             let at = self.block.add(header.word_offset());
             let old = Word::read(header, at);
@@ -371,8 +373,8 @@ impl Entry {
         }
     }
 
-    /// The bytes of a string, to be changed in place. The string reports the encoding `raw` afterwards. Returns `None` for
-    /// integers and collections. Copies a long string first if replies share it.
+    /// The bytes of a string, to be changed in place. The string reports the encoding `raw` afterwards.
+    /// Returns `None` for integers and collections. Copies a long string first if replies share it.
     pub fn bytes_mut(&mut self) -> Option<&mut [u8]> {
         let header = self.header();
         match header.kind() {
@@ -459,8 +461,8 @@ impl Entry {
     fn rebuild(&mut self, key: Option<&[u8]>, expiry_ms: Option<u64>) {
         let header = self.header();
         let layout = layout_for(self.block_length());
-        // SAFETY: the offset is inside the block. The word moves out of the old block. The code below frees the old block
-        // without reading its word again.
+        // SAFETY: the offset is inside the block. The word moves out of the old block.
+        // The code below frees the old block without reading its word again.
         let word = unsafe { Word::read(header, self.block.add(header.word_offset())) };
         let key = key.unwrap_or(self.key());
         let flags = header.flags() & (RAW | IS_SAVED);
@@ -488,7 +490,8 @@ impl Entry {
         } else if header.kind() == KIND_APART {
             let bytes = self.fixed_bytes(header);
             if mover.wants(bytes.as_ptr().cast::<u8>(), bytes.len()) {
-                // SAFETY: the old word is dropped after its bytes are copied. The new word has the same kind and length.
+                // SAFETY: the old word is dropped after its bytes are copied.
+                // The new word has the same kind and length.
                 unsafe {
                     let at = self.block.add(header.word_offset());
                     let copy = Word::apart(bytes.as_ref());
@@ -499,7 +502,8 @@ impl Entry {
         }
     }
 
-    /// A copy of the value and expiry with another key. A long string and the parts of a collection are shared. The access clock is zero.
+    /// A copy of the value and expiry with another key.
+    /// A long string and the parts of a collection are shared. The access clock is zero.
     pub fn copied(&self, key: &[u8]) -> Self {
         let value = match self.value() {
             Value::String(Text::Integer(integer)) => NewValue::Integer(integer),
@@ -594,7 +598,8 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let header = self.header();
         let layout = layout_for(self.block_length());
-        // SAFETY: the entry owns its block and the data of its value word. The block was allocated with this layout.
+        // SAFETY: the entry owns its block and the data of its value word.
+        // The block was allocated with this layout.
         unsafe {
             drop(Word::read(header, self.block.add(header.word_offset())));
             dealloc(self.block.as_ptr(), layout);
@@ -615,7 +620,8 @@ impl fmt::Debug for Entry {
 
 /// The layout of a block for `length` bytes, rounded up to the size classes of the allocator.
 const fn layout_for(length: usize) -> Layout {
-    // SAFETY: the alignment is a power of two. The limits of keys and inline values are far below `isize::MAX`.
+    // SAFETY: the alignment is a power of two. The limits of keys and inline values are far below
+    // `isize::MAX`.
     unsafe { Layout::from_size_align_unchecked(size_class(length), WORD_BYTES) }
 }
 

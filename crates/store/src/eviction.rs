@@ -1,8 +1,9 @@
 //! Selects the keys to evict when the memory limit is reached.
 //!
-//! A complete order of all keys by last use would cost memory for each key. Instead, a sweep moves through the tables and
-//! samples `maxmemory-samples` keys for each eviction. It samples for many evictions at once, so that the processor loads the
-//! entries together. The best samples are the candidates. A candidate is evicted unless a command has used it in the meantime.
+//! A complete order of all keys by last use would cost memory for each key. Instead, a sweep moves through
+//! the tables and samples `maxmemory-samples` keys for each eviction. It samples for many evictions at once,
+//! so that the processor loads the entries together. The best samples are the candidates. A candidate is
+//! evicted unless a command has used it in the meantime.
 //!
 //! Redis samples at random. A sweep reaches every key in each round, so it comes closer to the true order.
 
@@ -20,7 +21,8 @@ use shoal_state_machine::{Now, Rng};
 
 /// The maximum number of candidates.
 const CANDIDATES_MAX: usize = 32;
-/// The bounds of the samples for one eviction. With one sample, a sweep would empty each segment that it passes.
+/// The bounds of the samples for one eviction. With one sample, a sweep would empty each segment that it
+/// passes.
 const SAMPLES_MIN: usize = 2;
 const SAMPLES_MAX: usize = 64;
 /// The number of random bits that decide between equal scores.

@@ -1,4 +1,5 @@
-//! Parts of a long string. A change that may be undone keeps only these, and needs no copy of the whole value.
+//! Parts of a long string. A change that may be undone keeps only these, and needs no copy of the whole
+//! value.
 
 use crate::entry::Text;
 use crate::keyspace::Keyspace;
@@ -51,7 +52,8 @@ impl Excerpt {
 }
 
 impl Keyspace {
-    /// The value of a key, if it is a long string that has not expired. A change copies it while the result exists.
+    /// The value of a key, if it is a long string that has not expired.
+    /// A change copies it while the result exists.
     pub fn long_string(&self, database: usize, key: &[u8], now_ms: u64) -> Option<SharedBytes> {
         let database = self.database(database);
         let entry = database.entry(database.find(key)?);
@@ -59,8 +61,8 @@ impl Keyspace {
         (bytes.len() >= LONG_BYTES && entry.expiry_ms().is_none_or(|at| at > now_ms)).then(|| bytes.clone())
     }
 
-    /// Gives a long string the length of an excerpt, and its blocks within `ranges`. `None` means all blocks. Nothing
-    /// records the change.
+    /// Gives a long string the length of an excerpt, and its blocks within `ranges`. `None` means all blocks.
+    /// Nothing records the change.
     pub fn write_excerpt(
         &mut self,
         database: usize,
@@ -101,8 +103,8 @@ impl Keyspace {
     }
 }
 
-/// The bytes that a request reads or changes in a string of this length. They can reach beyond its end. `None` if the
-/// request can use all bytes, or can replace or delete the value.
+/// The bytes that a request reads or changes in a string of this length. They can reach beyond its end.
+/// `None` if the request can use all bytes, or can replace or delete the value.
 pub fn touched_bytes(command: &Command, request: &Request<'_>, length: usize) -> Option<Vec<Range<usize>>> {
     let number = |index: usize| parse_i64(request.argument(index));
     let from = |start: usize, count: usize| start..start.saturating_add(count);

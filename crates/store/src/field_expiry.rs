@@ -1,8 +1,8 @@
 //! The keys of hashes with expiring fields, with the earliest field expiry of each key.
 //!
-//! Few keys have such hashes, so they have a separate list per slot. Dropping a slot also drops its list. The listed time is
-//! never later than the true earliest expiry. It can be earlier after a field was deleted or got a new expiry. The search
-//! then finds no expired field and records the key again.
+//! Few keys have such hashes, so they have a separate list per slot. Dropping a slot also drops its list. The
+//! listed time is never later than the true earliest expiry. It can be earlier after a field was deleted or
+//! got a new expiry. The search then finds no expired field and records the key again.
 //!
 //! A second such list has the streams with records of idempotent XADD.
 
@@ -60,8 +60,8 @@ impl FieldExpiry {
         Self { slots: taken, length, next_slot: 0 }
     }
 
-    /// Visits up to `limit` keys of hashes that may have expired fields. Each call continues where the previous call ended.
-    /// Returns true at the end of a round.
+    /// Visits up to `limit` keys of hashes that may have expired fields.
+    /// Each call continues where the previous call ended. Returns true at the end of a round.
     pub(crate) fn find_due(&mut self, now_ms: u64, limit: usize, mut visit: impl FnMut(&[u8])) -> bool {
         let until_now = Interval::Score(ScoreRange {
             min: ScoreBound { score: f64::NEG_INFINITY, exclusive: false },

@@ -3,7 +3,8 @@
 /// The maximum size of the reserve in the buffer of a growing string.
 const GROWTH_MAX_BYTES: usize = 1024 * 1024;
 
-/// Reserves memory for a growing string. An existing string gets some extra space, which saves copies when it grows again.
+/// Reserves memory for a growing string. An existing string gets some extra space, which saves copies when it
+/// grows again.
 pub(crate) fn reserve(bytes: &mut Vec<u8>, total: usize) {
     if bytes.is_empty() {
         bytes.reserve_exact(total);
@@ -12,8 +13,8 @@ pub(crate) fn reserve(bytes: &mut Vec<u8>, total: usize) {
     }
 }
 
-/// Extends the bytes with zeros to `length`. For a large extension, new memory from the system is faster, because it is
-/// already zero.
+/// Extends the bytes with zeros to `length`. For a large extension, new memory from the system is faster,
+/// because it is already zero.
 pub(crate) fn extend_with_zeros(bytes: &mut Vec<u8>, length: usize) {
     let missing = length.saturating_sub(bytes.len());
     if missing > GROWTH_MAX_BYTES && missing > bytes.len() && bytes.capacity() < length {

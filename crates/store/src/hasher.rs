@@ -19,8 +19,8 @@ impl Hasher {
         spread(self.sip_hash(bytes))
     }
 
-    /// Source: Aumasson and Bernstein, "SipHash: a fast short-input PRF" (2012). Libraries keep a buffer for further input,
-    /// which makes the hash of a short key half as expensive again.
+    /// Source: Aumasson and Bernstein, "SipHash: a fast short-input PRF" (2012). Libraries keep a buffer for
+    /// further input, which makes the hash of a short key half as expensive again.
     #[inline]
     fn sip_hash(&self, bytes: &[u8]) -> u64 {
         let mut state = [
@@ -67,13 +67,13 @@ fn last_bytes(bytes: &[u8]) -> u64 {
 
 /// Spreads evenly distributed numbers so that the upper end of the range is twice as dense as the lower end.
 ///
-/// The segments of a table own equal ranges of hashes. With evenly distributed hashes, all segments would grow and split at
-/// the same time. Memory per item would then rise and fall with every doubling. The uneven density gives segments of every
-/// size at any time. One segment frees the memory that another one needs, so memory per item stays constant. Spiral storage
-/// uses the same idea (Martin 1979).
+/// The segments of a table own equal ranges of hashes. With evenly distributed hashes, all segments would
+/// grow and split at the same time. Memory per item would then rise and fall with every doubling. The uneven
+/// density gives segments of every size at any time. One segment frees the memory that another one needs, so
+/// memory per item stays constant. Spiral storage uses the same idea (Martin 1979).
 ///
-/// As a fraction of the range, `u` becomes `(4u - u²) / 3`. This function grows from 0 to 1, and its slope falls from 4/3 to
-/// 2/3.
+/// As a fraction of the range, `u` becomes `(4u - u²) / 3`.
+/// This function grows from 0 to 1, and its slope falls from 4/3 to 2/3.
 #[inline]
 pub const fn spread(number: u64) -> u64 {
     let number = number as u128;

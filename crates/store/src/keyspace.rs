@@ -56,7 +56,8 @@ pub struct Keyspace {
     expired_at: Vec<Monotonic>,
     /// The databases that have, or had, search indexes.
     indexed: Vec<usize>,
-    /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during this time.
+    /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during
+    /// this time.
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
     pub forbids_shrinking: bool,
@@ -191,7 +192,8 @@ impl Keyspace {
         census
     }
 
-    /// Saves about `budget_bytes` of further keys, and hands out all that is saved. Returns true if no keys are left.
+    /// Saves about `budget_bytes` of further keys, and hands out all that is saved.
+    /// Returns true if no keys are left.
     pub fn continue_walk(&mut self, mut budget_bytes: u64, take: &mut dyn FnMut(Batch)) -> bool {
         let ends = self.databases.iter_mut().map(|database| database.continue_walk(&mut budget_bytes, take));
         ends.filter(|is_over| !is_over).count() == 0
@@ -207,7 +209,8 @@ impl Keyspace {
         self.databases().map(Database::saved_weight).sum()
     }
 
-    /// Lets all listings collect their remaining keys at once. Call it when another keyspace replaces this one.
+    /// Lets all listings collect their remaining keys at once.
+    /// Call it when another keyspace replaces this one.
     pub fn release_listings(&mut self) {
         self.databases.iter_mut().for_each(Database::release_listings);
     }
@@ -270,8 +273,8 @@ impl Keyspace {
         self.databases.iter().map(|database| database.slot_len(slot)).sum()
     }
 
-    /// Hides the keys of the slots in `ranges` and shows all others. SCAN, KEYS, RANDOMKEY, eviction and the search for expired
-    /// keys skip hidden keys. Commands that name a hidden key still find it.
+    /// Hides the keys of the slots in `ranges` and shows all others. SCAN, KEYS, RANDOMKEY, eviction and the
+    /// search for expired keys skip hidden keys. Commands that name a hidden key still find it.
     pub fn hide_slots(&mut self, ranges: &[(u16, u16)]) {
         let bits: Arc<[u64]> = if ranges.is_empty() { Arc::default() } else { slot_bits(ranges).into() };
         self.databases.iter_mut().for_each(|database| database.hide_slots(Arc::clone(&bits)));
@@ -289,7 +292,8 @@ impl Keyspace {
         self.databases[index].clear()
     }
 
-    /// Tells the accounts that these keys have given up their whole values. The arguments are a database and a key.
+    /// Tells the accounts that these keys have given up their whole values.
+    /// The arguments are a database and a key.
     fn end_frozen_values(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
         self.snapshot_memory.end_frozen_values(&is_meant);
         self.view_memory.end_frozen_values(&is_meant);
@@ -354,8 +358,8 @@ impl Keyspace {
         self.snapshot_memory.bytes() + self.garbage_memory.bytes() + self.view_memory.bytes()
     }
 
-    /// Measures values until the accounts have `wanted_bytes`. Returns whether they are complete. A value that
-    /// another thread is freeing cannot be measured.
+    /// Measures values until the accounts have `wanted_bytes`. Returns whether they are complete.
+    /// A value that another thread is freeing cannot be measured.
     pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
         self.snapshot_memory.review_frozen_values(self);
         self.view_memory.review_frozen_values(self);

@@ -1,6 +1,7 @@
 //! The hashes and slots of the next keys.
 //!
-//! Prefetching computes them for many keys at once. The look-ups that follow then compare a few words and compute nothing.
+//! Prefetching computes them for many keys at once.
+//! The look-ups that follow then compare a few words and compute nothing.
 
 use crate::database::HashedKey;
 
@@ -47,7 +48,8 @@ impl KnownKeys {
         self.used = 0;
     }
 
-    /// Adds the next key to look up. Ignores it if it is too short or too long, or if there are too many keys.
+    /// Adds the next key to look up. Ignores it if it is too short or too long, or if there are too many
+    /// keys.
     #[inline]
     pub fn push(&mut self, key: &[u8], place: HashedKey) {
         if let Some(text) = Text::new(key)

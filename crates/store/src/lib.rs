@@ -2,13 +2,14 @@
 //!
 //! The data in memory:
 //!
-//! - A table consists of segments. Segments split one at a time, and the directory grows step by step. So no operation waits
-//!   for a rehash. In cluster mode each slot has its own table.
+//! - A table consists of segments. Segments split one at a time, and the directory grows step by step.
+//!   So no operation waits for a rehash. In cluster mode each slot has its own table.
 //! - One heap block per key holds header, expiry, key and small value.
-//! - Small collections are listpacks and intsets, byte for byte as in RDB files. Large sets and hashes are tables, lists are
-//!   rows of listpacks, sorted sets are B+ trees with a table of members, and streams are trees of listpacks.
-//! - Snapshots write and read a large collection in parts, so neither side holds it twice. While a forked process writes a
-//!   snapshot, reads do not update access times, because each update would copy a page.
+//! - Small collections are listpacks and intsets, byte for byte as in RDB files. Large sets and hashes are
+//!   tables, lists are rows of listpacks, sorted sets are B+ trees with a table of members, and streams are
+//!   trees of listpacks.
+//! - Snapshots write and read a large collection in parts, so neither side holds it twice. While a forked
+//!   process writes a snapshot, reads do not update access times, because each update would copy a page.
 
 pub mod access;
 pub mod account;

@@ -1,8 +1,10 @@
-//! The arithmetic of INCRBYFLOAT and AROP. It uses the 80-bit floating point numbers of Redis on x86-64 (`long double`).
+//! The arithmetic of INCRBYFLOAT and AROP. It uses the 80-bit floating point numbers of Redis on x86-64
+//! (`long double`).
 //!
-//! A number has a sign, 64 bits of mantissa and 15 bits of exponent. Results are rounded to nearest, ties to even. Texts are
-//! parsed like `strtold` and printed like `printf("%.17Lf")`. Both are exact, so that replies match those of Redis on every
-//! machine. Usual numbers need only integers of 128 bits (`small`). The others use integers of any size.
+//! A number has a sign, 64 bits of mantissa and 15 bits of exponent. Results are rounded to nearest, ties to
+//! even. Texts are parsed like `strtold` and printed like `printf("%.17Lf")`. Both are exact, so that replies
+//! match those of Redis on every machine. Usual numbers need only integers of 128 bits (`small`). The others
+//! use integers of any size.
 
 pub mod general;
 pub mod grisu;
@@ -45,9 +47,9 @@ impl LongDouble {
         Self { negative: integer < 0, kind }
     }
 
-    /// Parses the formats of `strtold`: decimal, hexadecimal and `inf`, with an optional sign but without spaces. Returns
-    /// `None` for other text, for NaN, and for numbers that are too large. Also returns `None` if a number is so small that it
-    /// would be rounded to zero.
+    /// Parses the formats of `strtold`: decimal, hexadecimal and `inf`, with an optional sign but without
+    /// spaces. Returns `None` for other text, for NaN, and for numbers that are too large. Also returns
+    /// `None` if a number is so small that it would be rounded to zero.
     pub fn parse(text: &[u8]) -> Option<Self> {
         if text.is_empty() || text.len() >= TEXT_MAX_BYTES {
             return None;
@@ -123,8 +125,8 @@ impl LongDouble {
         Some(Self { negative, kind })
     }
 
-    /// The number times 1000, rounded once and then rounded up to an integer. Returns `None` above the largest 64-bit integer.
-    /// Numbers below the smallest 64-bit integer give the smallest one.
+    /// The number times 1000, rounded once and then rounded up to an integer. Returns `None` above the
+    /// largest 64-bit integer. Numbers below the smallest 64-bit integer give the smallest one.
     pub fn thousandfold(&self) -> Option<i64> {
         let limit = if self.negative { Some(i64::MIN) } else { None };
         let Kind::Finite { mantissa, exponent } = self.kind else { return limit };
@@ -141,7 +143,8 @@ impl LongDouble {
         magnitude.map(|value| if self.negative { -value } else { value }).or(limit)
     }
 
-    /// The decimal form with at most 17 digits after the point, without zeros at its end. `None` for infinity.
+    /// The decimal form with at most 17 digits after the point, without zeros at its end.
+    /// `None` for infinity.
     pub fn to_decimal(&self) -> Option<String> {
         let Kind::Finite { mantissa, exponent } = self.kind else { return None };
         let mut text = String::with_capacity(40);
@@ -154,8 +157,8 @@ impl LongDouble {
     }
 }
 
-/// Parses the digits before and after the point as one number. Returns the number, the count of digits after the point, and
-/// the remaining text.
+/// Parses the digits before and after the point as one number.
+/// Returns the number, the count of digits after the point, and the remaining text.
 fn take_digits(text: &[u8], radix: u32) -> Option<(BigUint, i64, &[u8])> {
     let is_digit = |byte: &u8| char::from(*byte).is_digit(radix);
     let whole = text.iter().take_while(|byte| is_digit(byte)).count();
@@ -171,8 +174,8 @@ fn take_digits(text: &[u8], radix: u32) -> Option<(BigUint, i64, &[u8])> {
     Some((number, fraction as i64, rest))
 }
 
-/// Parses the exponent after one of the `markers`. Returns zero for an empty text. Huge exponents are limited to a bound
-/// that is still out of range.
+/// Parses the exponent after one of the `markers`. Returns zero for an empty text.
+/// Huge exponents are limited to a bound that is still out of range.
 fn take_exponent(text: &[u8], markers: [u8; 2]) -> Option<i64> {
     let digits = match text {
         [] => return Some(0),

@@ -1,6 +1,8 @@
-//! Moves single blocks of memory out of pages that are mostly empty, so that the allocator can return these pages.
+//! Moves single blocks of memory out of pages that are mostly empty, so that the allocator can return these
+//! pages.
 //!
-//! A move is a copy: the new block is allocated before the old one is freed. The allocator decides which blocks are worth it.
+//! A move is a copy: the new block is allocated before the old one is freed.
+//! The allocator decides which blocks are worth it.
 
 #![allow(unsafe_code, reason = "moves the content of a box to a new box")]
 
@@ -32,14 +34,16 @@ pub trait Heap: Sync {
     /// Whether a copy of a block would land in a fuller page. A refusal holds for all blocks of the page.
     fn is_worth_moving(&self, block: Block) -> bool;
 
-    /// Turns this thread's cache of freed blocks on or off. With the cache, each copy would get the place of the last original.
+    /// Turns this thread's cache of freed blocks on or off.
+    /// With the cache, each copy would get the place of the last original.
     fn set_cache(&self, is_on: bool);
 }
 
 /// The place where the work on a collection continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// In the same part, at a position that only the collection understands. It may be outdated, but is never invalid.
+    /// In the same part, at a position that only the collection understands.
+    /// It may be outdated, but is never invalid.
     At(u64),
     /// At the beginning of the next part.
     Part,
@@ -57,8 +61,8 @@ impl Next {
     }
 }
 
-/// The pages in which a block was not worth moving. The other blocks there need no question to the allocator, which takes far
-/// longer than the rest of a visit. Use one set for one pass.
+/// The pages in which a block was not worth moving. The other blocks there need no question to the allocator,
+/// which takes far longer than the rest of a visit. Use one set for one pass.
 #[derive(Debug)]
 pub struct DensePages(Vec<u64>);
 
@@ -98,8 +102,8 @@ impl<'a> Mover<'a> {
         self.moved + self.kept
     }
 
-    /// Whether the caller must move the block that contains `address`. It must be a live block of the global allocator, unless
-    /// its size is 0.
+    /// Whether the caller must move the block that contains `address`.
+    /// It must be a live block of the global allocator, unless its size is 0.
     #[inline]
     pub(crate) fn wants<T>(&mut self, address: *const T, size_bytes: usize) -> bool {
         let (word, bit) = self.dense_pages.bit(address.addr());
@@ -130,14 +134,16 @@ impl<'a> Mover<'a> {
         }
     }
 
-    /// Moves a part, unless it is shared. The contents get a clone, so use it for contents without further blocks.
+    /// Moves a part, unless it is shared. The contents get a clone, so use it for contents without further
+    /// blocks.
     pub fn part<T: Contents>(&mut self, part: &mut Part<T>) {
         if part.unshared().is_some() && self.wants(&raw const **part, size_of::<T>()) {
             *part = Part::new(T::clone(part));
         }
     }
 
-    /// Moves a part without the blocks of its contents, and returns the contents. Does nothing if the part is shared.
+    /// Moves a part without the blocks of its contents, and returns the contents.
+    /// Does nothing if the part is shared.
     pub fn enter<'p, T: Contents + Default>(&mut self, part: &'p mut Part<T>) -> Option<&'p mut T> {
         let contents = part.unshared()?;
         if self.wants(&raw const *contents, size_of::<T>()) {

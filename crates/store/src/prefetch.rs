@@ -1,8 +1,9 @@
 //! Loads memory into the processor's cache before commands use it.
 //!
-//! With pipelining, the next requests have already arrived. Each request needs several places in memory: the bucket of its
-//! key, the entry, and the bucket of a member in a large set. Prefetching them for all requests together makes the waiting
-//! times overlap. Small data stays in the processor's cache, so prefetching it would only cost time.
+//! With pipelining, the next requests have already arrived. Each request needs several places in memory: the
+//! bucket of its key, the entry, and the bucket of a member in a large set. Prefetching them for all requests
+//! together makes the waiting times overlap. Small data stays in the processor's cache, so prefetching it
+//! would only cost time.
 
 use crate::context::KeyContext;
 use crate::database::Database;
@@ -36,8 +37,9 @@ pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]
     are_for_elements(first, second) && has_many_elements(database, first[0])
 }
 
-/// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The first word of
-/// each request is its key, and `last` is the command before them. Returns false if there was nothing to gain.
+/// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The
+/// first word of each request is its key, and `last` is the command before them. Returns false if there was
+/// nothing to gain.
 pub fn prefetch(database: &mut Database, last: Option<&Command>, requests: &[UpcomingWords<'_>]) -> bool {
     let [first, second, ..] = requests else { return false };
     let for_keys = has_many_keys(database);

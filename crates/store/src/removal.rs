@@ -13,7 +13,8 @@ const MEASURED_MAX: usize = 64;
 #[derive(Debug)]
 pub struct Removal<T> {
     parts: Vec<T>,
-    /// The allocations and the bytes of the collected parts that were measured. Without such parts, those of the freed ones.
+    /// The allocations and the bytes of the collected parts that were measured.
+    /// Without such parts, those of the freed ones.
     measured: (usize, usize),
 }
 

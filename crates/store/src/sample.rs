@@ -4,8 +4,8 @@ use crate::table::{Item, ItemRef, Table};
 use shoal_state_machine::Rng;
 use std::collections::BTreeSet;
 
-/// Selects a random sample from a sequence of known length in one pass. Every subset of the wanted size has the same
-/// probability. (Knuth, The Art of Computer Programming, volume 2, algorithm 3.4.2 S.)
+/// Selects a random sample from a sequence of known length in one pass. Every subset of the wanted size has
+/// the same probability. (Knuth, The Art of Computer Programming, volume 2, algorithm 3.4.2 S.)
 #[derive(Clone, Copy, Debug)]
 pub struct Selection {
     left: usize,
@@ -38,15 +38,16 @@ pub fn distinct_indices(length: usize, count: usize, rng: &mut Rng) -> impl Iter
     (0..length).take_while(move |_| !selection.is_done()).filter(move |_| selection.takes(rng))
 }
 
-/// Visits `count` distinct random items of a table, or all if the table has fewer. The cost is about proportional to
-/// `count`.
+/// Visits `count` distinct random items of a table, or all if the table has fewer.
+/// The cost is about proportional to `count`.
 pub fn distinct_items<'a, T: Item>(
     table: &'a Table<T>,
     count: usize,
     rng: &mut Rng,
     mut visit: impl FnMut(ItemRef<'a, T>),
 ) {
-    /// For at least this fraction (1/3) of the items, one pass over all items is cheaper than repeated random draws.
+    /// For at least this fraction (1/3) of the items, one pass over all items is cheaper than repeated random
+    /// draws.
     const WALK_FROM_SHARE: usize = 3;
     if count.saturating_mul(WALK_FROM_SHARE) < table.len() {
         let mut drawn = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! The parts that large collections share. A clone copies only the list of its parts, and a change copies the part that it touches.
+//! The parts that large collections share. A clone copies only the list of its parts, and a change copies the
+//! part that it touches.
 //!
 //! ```text
 //!  key   ──▶ [ a │ b' │ c ]
@@ -6,8 +7,9 @@
 //!  view  ──▶ [ a │ b  │ c ]      b is left to the view
 //! ```
 //!
-//! The memory that is left to views is not data, so it must not cause evictions. Each thread counts what its changes have left
-//! to other owners. The growth of that count since the beginning of a view is an upper bound for the memory of the view.
+//! The memory that is left to views is not data, so it must not cause evictions. Each thread counts what its
+//! changes have left to other owners. The growth of that count since the beginning of a view is an upper
+//! bound for the memory of the view.
 
 use std::cell::Cell;
 use std::ops::Deref;

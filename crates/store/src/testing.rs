@@ -41,8 +41,8 @@ impl DecoderThread for LateDecoder {
     }
 }
 
-/// The digest of a small keyspace, or `None` if the keyspace is large. Fixtures use it to find commands that change data and
-/// do not record the change. Replicas and the append-only file would miss it.
+/// The digest of a small keyspace, or `None` if the keyspace is large. Fixtures use it to find commands that
+/// change data and do not record the change. Replicas and the append-only file would miss it.
 pub fn small_digest(keyspace: &Keyspace) -> Option<Digest> {
     if keyspace.len() > DIGEST_ELEMENTS_MAX {
         return None;

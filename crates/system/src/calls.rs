@@ -22,7 +22,8 @@ pub fn group_id(name: &str) -> io::Result<u32> {
     let text = CString::new(name)?;
     let mut buffer = vec![0u8; ENTRY_MAX_BYTES];
     let mut found: *mut libc::group = std::ptr::null_mut();
-    // SAFETY: `group` is plain data for which zero is valid. All pointers are to live locals, and the length is the buffer's.
+    // SAFETY: `group` is plain data for which zero is valid.
+    // All pointers are to live locals, and the length is the buffer's.
     let (code, id) = unsafe {
         let mut group: libc::group = std::mem::zeroed();
         let code = libc::getgrnam_r(
@@ -112,12 +113,14 @@ pub enum Fork {
     Child,
 }
 
-/// Creates a copy of this process. If the caller has started threads, the child may only do what a signal handler may do.
+/// Creates a copy of this process. If the caller has started threads, the child may only do what a signal
+/// handler may do.
 ///
 /// # Errors
 /// The operating system cannot create another process.
 pub fn fork() -> io::Result<Fork> {
-    // SAFETY: `fork` does not change memory of this process. The caller is responsible for the limits of the child.
+    // SAFETY: `fork` does not change memory of this process.
+    // The caller is responsible for the limits of the child.
     match unsafe { libc::fork() } {
         -1 => Err(io::Error::last_os_error()),
         0 => Ok(Fork::Child),
@@ -144,12 +147,13 @@ pub fn exit_immediately(code: i32) -> ! {
 
 /// Writes to a file descriptor. Errors are ignored.
 pub fn write_descriptor(descriptor: i32, bytes: &[u8]) {
-    // SAFETY: the pointer and the length are those of a live slice. A descriptor that is not open only causes an error.
+    // SAFETY: the pointer and the length are those of a live slice.
+    // A descriptor that is not open only causes an error.
     unsafe { libc::write(descriptor, bytes.as_ptr().cast(), bytes.len()) };
 }
 
-/// Whether another process has locked this file (fcntl(2)). The function does not lock it, because a server that needs the lock
-/// may be about to start.
+/// Whether another process has locked this file (fcntl(2)).
+/// The function does not lock it, because a server that needs the lock may be about to start.
 pub fn is_locked(file: &File) -> bool {
     // SAFETY: the structure consists of integers, for which zero is valid. The call writes only to it.
     let (result, found) = unsafe {
@@ -166,11 +170,12 @@ pub fn raise(signal: i32) {
     unsafe { libc::raise(signal) };
 }
 
-/// Closes a forked child's copies of all sockets. Otherwise, ports and connections that the parent closes would stay open.
+/// Closes a forked child's copies of all sockets.
+/// Otherwise, ports and connections that the parent closes would stay open.
 pub fn close_sockets() {
     for descriptor in descriptors() {
-        // SAFETY: zeros are a valid `stat`, and a descriptor that is not open only causes an error. The child uses no socket, and
-        // runs no destructors.
+        // SAFETY: zeros are a valid `stat`, and a descriptor that is not open only causes an error.
+        // The child uses no socket, and runs no destructors.
         unsafe {
             let mut facts: libc::stat = std::mem::zeroed();
             if libc::fstat(descriptor, &raw mut facts) == 0 && facts.st_mode & libc::S_IFMT == libc::S_IFSOCK
@@ -194,8 +199,8 @@ pub(crate) fn descriptors() -> impl Iterator<Item = RawFd> {
     open.into_iter().filter(|&descriptor| descriptor >= FIRST)
 }
 
-/// Ends this process when its parent ends. Otherwise, the child of a snapshot would replace the file of the next server later. Other
-/// systems than Linux notice only a parent that has already ended.
+/// Ends this process when its parent ends. Otherwise, the child of a snapshot would replace the file of the
+/// next server later. Other systems than Linux notice only a parent that has already ended.
 pub fn end_with(parent: u32) {
     own::die_with_parent();
     if std::os::unix::process::parent_id() != parent {
@@ -203,8 +208,8 @@ pub fn end_with(parent: u32) {
     }
 }
 
-/// The CPU time in microseconds, in kernel mode and in user mode: of the process, its finished children, and this thread. Other
-/// systems than Linux give the time of the process for the thread.
+/// The CPU time in microseconds, in kernel mode and in user mode: of the process, its finished children, and
+/// this thread. Other systems than Linux give the time of the process for the thread.
 pub fn cpu_times_us() -> [[u64; 3]; 2] {
     let times = [libc::RUSAGE_SELF, libc::RUSAGE_CHILDREN, own::RUSAGE_THREAD].map(processor_time);
     [times.map(|(system_us, _)| system_us), times.map(|(_, user_us)| user_us)]

@@ -1,7 +1,7 @@
 //! The memory limit of the control group (cgroup) of this process, in versions 1 and 2.
 //!
-//! `/proc/self/cgroup` names the group, and `/proc/self/mountinfo` names the directory that shows it. The limit of each parent
-//! group applies too. The source is cgroups(7).
+//! `/proc/self/cgroup` names the group, and `/proc/self/mountinfo` names the directory that shows it.
+//! The limit of each parent group applies too. The source is cgroups(7).
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -9,8 +9,8 @@ use std::sync::OnceLock;
 /// Version 1 shows a missing limit as a number near 2^63.
 const UNLIMITED_MIN_BYTES: u64 = 1 << 62;
 
-/// The smallest memory limit of the group and its parents. `None` without a limit, or without cgroups. The limit can change
-/// while the process runs.
+/// The smallest memory limit of the group and its parents. `None` without a limit, or without cgroups.
+/// The limit can change while the process runs.
 pub fn memory_limit_bytes() -> Option<u64> {
     static FILES: OnceLock<Vec<PathBuf>> = OnceLock::new();
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();

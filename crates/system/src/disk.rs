@@ -7,8 +7,9 @@
 //!           └─▶ disks for tests; one fails on demand, one records which data would survive a power cut
 //! ```
 //!
-//! [`DiskFile::sync`] makes written bytes safe against a crash, and [`Disk::sync_directory`] makes file names safe. A forked
-//! child uses the disk too. So the functions here must not take a lock that another thread can hold.
+//! [`DiskFile::sync`] makes written bytes safe against a crash, and [`Disk::sync_directory`] makes file names
+//! safe. A forked child uses the disk too. So the functions here must not take a lock that another thread can
+//! hold.
 
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -118,13 +119,13 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Returns when all written bytes have reached the disk.
     ///
     /// # Errors
-    /// Returns the system's error. It is then unknown whether the bytes since the last successful sync are on disk. A later
-    /// successful sync does not change this, because the system has discarded the pages.
+    /// Returns the system's error. It is then unknown whether the bytes since the last successful sync are on
+    /// disk. A later successful sync does not change this, because the system has discarded the pages.
     fn sync(&self) -> io::Result<()>;
 
-    /// Waits for the bytes of the last call, and lets the disk begin with the newer ones. So a large file has few dirty pages, and
-    /// its writer works while the disk does. It also leaves little in the system's cache. Only [`DiskFile::sync`] makes bytes
-    /// safe.
+    /// Waits for the bytes of the last call, and lets the disk begin with the newer ones. So a large file has
+    /// few dirty pages, and its writer works while the disk does. It also leaves little in the system's
+    /// cache. Only [`DiskFile::sync`] makes bytes safe.
     ///
     /// # Errors
     /// Returns the system's error, with the meaning that it has for a sync.
@@ -179,8 +180,8 @@ pub fn temporary_beside(path: &Path) -> PathBuf {
     path.with_file_name(format!("temp-{}-{name}", std::process::id()))
 }
 
-/// Replaces the file at `path` through a temporary file in the same directory. A crash leaves the old or the new file, but
-/// never a torn one. The file and the directory are synced.
+/// Replaces the file at `path` through a temporary file in the same directory.
+/// A crash leaves the old or the new file, but never a torn one. The file and the directory are synced.
 ///
 /// # Errors
 /// Returns the system's error. The old file still exists, unless only the sync of the directory has failed.

@@ -1,5 +1,5 @@
-//! The facts that Linux shows in `/proc` and `/sys`. macOS has those about memory and processes. A missing fact is `None`, 0
-//! or false.
+//! The facts that Linux shows in `/proc` and `/sys`. macOS has those about memory and processes.
+//! A missing fact is `None`, 0 or false.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -9,12 +9,14 @@ pub use crate::processes::{highest_resident_bytes, is_ending, is_suspended, is_z
 
 const OOM_SCORE: &str = "/proc/self/oom_score_adj";
 
-/// The pages that only this process has. In a forked child, it or its parent has written to them since the fork.
+/// The pages that only this process has. In a forked child, it or its parent has written to them since the
+/// fork.
 pub fn private_dirty_bytes() -> Option<u64> {
     bytes_in("/proc/self/smaps_rollup", "Private_Dirty:")
 }
 
-/// The bytes that an ordinary user can still write to the disk of this directory. 0 if the disk has no inode left.
+/// The bytes that an ordinary user can still write to the disk of this directory.
+/// 0 if the disk has no inode left.
 pub fn disk_free_bytes(directory: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0)?;
     let has_inodes = disk.f_files == 0 || disk.f_favail > 0;

@@ -38,12 +38,12 @@ pub fn set_handler(handler: Option<fn(FatalSignal)>) {
         HANDLER.get_or_init(|| handler);
     }
     for signal in FATAL {
-        // SAFETY: `sigaction` is plain data for which zero is valid, and the pointers are to live locals. The handler has the
-        // signature that SA_SIGINFO requires. The handler allocates and tries to take locks, which signal handlers should not
-        // do. In the worst case this blocks a process that is ending anyway, and the alarm ends it. The first signal resets the
-        // handler, so it never runs twice on a thread. As in Redis, the handler runs on the normal stack of the thread, because
-        // a backtrace does not fit on the small signal stacks of the runtime. So a stack overflow ends the process without a
-        // report.
+        // SAFETY: `sigaction` is plain data for which zero is valid, and the pointers are to live locals. The
+        // handler has the signature that SA_SIGINFO requires. The handler allocates and tries to take locks,
+        // which signal handlers should not do. In the worst case this blocks a process that is ending anyway,
+        // and the alarm ends it. The first signal resets the handler, so it never runs twice on a thread. As
+        // in Redis, the handler runs on the normal stack of the thread, because a backtrace does not fit on
+        // the small signal stacks of the runtime. So a stack overflow ends the process without a report.
         unsafe {
             let mut action: libc::sigaction = std::mem::zeroed();
             libc::sigemptyset(&mut action.sa_mask);
@@ -80,7 +80,8 @@ extern "C" fn on_signal(number: libc::c_int, info: *mut libc::siginfo_t, _contex
 
 /// Ends the process with the default action of a signal.
 pub fn die_by(signal: libc::c_int) -> ! {
-    // SAFETY: the calls use only integers and a live local. They unblock the signal for this thread and send it to the process.
+    // SAFETY: the calls use only integers and a live local.
+    // They unblock the signal for this thread and send it to the process.
     unsafe {
         libc::signal(signal, libc::SIG_DFL);
         let mut set: libc::sigset_t = std::mem::zeroed();

@@ -20,19 +20,20 @@ pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
 const NICENESS: i32 = 5;
 /// The maximum nice value of the system.
 const NICENESS_MAX: i32 = 19;
-/// The time slice. Linux supports time slices from version 6.12 on. A thread with a shorter slice then runs as soon as it wakes
-/// up, and not at the next clock tick. The server's main thread is such a thread when a request arrives.
+/// The time slice. Linux supports time slices from version 6.12 on. A thread with a shorter slice then runs
+/// as soon as it wakes up, and not at the next clock tick. The server's main thread is such a thread when a
+/// request arrives.
 const TURN: Duration = Duration::from_millis(10);
 
-/// The part of a written snapshot that stays in the system's cache. If the cache fills the memory, the next page that the
-/// server needs must first be taken from there, and all clients wait for that.
+/// The part of a written snapshot that stays in the system's cache. If the cache fills the memory, the next
+/// page that the server needs must first be taken from there, and all clients wait for that.
 const CACHED_MAX_BYTES: u64 = 512 * 1024 * 1024;
 
 /// Lowers the priority of this thread. If this fails, the work still gets done.
 pub fn give_way() {
     let size = size_of::<libc::sched_attr>();
-    // SAFETY: the structure is plain data for which zeros are valid. The system writes at most `size` bytes into it, and
-    // changes the priority of this thread only.
+    // SAFETY: the structure is plain data for which zeros are valid.
+    // The system writes at most `size` bytes into it, and changes the priority of this thread only.
     unsafe {
         let mut attributes: libc::sched_attr = std::mem::zeroed();
         if libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0) == 0 {
@@ -61,8 +62,8 @@ pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
     }
 }
 
-/// Closes all open files in the programs that this process will start, except the standard files. Files that it has opened
-/// itself are closed anyway, but not those that it got from the program that started it.
+/// Closes all open files in the programs that this process will start, except the standard files. Files that
+/// it has opened itself are closed anyway, but not those that it got from the program that started it.
 pub fn keep_files_from_children() {
     const FIRST: libc::c_uint = 3;
     // SAFETY: the call only sets a flag of the descriptors. Systems that do not know it return an error.
@@ -87,7 +88,8 @@ pub fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
-/// Sends a SIGINT that never counts as the second one, which would end a server in the middle of its last snapshot.
+/// Sends a SIGINT that never counts as the second one, which would end a server in the middle of its last
+/// snapshot.
 ///
 /// # Errors
 /// The process does not exist, or belongs to another user.

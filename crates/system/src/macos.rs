@@ -1,4 +1,5 @@
-//! The functions of `procfs.rs` for macOS. `bsd/kern/proc_info.c` of Apple's kernel XNU defines the answers of `proc_pidinfo`.
+//! The functions of `procfs.rs` for macOS. `bsd/kern/proc_info.c` of Apple's kernel XNU defines the answers
+//! of `proc_pidinfo`.
 
 #![allow(unsafe_code, reason = "only libc has proc_pidinfo and sysctlbyname")]
 
@@ -62,8 +63,9 @@ pub fn is_ending(process: i32) -> bool {
 
 /// Whether a fatal signal with this `si_code` names the process that has sent it.
 ///
-/// XNU gives a signal from `kill` the code 0, and not the `SI_USER` of its headers (`bsd/kern/kern_sig.c`). Its `sendsig` treats the
-/// other four fatal signals as faults of the processor. They have no sender, and their code can be 0 too.
+/// XNU gives a signal from `kill` the code 0, and not the `SI_USER` of its headers (`bsd/kern/kern_sig.c`).
+/// Its `sendsig` treats the other four fatal signals as faults of the processor. They have no sender, and
+/// their code can be 0 too.
 pub(crate) fn names_sender(signal: c_int, code: c_int) -> bool {
     signal == libc::SIGABRT && code == 0
 }
@@ -82,7 +84,8 @@ fn status(process: i32) -> Option<u32> {
 unsafe fn process_info<T>(process: i32, kind: c_int, argument: u64) -> Option<T> {
     let mut found = MaybeUninit::<T>::zeroed();
     let size = c_int::try_from(size_of::<T>()).ok()?;
-    // SAFETY: the system writes at most `size` bytes. All bytes are initialised, and the caller guarantees the rest.
+    // SAFETY: the system writes at most `size` bytes.
+    // All bytes are initialised, and the caller guarantees the rest.
     unsafe {
         let written = libc::proc_pidinfo(process, kind, argument, found.as_mut_ptr().cast(), size);
         (written == size).then(|| found.assume_init())

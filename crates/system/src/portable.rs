@@ -18,7 +18,8 @@ pub(crate) const DESCRIPTORS: &str = "/dev/fd";
 
 /// The signal before a gentle SIGINT. Programs ignore it by default, so a node of Redis gets only the SIGINT.
 const ANNOUNCEMENT: Signal = Signal::URG;
-/// The system can deliver the announcement after the SIGINT. So a second SIGINT looks for it this often, with a pause.
+/// The system can deliver the announcement after the SIGINT.
+/// So a second SIGINT looks for it this often, with a pause.
 const LOOKS: u32 = 50;
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -52,7 +53,8 @@ pub fn abstract_socket(_: &str) -> io::Result<SocketAddr> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Announces the SIGINT with another signal, because macOS has no `sigqueue`. No later SIGINT ends that process at once.
+/// Announces the SIGINT with another signal, because macOS has no `sigqueue`.
+/// No later SIGINT ends that process at once.
 pub fn interrupt_gently(process: Pid) -> io::Result<()> {
     kill_process(process, ANNOUNCEMENT)?;
     Ok(kill_process(process, Signal::INT)?)

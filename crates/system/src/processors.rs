@@ -1,6 +1,7 @@
 //! The processors on which the threads of this process run (`server_cpulist` and the similar directives).
 //!
-//! A new thread inherits the processors of its creator. So each thread that the executor can start must call [`run_as`].
+//! A new thread inherits the processors of its creator.
+//! So each thread that the executor can start must call [`run_as`].
 
 use crate::own;
 use std::io;
@@ -21,7 +22,8 @@ pub enum Work {
 /// The processors for each kind of work. Unset if no directive names any.
 static PLAN: OnceLock<[Vec<usize>; 4]> = OnceLock::new();
 
-/// Sets the lists for all kinds of work, in the order of [`Work`]. An empty list means the processors that the process has now.
+/// Sets the lists for all kinds of work, in the order of [`Work`].
+/// An empty list means the processors that the process has now.
 pub fn plan(lists: [Vec<usize>; 4]) {
     if lists.iter().any(|list| !list.is_empty()) {
         let all = own::processors();

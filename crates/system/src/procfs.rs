@@ -38,7 +38,8 @@ pub fn is_suspended(process: i32) -> bool {
     read(&format!("/proc/{process}/status")).is_some_and(|text| text.contains("\nState:\tT"))
 }
 
-/// Whether a process of this user has begun to end, but may still hold its ports. The last of its threads closes them.
+/// Whether a process of this user has begun to end, but may still hold its ports.
+/// The last of its threads closes them.
 pub fn is_ending(process: i32) -> bool {
     let has_ended = |status: &str| status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n");
     read(&format!("/proc/{process}/status")).is_some_and(|status| !has_ended(&status))

@@ -1,8 +1,9 @@
 //! Signal handling with flags that the event loop checks.
 //!
-//! SIGTERM, SIGINT and SIGQUIT request a clean stop. SIGHUP requests that the server opens the log file again, and loads
-//! its certificates again. SIGPIPE is ignored. A second SIGINT while the server is stopping ends it immediately, unless it
-//! comes from [`crate::interrupt_gently`]. Every signal also makes a socket readable, which wakes up the event loop.
+//! SIGTERM, SIGINT and SIGQUIT request a clean stop. SIGHUP requests that the server opens the log file
+//! again, and loads its certificates again. SIGPIPE is ignored. A second SIGINT while the server is stopping
+//! ends it immediately, unless it comes from [`crate::interrupt_gently`]. Every signal also makes a socket
+//! readable, which wakes up the event loop.
 #![allow(unsafe_code, reason = "a signal handler that ends the process")]
 
 use std::ffi::CString;
@@ -45,9 +46,9 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Installs the signal handlers. The returned socket becomes readable after every signal. The event loop then empties the
-    /// socket and calls [`Self::take_stop`] and [`Self::take_hangup`]. `say` writes the last words after a second SIGINT, and
-    /// must be safe in a signal handler.
+    /// Installs the signal handlers. The returned socket becomes readable after every signal. The event loop
+    /// then empties the socket and calls [`Self::take_stop`] and [`Self::take_hangup`]. `say` writes the last
+    /// words after a second SIGINT, and must be safe in a signal handler.
     ///
     /// # Errors
     /// The operating system's.
@@ -57,8 +58,8 @@ impl Signals {
         waker.set_nonblocking(true)?;
         let signals = Self::default();
         crate::own::expect_gentle_interrupts()?;
-        // The order is important. The first SIGINT must find the flag unset, and the socket must wake the event loop after the
-        // flags are set.
+        // The order is important. The first SIGINT must find the flag unset, and the socket must wake the
+        // event loop after the flags are set.
         exit_on_second_interrupt(&signals.is_stopping, say)?;
         for signal in [SIGINT, SIGTERM, SIGQUIT] {
             flag::register(signal, Arc::clone(&signals.is_stopping))?;
@@ -105,8 +106,8 @@ fn exit_on_second_interrupt(is_stopping: &Arc<AtomicBool>, say: fn(&'static str)
             crate::exit_immediately(1);
         }
     };
-    // SAFETY: the handler reads flags, may sleep, and then makes three system calls. The last call ends the process, so the handler does
-    // not return into the interrupted code.
+    // SAFETY: the handler reads flags, may sleep, and then makes three system calls.
+    // The last call ends the process, so the handler does not return into the interrupted code.
     unsafe { signal_hook_registry::register_sigaction(libc::SIGINT, insist) }?;
     Ok(())
 }

@@ -8,9 +8,11 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// After this many bytes, the file is synced and the free space is checked. Unsynced pages count for the memory of a container.
+/// After this many bytes, the file is synced and the free space is checked.
+/// Unsynced pages count for the memory of a container.
 const CHECK_EVERY_BYTES: u64 = 4 << 20;
-/// The file leaves this part of the disk free (1/10), but at most [`FREE_MAX_BYTES`]. The data files need that room.
+/// The file leaves this part of the disk free (1/10), but at most [`FREE_MAX_BYTES`].
+/// The data files need that room.
 const FREE_SHARE: u64 = 10;
 const FREE_MAX_BYTES: u64 = 8 << 30;
 

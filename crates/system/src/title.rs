@@ -1,8 +1,8 @@
 //! The title of the process, as `ps` shows it.
 //!
-//! `ps` shows the memory area in which the kernel stored the arguments. If the last byte of this area is not NUL, the kernel
-//! also shows the environment after it (proc(5), `/proc/pid/cmdline`). So this module first copies the environment to
-//! another place. Then it uses both areas for the title.
+//! `ps` shows the memory area in which the kernel stored the arguments. If the last byte of this area is not
+//! NUL, the kernel also shows the environment after it (proc(5), `/proc/pid/cmdline`). So this module first
+//! copies the environment to another place. Then it uses both areas for the title.
 #![allow(unsafe_code, reason = "the process title lives in the memory of the arguments")]
 
 use std::sync::Mutex;
@@ -21,12 +21,13 @@ unsafe extern "C" {
     static mut environ: *mut *mut libc::c_char;
 }
 
-/// Finds the memory area of the arguments and moves the environment out of it. Must be called before any thread starts, and
-/// after the arguments were read, because a title overwrites them. Without `/proc`, titles have no effect.
+/// Finds the memory area of the arguments and moves the environment out of it. Must be called before any
+/// thread starts, and after the arguments were read, because a title overwrites them. Without `/proc`, titles
+/// have no effect.
 pub fn prepare() {
     let Some(area) = find_area() else { return };
-    // SAFETY: no other thread runs, so no other code reads or changes the environment. Each pointer in the list is to a string
-    // that ends with NUL. `strdup` copies it to memory that is never freed.
+    // SAFETY: no other thread runs, so no other code reads or changes the environment. Each pointer in the
+    // list is to a string that ends with NUL. `strdup` copies it to memory that is never freed.
     unsafe {
         let mut entry = environ;
         while !entry.is_null() && !(*entry).is_null() {
@@ -54,16 +55,18 @@ pub fn set(title: &str) {
     let mut bytes: Vec<u8> = title.bytes().filter(|byte| *byte != 0).take(size.saturating_sub(1)).collect();
     // The rest of the area becomes NUL, so that `ps` shows nothing after the title.
     bytes.resize(size, 0);
-    // SAFETY: the area is the writable memory of the arguments and the environment. The kernel described it in /proc/self/stat,
-    // and it lives as long as the process. `prepare` moved the environment to another place, and the arguments were read
-    // before. The lock prevents other titles at the same time. So no other code uses this memory.
+    // SAFETY: the area is the writable memory of the arguments and the environment. The kernel described it
+    // in /proc/self/stat, and it lives as long as the process. `prepare` moved the environment to another
+    // place, and the arguments were read before. The lock prevents other titles at the same time. So no other
+    // code uses this memory.
     unsafe {
         let target = std::ptr::with_exposed_provenance_mut::<u8>(area.start);
         std::ptr::copy_nonoverlapping(bytes.as_ptr(), target, size);
     }
 }
 
-/// Reads the addresses of the arguments and the environment from fields 48 to 51 of `/proc/self/stat` (proc(5)).
+/// Reads the addresses of the arguments and the environment from fields 48 to 51 of `/proc/self/stat`
+/// (proc(5)).
 fn find_area() -> Option<Area> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The second field is the program name in parentheses, which may contain any character.

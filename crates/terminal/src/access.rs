@@ -20,7 +20,8 @@ const SENTINEL_USER: &[u8] = b"--sentinel-user";
 const SENTINEL_PASSWORD: &[u8] = b"--sentinel-pass";
 const SENTINEL_PASSWORD_VARIABLE: &str = "SHOAL_SENTINEL_AUTH";
 
-/// The connection options of the programs other than the client. Each is its name, with its value if it has one.
+/// The connection options of the programs other than the client.
+/// Each is its name, with its value if it has one.
 pub struct AccessOptions(Vec<Vec<Vec<u8>>>);
 
 impl AccessOptions {
@@ -43,7 +44,8 @@ If the Sentinels have another login than the servers:
         (common, others)
     }
 
-    /// Like [`Self::split`], for a program with several sets of servers. `--SIDE-NAME` is the option `--NAME` of one side.
+    /// Like [`Self::split`], for a program with several sets of servers.
+    /// `--SIDE-NAME` is the option `--NAME` of one side.
     pub fn split_by_sides<const N: usize>(
         arguments: Vec<OsString>,
         sides: [&str; N],
@@ -70,8 +72,8 @@ If the Sentinels have another login than the servers:
         (common, own, others)
     }
 
-    /// The access to one side, whose options these are. They replace those for all sides. So does a password in the URL or in the
-    /// environment's `variable`. The TLS of the program stays as it is.
+    /// The access to one side, whose options these are. They replace those for all sides. So does a password
+    /// in the URL or in the environment's `variable`. The TLS of the program stays as it is.
     ///
     /// # Errors
     /// An option is wrong. The message has been printed.
@@ -91,7 +93,8 @@ If the Sentinels have another login than the servers:
         Ok((Access { encryption: tls.load()?, ..access }, address))
     }
 
-    /// Applies the options to this program. `url` is a `redis://` or `rediss://` address. Also returns its host and port.
+    /// Applies the options to this program. `url` is a `redis://` or `rediss://` address.
+    /// Also returns its host and port.
     ///
     /// # Errors
     /// An option is wrong. The message has been printed.

@@ -69,8 +69,8 @@ pub fn has_colors() -> bool {
     allows_colors() && std::env::var("TERM").is_ok_and(|terminal| terminal.contains("xterm"))
 }
 
-/// Ends the program when the reader of the output has closed the pipe, as in `shoal cli … | head`. SIGPIPE does the same for
-/// other programs.
+/// Ends the program when the reader of the output has closed the pipe, as in `shoal cli … | head`.
+/// SIGPIPE does the same for other programs.
 fn end_if_closed(result: std::io::Result<()>) {
     if result.is_err() && !OUTLIVES_OUTPUT.load(Ordering::Relaxed) {
         std::process::exit(1);

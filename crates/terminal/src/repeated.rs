@@ -15,7 +15,8 @@ impl<'a> Given<'a> {
         is_changed
     }
 
-    /// Remembers an option whose last value counts, because aliases and wrappers give it a default. Warns of another value.
+    /// Remembers an option whose last value counts, because aliases and wrappers give it a default.
+    /// Warns of another value.
     pub fn replace(&mut self, name: &'a [u8], value: &'a [u8]) {
         if self.changes(name, value) {
             err!("WARNING: {} is given twice. Only the last value counts.", String::from_utf8_lossy(name));

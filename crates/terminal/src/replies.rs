@@ -3,8 +3,8 @@
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
 
-/// Appends `value` and a line end. `prefix` is the indentation of all lines except the first, which the caller has already
-/// indented.
+/// Appends `value` and a line end. `prefix` is the indentation of all lines except the first, which the
+/// caller has already indented.
 pub fn write(value: &Value, prefix: &str, out: &mut Vec<u8>) {
     let line = |parts: &[&[u8]], out: &mut Vec<u8>| {
         parts.iter().for_each(|part| out.extend_from_slice(part));

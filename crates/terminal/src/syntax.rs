@@ -11,7 +11,8 @@ fn join(arguments: &[Argument], separator: &str) -> String {
     arguments.iter().map(syntax).collect::<Vec<_>>().join(separator)
 }
 
-/// Formats an argument as in the documentation, for example `[EX seconds|PX milliseconds]` or `key [key ...]`.
+/// Formats an argument as in the documentation, for example `[EX seconds|PX milliseconds]` or
+/// `key [key ...]`.
 fn syntax(argument: &Argument) -> String {
     let name = if argument.display_text.is_empty() { argument.name } else { argument.display_text };
     let body = match argument.kind {

@@ -28,7 +28,8 @@ impl TlsOptions {
                             --insecure, --cert <file>, --key <file>, --tls-ciphers <list> and\n\
                             --tls-ciphersuites <list> are as in redis-cli.";
 
-    /// Applies the option at the beginning of these words. Returns how many words it has, or `None` if it is not about TLS.
+    /// Applies the option at the beginning of these words.
+    /// Returns how many words it has, or `None` if it is not about TLS.
     pub fn take<'a>(&mut self, words: &'a [Vec<u8>], given: &mut Given<'a>) -> Option<usize> {
         let name = words.first()?.as_slice();
         match name {

@@ -1,4 +1,5 @@
-//! `redis://[[user:]password@][host[:port]][/database]`, the provisional scheme registered with IANA. `valkey://` is the same.
+//! `redis://[[user:]password@][host[:port]][/database]`, the provisional scheme registered with IANA.
+//! `valkey://` is the same.
 
 use shoal_protocol::number::leading_integer;
 use std::fmt;
@@ -84,7 +85,8 @@ fn find(bytes: &[u8], wanted: u8) -> Option<usize> {
     bytes.iter().position(|byte| *byte == wanted)
 }
 
-/// Finds the colon before the port. For an IPv6 address it follows the bracket, otherwise it is the first colon.
+/// Finds the colon before the port. For an IPv6 address it follows the bracket, otherwise it is the first
+/// colon.
 fn find_port(authority: &[u8]) -> Option<usize> {
     let start = if authority.starts_with(b"[") { find(authority, b']')? } else { 0 };
     find(&authority[start..], b':').map(|colon| start + colon)

@@ -104,8 +104,9 @@ impl Bucket {
         is_possible
     }
 
-    /// Replaces a value, if the result needs no other samples. Returns whether it does. A sum may be rounded differently,
-    /// unless it `prefers_samples` and the value shrinks. The rounding of the old value could then outweigh the new one.
+    /// Replaces a value, if the result needs no other samples. Returns whether it does. A sum may be rounded
+    /// differently, unless it `prefers_samples` and the value shrinks. The rounding of the old value could
+    /// then outweigh the new one.
     pub fn replace(&mut self, old: f64, new: f64, prefers_samples: bool) -> bool {
         let must_be_exact = prefers_samples && new.abs() < old.abs();
         let state = &mut self.accumulator;

@@ -1,5 +1,5 @@
-//! Finds out which samples of a bucket a stored aggregate covers. Only this shows whether the source has lost some,
-//! after a shorter retention or a restore from a backup.
+//! Finds out which samples of a bucket a stored aggregate covers.
+//! Only this shows whether the source has lost some, after a shorter retention or a restore from a backup.
 
 use crate::Sample;
 use crate::bucket::{Bucket, LARGE_VALUE};

@@ -57,7 +57,8 @@ impl Rule {
         self.open?.result(None)
     }
 
-    /// Follows a sample that is later than `previous`, the last one so far. The retention now begins at `floor_ms`.
+    /// Follows a sample that is later than `previous`, the last one so far.
+    /// The retention now begins at `floor_ms`.
     #[inline]
     pub fn append(&mut self, sample: Sample, previous: Option<Sample>, floor_ms: i64) -> Option<Update> {
         if let Some(open) = self.open.as_mut().filter(|open| open.span.contains(sample.time_ms)) {
@@ -123,8 +124,8 @@ impl Rule {
         self.adjusted(samples, sample, old).is_some()
     }
 
-    /// Whether the bucket of a time has lost no samples, so that it can be computed again. `aggregate_at` reads
-    /// the destination.
+    /// Whether the bucket of a time has lost no samples, so that it can be computed again.
+    /// `aggregate_at` reads the destination.
     pub fn is_whole(
         &self,
         samples: &Samples,
@@ -143,8 +144,8 @@ impl Rule {
         known.is_none_or(|known| Evidence::new(self.aggregator, span, samples, known).covers_tail(after))
     }
 
-    /// The aggregate for a bucket that has closed, if the destination already has the value `known`. `None` keeps
-    /// that value. It can cover samples that the source lacks after a restore.
+    /// The aggregate for a bucket that has closed, if the destination already has the value `known`.
+    /// `None` keeps that value. It can cover samples that the source lacks after a restore.
     pub fn replacement(&self, samples: &Samples, closed: Sample, known: f64) -> Option<Sample> {
         let span = self.grid.span(closed.time_ms);
         let evidence = (span.time_ms() >= samples.floor_ms())

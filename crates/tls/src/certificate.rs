@@ -57,13 +57,14 @@ pub(crate) fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
     names.value.general_names.iter().filter_map(uri).collect()
 }
 
-/// Whether webpki refuses this certificate, although programs with OpenSSL accept it: it has the old version 1, or it is the
-/// certificate of an authority itself. Many people make such certificates for their servers.
+/// Whether webpki refuses this certificate, although programs with OpenSSL accept it: it has the old version
+/// 1, or it is the certificate of an authority itself. Many people make such certificates for their servers.
 pub(crate) fn is_unusual(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_some_and(|parsed| parsed.version() == X509Version::V1 || parsed.is_ca())
 }
 
-/// Whether another extension marks an authority that has no basic constraints. OpenSSL accepts this at the top of a path.
+/// Whether another extension marks an authority that has no basic constraints.
+/// OpenSSL accepts this at the top of a path.
 pub(crate) fn is_old_authority(fields: &X509Certificate<'_>) -> bool {
     let mut extensions = fields.extensions().iter().map(|extension| extension.parsed_extension());
     match (fields.basic_constraints(), fields.key_usage()) {

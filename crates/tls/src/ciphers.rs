@@ -28,7 +28,8 @@ const TLS13_CIPHERS: [Cipher; 3] = [
     ("TLS_CHACHA20_POLY1305_SHA256", suites::TLS13_CHACHA20_POLY1305_SHA256),
 ];
 
-/// The groups of openssl-ciphers(1) that have ciphers of this program, each with the text that their names contain.
+/// The groups of openssl-ciphers(1) that have ciphers of this program, each with the text that their names
+/// contain.
 const GROUPS: [(&[&str], &str); 7] = [
     (
         &[
@@ -53,7 +54,8 @@ const GROUPS: [(&[&str], &str); 7] = [
     (&["aECDSA", "ECDSA"], "ECDSA"),
 ];
 
-/// The chosen ciphers, strongest first or in the order of the user. Words without effect are added to `warnings`.
+/// The chosen ciphers, strongest first or in the order of the user.
+/// Words without effect are added to `warnings`.
 pub(crate) fn cipher_suites(
     ciphers: &str,
     ciphersuites: &str,

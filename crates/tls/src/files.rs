@@ -61,7 +61,8 @@ pub(crate) fn read_authorities(
         std::fs::read_dir(directory).map_err(|error| fail(directory, unreadable(directory, &error)))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     paths.sort_by_key(|path| (!is_hashed(path), path.clone()));
-    // OpenSSL finds only the names that `openssl rehash` makes. A directory without them would be useless for it.
+    // OpenSSL finds only the names that `openssl rehash` makes.
+    // A directory without them would be useless for it.
     let has_hashes = paths.first().is_some_and(|path| is_hashed(path));
     for path in paths.iter().filter(|path| path.is_file()) {
         let name = path.to_string_lossy();
@@ -141,7 +142,8 @@ fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     Ok(certificates)
 }
 
-/// The text from each section with this label on. The parser would stop at the headers of an encrypted key in the same file.
+/// The text from each section with this label on.
+/// The parser would stop at the headers of an encrypted key in the same file.
 fn sections<'a>(text: &'a str, label: &str) -> impl Iterator<Item = &'a [u8]> {
     let begin = format!("-----BEGIN {label}-----");
     let lines = std::iter::once(0).chain(text.match_indices(['\n', '\r']).map(|(at, _)| at + 1));

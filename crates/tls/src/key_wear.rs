@@ -1,8 +1,8 @@
 //! How much one key of TLS 1.2 may encrypt with AES-GCM. That version cannot change its keys.
 //!
-//! rustls ends a connection after 2^24 records, because it assumes that each has 16 KiB. A busy link sends this many small records
-//! within an hour. The bound behind that number is on the sum of blocks and records (draft-irtf-cfrg-aead-limits, 5.1.1), so this
-//! sum is counted instead.
+//! rustls ends a connection after 2^24 records, because it assumes that each has 16 KiB. A busy link sends
+//! this many small records within an hour. The bound behind that number is on the sum of blocks and records
+//! (draft-irtf-cfrg-aead-limits, 5.1.1), so this sum is counted instead.
 
 use rustls::crypto::CipherSuiteCommon;
 use rustls::{SupportedCipherSuite, Tls12CipherSuite};

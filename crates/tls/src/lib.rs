@@ -6,8 +6,9 @@
 //!                SharedTls ───┘  the current Tls, which a reload replaces
 //! ```
 //!
-//! The rules for certificates are those of OpenSSL programs such as Redis: a certificate must be signed by a trusted one, and
-//! host names are not compared. Only the certificates of the system need the right name, because anyone can get one of them.
+//! The rules for certificates are those of OpenSSL programs such as Redis: a certificate must be signed by a
+//! trusted one, and host names are not compared. Only the certificates of the system need the right name,
+//! because anyone can get one of them.
 
 mod authorities;
 mod certificate;

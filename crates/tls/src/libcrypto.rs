@@ -1,4 +1,5 @@
-//! The functions of AWS-LC that its Rust interface lacks: path validation and key files, both with the rules of OpenSSL.
+//! The functions of AWS-LC that its Rust interface lacks: path validation and key files, both with the rules
+//! of OpenSSL.
 
 #![allow(unsafe_code, reason = "AWS-LC is a C library")]
 
@@ -97,7 +98,8 @@ impl Certificate {
         unsafe { ffi::X509_check_ca(self.0.pointer) == 1 }
     }
 
-    /// Validates the path to one authority, which need not be a root. The caller checks that this one may sign.
+    /// Validates the path to one authority, which need not be a root.
+    /// The caller checks that this one may sign.
     pub fn path_to(
         &self,
         authority: &Self,
@@ -217,7 +219,8 @@ fn list<'a>(certificates: impl IntoIterator<Item = &'a Certificate>) -> Option<O
 
 /// Accepts a topmost authority without basic constraints, which the library does not know as one.
 unsafe extern "C" fn excuse_authority(is_valid: c_int, context: *mut ffi::X509_STORE_CTX) -> c_int {
-    // SAFETY: the library passes its context. It reports these errors only for chains that end in the trusted certificate.
+    // SAFETY: the library passes its context. It reports these errors only for chains that end in the trusted
+    // certificate.
     unsafe {
         let depth = usize::try_from(ffi::X509_STORE_CTX_get_error_depth(context)).unwrap_or(0);
         let count = ffi::OPENSSL_sk_num(ffi::X509_STORE_CTX_get0_chain(context).cast());

@@ -1,8 +1,9 @@
 //! A TLS connection over a socket.
 //!
-//! On a socket that does not block, it behaves like the socket: reading and writing fail with `WouldBlock`, and then an event of
-//! the socket tells when to try again. An accepted write that the socket could not take at once also fails with `WouldBlock`. The
-//! next call must offer the same bytes again, and reports them as written. So the buffers of the caller show what is unsent.
+//! On a socket that does not block, it behaves like the socket: reading and writing fail with `WouldBlock`,
+//! and then an event of the socket tells when to try again. An accepted write that the socket could not take
+//! at once also fails with `WouldBlock`. The next call must offer the same bytes again, and reports them as
+//! written. So the buffers of the caller show what is unsent.
 
 use crate::authorities::Authorities;
 use crate::certificate::Purpose;
@@ -201,7 +202,8 @@ impl<S: Read + Write> TlsStream<S> {
         self.failure.clone().map_or(Ok(()), |error| Err(io::Error::new(io::ErrorKind::InvalidData, *error)))
     }
 
-    /// Ends the handshake. A client can renew its ticket for ever, so the certificate behind a ticket is checked again.
+    /// Ends the handshake. A client can renew its ticket for ever, so the certificate behind a ticket is
+    /// checked again.
     fn establish(&mut self) {
         let state = self.session.state();
         if let Some(authorities) = self.authorities.take()
@@ -228,7 +230,8 @@ impl<S: Read + Write> TlsStream<S> {
         self.failure = Some(Box::new(error));
     }
 
-    /// Reads from the socket, if `reads` is set, and decrypts what is complete. Returns the number of bytes in `buffer`.
+    /// Reads from the socket, if `reads` is set, and decrypts what is complete.
+    /// Returns the number of bytes in `buffer`.
     fn receive(&mut self, buffer: &mut [u8], reads: bool) -> io::Result<usize> {
         let mut input = SCRATCH.with_borrow_mut(|scratch| scratch.received.pop()).unwrap_or_default();
         input.resize(INCOMPLETE_BYTES + RECEIVED_BYTES, 0);
@@ -333,7 +336,8 @@ impl<S: Read + Write> TlsStream<S> {
         }
     }
 
-    /// Ends the handshake, and sends what is left of earlier calls. Returns the number of bytes to report as written.
+    /// Ends the handshake, and sends what is left of earlier calls.
+    /// Returns the number of bytes to report as written.
     fn prepare_write(&mut self, offered: usize) -> io::Result<usize> {
         if !self.is_established {
             self.try_handshake()?;
@@ -445,7 +449,8 @@ impl Session {
         }
     }
 
-    /// Encrypts bytes, or announces the end if there are none. rustls needs the `incomplete` input, because it keeps positions in it.
+    /// Encrypts bytes, or announces the end if there are none. rustls needs the `incomplete` input, because
+    /// it keeps positions in it.
     fn write_records(&mut self, bytes: &[u8], incomplete: &mut [u8], unsent: &mut Vec<u8>) -> io::Result<()> {
         let room = bytes.len() + (bytes.len().div_ceil(RECORD_BYTES) + 2) * RECORD_OVERHEAD_BYTES;
         loop {

@@ -1,4 +1,5 @@
-//! Tickets with which clients continue an earlier session. The clients keep them, so they need no memory here.
+//! Tickets with which clients continue an earlier session.
+//! The clients keep them, so they need no memory here.
 
 use rustls::crypto::GetRandomFailed;
 use rustls::crypto::aws_lc_rs::Ticketer;

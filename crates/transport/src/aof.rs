@@ -7,10 +7,10 @@
 //!           ────── sync ─────────────────▶ disk     before the executor continues (`always`)
 //! ```
 //!
-//! Either the executor or the thread uses the file, never both. The executor uses it while the thread is idle and the queue
-//! is empty. A failed sync is final for the file, because the system may have discarded data that was not on disk. A later
-//! successful sync does not prove that this data is safe. So nothing more is written to such a file, and the node begins
-//! another one.
+//! Either the executor or the thread uses the file, never both. The executor uses it while the thread is idle
+//! and the queue is empty. A failed sync is final for the file, because the system may have discarded data
+//! that was not on disk. A later successful sync does not prove that this data is safe. So nothing more is
+//! written to such a file, and the node begins another one.
 
 use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
 use shoal_config::AppendFsync;
@@ -173,8 +173,8 @@ pub struct AofFiles {
 }
 
 impl AofFiles {
-    /// Creates the object without an open file. `directory` is `appenddirname`, in the working directory. It is created when it
-    /// is needed.
+    /// Creates the object without an open file. `directory` is `appenddirname`, in the working directory.
+    /// It is created when it is needed.
     pub fn new(disk: SharedDisk, directory: PathBuf, snapshot_name: String) -> Self {
         Self {
             snapshot_name,
@@ -203,7 +203,8 @@ impl AofFiles {
         })
     }
 
-    /// Writes to the file from the executor. The thread is idle, and cannot begin any work while the lock is held.
+    /// Writes to the file from the executor. The thread is idle, and cannot begin any work while the lock is
+    /// held.
     fn write_directly(&self, state: &mut State, file: &dyn DiskFile, bytes: &[u8]) {
         let (written, failure) = write_as_possible(file, bytes);
         let was_unsynced = state.unsynced_since.is_some();
@@ -300,7 +301,8 @@ impl AppendOnlyFiles for AofFiles {
     fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
         self.make_directory()?;
         self.start_thread()?;
-        // The old file must be complete on disk before the manifest names the new one. So the old file is synced first.
+        // The old file must be complete on disk before the manifest names the new one.
+        // So the old file is synced first.
         let state = self.settle(self.shared.lock());
         if let Some(error) = state.sync_error.as_ref().or(state.error.as_ref()) {
             return Err(error.clone());
@@ -392,8 +394,8 @@ impl AppendOnlyFiles for AofFiles {
 
     fn remove(&mut self, name: &str) {
         let path = self.path(name);
-        // The name is removed immediately, because a new file may get it. Freeing a large file takes long, so another thread
-        // does it. A file that remains does no harm.
+        // The name is removed immediately, because a new file may get it.
+        // Freeing a large file takes long, so another thread does it. A file that remains does no harm.
         let file = self.disk.open(&path);
         let _ = self.disk.remove(&path);
         let free = move || {
@@ -505,8 +507,8 @@ pub fn child_file(process_id: u32) -> PathBuf {
     PathBuf::from(format!("temp-rewriteaof-bg-{process_id}.aof"))
 }
 
-/// Gives the file of a rewriting child the time of its data. The order of files by time decides which of them is outdated, and
-/// the system's own times can be some milliseconds too early.
+/// Gives the file of a rewriting child the time of its data. The order of files by time decides which of them
+/// is outdated, and the system's own times can be some milliseconds too early.
 pub fn date_child_file(path: &Path, time_of_data: SystemTime) {
     let file = fs::File::options().append(true).open(path);
     // Without the right time, the file is still complete.

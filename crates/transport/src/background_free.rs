@@ -1,4 +1,5 @@
-//! Frees memory in a separate thread, so that the executor does not have to. The thread also returns unused pages to the system.
+//! Frees memory in a separate thread, so that the executor does not have to.
+//! The thread also returns unused pages to the system.
 
 use crate::process_stats;
 use shoal_state_machine::Monotonic;
@@ -17,9 +18,11 @@ const PENDING_MAX: usize = 100_000_000;
 const LOOK_INTERVAL_MS: u64 = 1000;
 /// Smaller changes of the used memory leave few unused pages.
 const CHANGE_MIN_BYTES: u64 = 256 * 1024;
-/// The number of looks after a change at which old pages are returned. Until the second one, they are old enough.
+/// The number of looks after a change at which old pages are returned.
+/// Until the second one, they are old enough.
 const LOOKS_AFTER_CHANGE: u8 = 2;
-/// The caller itself returns pages up to this size. On a busy core, the thread gets too little time to keep up with writers.
+/// The caller itself returns pages up to this size.
+/// On a busy core, the thread gets too little time to keep up with writers.
 const DIRECT_PURGE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 #[derive(Debug)]
@@ -77,8 +80,8 @@ impl BackgroundFree {
         }
     }
 
-    /// Returns unused pages to the system if the used memory has changed lately. Call it regularly. Waits until no objects are
-    /// left to free, so that few tasks queue up.
+    /// Returns unused pages to the system if the used memory has changed lately. Call it regularly.
+    /// Waits until no objects are left to free, so that few tasks queue up.
     pub fn return_pages(&mut self, now: Monotonic, used_bytes: u64) {
         if now.ms_since(self.looked_at) < LOOK_INTERVAL_MS || self.pending() > 0 {
             return;

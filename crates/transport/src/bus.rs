@@ -1,12 +1,13 @@
-//! The cluster bus. A separate thread runs the cluster state machine, its links, and the writer of nodes.conf.
+//! The cluster bus. A separate thread runs the cluster state machine, its links, and the writer of
+//! nodes.conf.
 //!
 //! ```text
 //!  executor ── BusSender, wakes the bus's poll ──▶ bus thread ── links ──▶ other nodes
 //!           ◀── ExecutorQueue, wakes the executor's poll ── ── saver thread ──▶ nodes.conf
 //! ```
 //!
-//! The executor cannot send messages while it runs commands. It sets a flag in [`Shared`], and the bus thread reports
-//! progress for it. DEBUG SLEEP stops these reports, as a real hang would.
+//! The executor cannot send messages while it runs commands. It sets a flag in [`Shared`], and the bus thread
+//! reports progress for it. DEBUG SLEEP stops these reports, as a real hang would.
 
 mod lookups;
 mod strangers;
@@ -192,7 +193,8 @@ impl BusHandle {
         ticket
     }
 
-    /// Waits for the answer to a command. Returns early if there is a message that the node must handle first.
+    /// Waits for the answer to a command. Returns early if there is a message that the node must handle
+    /// first.
     pub fn wait(&mut self, ticket: u64) -> ClusterAnswer {
         loop {
             match self.from_bus.pop_until(self.deadline) {
@@ -450,7 +452,8 @@ impl Bus {
         }
     }
 
-    /// Passes an input to the cluster state machine while its outputs are being carried out. The new outputs follow them.
+    /// Passes an input to the cluster state machine while its outputs are being carried out.
+    /// The new outputs follow them.
     fn handle_later(&mut self, input: Input) {
         self.machine.handle(self.clock.now(), input, &mut self.outputs);
     }
@@ -608,7 +611,8 @@ impl Bus {
                 Err(_) => return self.close_broken(token, false),
             }
         }
-        // Sent bytes are removed when they are at least half of the buffer. This limits the copying of the remaining bytes.
+        // Sent bytes are removed when they are at least half of the buffer.
+        // This limits the copying of the remaining bytes.
         if link.sent * 2 >= link.output.len() {
             self.shared.link_bytes.fetch_sub(link.sent as u64, Ordering::Relaxed);
             link.output.drain(..link.sent);
@@ -651,7 +655,8 @@ impl Bus {
         }
     }
 
-    /// Passes the decoded messages of a link to the cluster state machine. Returns false if the link was closed.
+    /// Passes the decoded messages of a link to the cluster state machine.
+    /// Returns false if the link was closed.
     fn take_link_messages(&mut self, token: usize) -> bool {
         loop {
             let Some(link) = self.links.get_mut(&token) else { return false };
@@ -683,8 +688,8 @@ impl Bus {
     }
 }
 
-/// Whether the other system reports that no process listens there. A timeout or a missing route says nothing about the
-/// process.
+/// Whether the other system reports that no process listens there.
+/// A timeout or a missing route says nothing about the process.
 fn is_refusal(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ConnectionRefused
 }

@@ -1,7 +1,8 @@
 //! The queue of messages to the bus thread.
 //!
-//! Clients can publish faster than the bus thread can send. Published messages can use [`PUBLISHED_MAX_BYTES`], and further ones are
-//! dropped. All other messages are few: the executor sends them at intervals, or waits for the answer.
+//! Clients can publish faster than the bus thread can send. Published messages can use
+//! [`PUBLISHED_MAX_BYTES`], and further ones are dropped. All other messages are few: the executor sends them
+//! at intervals, or waits for the answer.
 
 use crate::executor_queue::{PUBLISHED_MAX_BYTES, publication_bytes};
 use mio::Waker;

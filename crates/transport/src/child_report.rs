@@ -1,6 +1,7 @@
 //! Progress reports of the child that writes a snapshot. Both processes share a page of memory.
 //!
-//! The pipe to the parent cannot carry the reports, because it carries the snapshot itself when replicas wait for it.
+//! The pipe to the parent cannot carry the reports, because it carries the snapshot itself when replicas wait
+//! for it.
 
 #![allow(unsafe_code, reason = "a page of memory that a forked child shares with its parent")]
 
@@ -56,8 +57,8 @@ impl ChildReport {
     }
 
     fn shared(&self) -> &Shared {
-        // SAFETY: the mapping is large enough, is aligned to a page, and exists until `self` is dropped. It contains only
-        // atomic integers, for which all bytes are valid.
+        // SAFETY: the mapping is large enough, is aligned to a page, and exists until `self` is dropped.
+        // It contains only atomic integers, for which all bytes are valid.
         unsafe { self.0.as_ref() }
     }
 
@@ -110,8 +111,8 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    /// Measures the private memory of this process. It consists of the pages that the parent or the child has written to since
-    /// the fork.
+    /// Measures the private memory of this process.
+    /// It consists of the pages that the parent or the child has written to since the fork.
     pub fn look(&mut self) {
         let Some(bytes) = shoal_system::facts::private_dirty_bytes() else { return };
         let shared = self.report.shared();

@@ -5,17 +5,20 @@ use shoal_store::snapshot::{Decoded, Decoder, DecoderThread, Piece};
 use shoal_system::processors::{Work, run_as};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// Each thread reports its share of the used memory when it allocates or frees at least this many bytes at once.
+/// Each thread reports its share of the used memory when it allocates or frees at least this many bytes at
+/// once.
 const REPORTED_BYTES: usize = 4096;
 
-/// The executor's side of the thread. The thread is never joined. After the drop, it ends with its current piece.
+/// The executor's side of the thread. The thread is never joined.
+/// After the drop, it ends with its current piece.
 #[derive(Debug)]
 struct Channels {
     pieces: Sender<Piece>,
     results: Receiver<Decoded>,
 }
 
-/// Moves a decoder to a new thread. Returns the decoder if the executor has only one core, or if no thread starts.
+/// Moves a decoder to a new thread. Returns the decoder if the executor has only one core, or if no thread
+/// starts.
 pub fn start(decoder: Box<Decoder>) -> Result<Box<dyn DecoderThread>, Box<Decoder>> {
     if !std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1) {
         return Err(decoder);

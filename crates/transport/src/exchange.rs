@@ -1,5 +1,5 @@
-//! Blocking requests to other servers, for MIGRATE. All clients wait for the replies. The connections are kept for later
-//! requests.
+//! Blocking requests to other servers, for MIGRATE. All clients wait for the replies.
+//! The connections are kept for later requests.
 //!
 //! As in Redis, a connection is closed ten seconds after its last use, and there are at most 64 connections.
 
@@ -261,7 +261,8 @@ mod tests {
 
     const REQUEST: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-    /// Starts a server that answers each connection with the next of these replies, and then closes the connection.
+    /// Starts a server that answers each connection with the next of these replies, and then closes the
+    /// connection.
     fn server(answers: &'static [&'static [u8]]) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();

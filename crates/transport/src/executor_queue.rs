@@ -1,17 +1,17 @@
 //! The queue of messages from the bus thread to the executor.
 //!
-//! The executor may run one command for minutes. Meanwhile the bus thread must answer other nodes, so it should not wait here.
-//! Each kind of message has its limit:
+//! The executor may run one command for minutes. Meanwhile the bus thread must answer other nodes, so it
+//! should not wait here. Each kind of message has its limit:
 //!
-//! - A view without orders replaces a waiting one. A view with orders stays, because its orders are only correct together with
-//!   that view.
-//! - Published messages of other nodes can use [`PUBLISHED_MAX_BYTES`]. Further ones are dropped. Redis loses them too when the
-//!   send buffer of a node exceeds its limit.
-//! - No other message is lost. If [`REQUIRED_MAX`] of them wait, the bus thread waits too. The node is then silent, and the
-//!   other nodes replace it.
+//! - A view without orders replaces a waiting one.
+//!   A view with orders stays, because its orders are only correct together with that view.
+//! - Published messages of other nodes can use [`PUBLISHED_MAX_BYTES`]. Further ones are dropped.
+//!   Redis loses them too when the send buffer of a node exceeds its limit.
+//! - No other message is lost. If [`REQUIRED_MAX`] of them wait, the bus thread waits too.
+//!   The node is then silent, and the other nodes replace it.
 //!
-//! The threads cannot block each other. The executor takes messages while it waits for the reply to a command, and it never
-//! waits without a time limit.
+//! The threads cannot block each other. The executor takes messages while it waits for the reply to a
+//! command, and it never waits without a time limit.
 
 use shoal_cluster::messages::Publication;
 use shoal_cluster::{CommandResult, MachineMessage};
@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 
 /// The maximum size of the published messages in the queue. A single message can be larger.
 pub(crate) const PUBLISHED_MAX_BYTES: usize = 64 << 20;
-/// The maximum number of other messages in the queue. They report changes of this node and answer its requests, so there are
-/// only a few of them while the executor is busy.
+/// The maximum number of other messages in the queue. They report changes of this node and answer its
+/// requests, so there are only a few of them while the executor is busy.
 const REQUIRED_MAX: usize = 1000;
 
 /// A message from the bus thread to the executor.
@@ -138,7 +138,8 @@ impl State {
     }
 
     fn push_required(&mut self, event: BusEvent) {
-        // The new view takes the place of the old one, because the messages behind it may rely on its changes.
+        // The new view takes the place of the old one, because the messages behind it may rely on its
+        // changes.
         if is_plain_view(&event)
             && let Some(last) = self.events.iter_mut().rev().find(|event| is_view(event))
             && is_plain_view(last)

@@ -54,7 +54,8 @@ pub struct ShellHost {
     pub exchanges: Exchanges,
     pub bus: Option<BusHandle>,
     pub listeners: SharedListeners,
-    /// The addresses and the port at which CONFIG SET has last opened the listeners without TLS, and those with it.
+    /// The addresses and the port at which CONFIG SET has last opened the listeners without TLS, and those
+    /// with it.
     pub bound: [Option<(Vec<String>, u16)>; 2],
     pub registry: Registry,
     /// The parts of the program that follow CONFIG SET.

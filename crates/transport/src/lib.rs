@@ -1,4 +1,5 @@
-//! What only a node needs from the system: files, the bus thread, the snapshot process, and connections for MIGRATE.
+//! What only a node needs from the system: files, the bus thread, the snapshot process, and connections for
+//! MIGRATE.
 //!
 //! ```text
 //!            ┌────────────────────── executor thread ──────────────────────┐
@@ -8,8 +9,8 @@
 //!              bus thread      freeing thread        snapshot child
 //! ```
 //!
-//! This crate has access to the outside world, but makes no decisions. The node decides which commands may run, which data
-//! is sent to each client, and when a connection ends.
+//! This crate has access to the outside world, but makes no decisions.
+//! The node decides which commands may run, which data is sent to each client, and when a connection ends.
 
 mod aof;
 mod background_free;

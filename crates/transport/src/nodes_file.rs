@@ -1,4 +1,5 @@
-//! The file nodes.conf and its journal. With the journal, frequent saves only need a write and a sync each, and no new file.
+//! The file nodes.conf and its journal. With the journal, frequent saves only need a write and a sync each,
+//! and no new file.
 //!
 //! ```text
 //!  nodes.conf            the complete file for users, tools and Redis; replaced by renaming
@@ -8,10 +9,11 @@
 //!  <text>
 //! ```
 //!
-//! The last complete entry with the checksum of nodes.conf has the current text. Without such an entry, nodes.conf itself is
-//! current. The new nodes.conf and the removal of the journal always reach the disk before the next journal begins. So an
-//! entry never meets a nodes.conf that it does not belong to. Other processes must not use the two files at the same time. A
-//! server reads them only after it has opened its ports.
+//! The last complete entry with the checksum of nodes.conf has the current text. Without such an entry,
+//! nodes.conf itself is current. The new nodes.conf and the removal of the journal always reach the disk
+//! before the next journal begins. So an entry never meets a nodes.conf that it does not belong to. Other
+//! processes must not use the two files at the same time. A server reads them only after it has opened its
+//! ports.
 
 use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
 use shoal_formats::crc64::crc64;
@@ -82,12 +84,12 @@ impl NodesFile {
         }
     }
 
-    /// Saves a text. A durable text survives a power cut as soon as this function returns. Any other text survives a crash of
-    /// the process immediately, and a power cut a little later.
+    /// Saves a text. A durable text survives a power cut as soon as this function returns.
+    /// Any other text survives a crash of the process immediately, and a power cut a little later.
     ///
     /// # Errors
-    /// Returns the system's error. It is then unknown whether a crash leaves this text, the last saved text, or a text between
-    /// them that also failed.
+    /// Returns the system's error. It is then unknown whether a crash leaves this text, the last saved text,
+    /// or a text between them that also failed.
     pub fn save(&mut self, text: &str, is_durable: bool) -> io::Result<()> {
         let now = Instant::now();
         let is_close = self.ended.is_some_and(|ended| now.duration_since(ended) < CLOSE);
@@ -159,7 +161,8 @@ impl NodesFile {
 
     /// Replaces nodes.conf durably, and removes the journal.
     fn replace(&mut self, text: &str) -> io::Result<()> {
-        // After a failure, it is unknown which of the two texts a crash leaves. So no journal can be based on either of them.
+        // After a failure, it is unknown which of the two texts a crash leaves.
+        // So no journal can be based on either of them.
         self.base = None;
         disk::replace(&*self.disk, &self.path, text.as_bytes())?;
         if self.journal.is_some() || self.may_have_old_journal {
@@ -172,8 +175,9 @@ impl NodesFile {
     }
 }
 
-/// Reads nodes.conf. If a journal was left, its last text replaces nodes.conf first. If that fails, the journal stays until the
-/// next save, so that a node can start while the disk is full. Returns `None` without a nodes.conf.
+/// Reads nodes.conf. If a journal was left, its last text replaces nodes.conf first. If that fails, the
+/// journal stays until the next save, so that a node can start while the disk is full. Returns `None` without
+/// a nodes.conf.
 ///
 /// # Errors
 /// Returns the system's error.

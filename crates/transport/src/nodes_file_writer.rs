@@ -1,8 +1,8 @@
 //! Saves nodes.conf in a separate thread, so that a slow disk does not block the cluster bus.
 //!
-//! The cluster state machine waits for a save before it sends messages that depend on it. So data is always saved before it
-//! is announced. Texts that need not survive a power cut are written without a sync. They are saved durably when no other
-//! save follows for a short time.
+//! The cluster state machine waits for a save before it sends messages that depend on it. So data is always
+//! saved before it is announced. Texts that need not survive a power cut are written without a sync. They are
+//! saved durably when no other save follows for a short time.
 
 use crate::disk::SharedDisk;
 use crate::nodes_file::NodesFile;
@@ -43,8 +43,8 @@ impl NodesFileWriter {
         Ok(Self { jobs: Some(jobs), thread: Some(thread) })
     }
 
-    /// Saves a text. The cluster state machine requests one save at a time. A text that is not durable survives a crash of the
-    /// process immediately, and a power cut a little later.
+    /// Saves a text. The cluster state machine requests one save at a time. A text that is not durable
+    /// survives a crash of the process immediately, and a power cut a little later.
     pub fn save(&self, ticket: u64, is_durable: bool, text: String) {
         if let Some(jobs) = &self.jobs {
             let _ = jobs.send(Job { ticket, is_durable, text });

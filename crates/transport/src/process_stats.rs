@@ -7,8 +7,8 @@ use std::ffi::CStr;
 
 /// The time for which a reading of the memory is used. Redis reads the same figures ten times per second.
 const READING_MS: u64 = 100;
-/// A reading is outdated when the used memory has changed by more than one part in this many, and by more than the buffers of
-/// busy clients do.
+/// A reading is outdated when the used memory has changed by more than one part in this many, and by more
+/// than the buffers of busy clients do.
 const CHANGE_SHARE: u64 = 64;
 const CHANGE_MIN_BYTES: u64 = 4 << 20;
 const THREAD_ARENA: &CStr = c"thread.arena";
@@ -18,8 +18,8 @@ const THREAD_ARENA: &CStr = c"thread.arena";
 pub struct RecentStats(Option<(Monotonic, ProcessStats)>);
 
 impl RecentStats {
-    /// Returns the current CPU times and recent figures of the memory. `counted_bytes` is the used memory, or 0 if the
-    /// program does not count it.
+    /// Returns the current CPU times and recent figures of the memory.
+    /// `counted_bytes` is the used memory, or 0 if the program does not count it.
     pub fn read(&mut self, now: Monotonic, counted_bytes: u64) -> ProcessStats {
         self.0.take_if(|(at, stats)| {
             now.ms_since(*at) >= READING_MS
@@ -42,7 +42,8 @@ impl RecentStats {
     }
 }
 
-/// Reads the figures of the memory. The allocator updates its values only when a new epoch begins, so this function begins one.
+/// Reads the figures of the memory. The allocator updates its values only when a new epoch begins, so this
+/// function begins one.
 pub fn read() -> ProcessStats {
     let (allocated, active, resident) = allocator();
     let resident_bytes = facts::resident_bytes();
@@ -92,7 +93,8 @@ pub fn arena() -> Option<u32> {
     unsafe { tikv_jemalloc_ctl::raw::read(THREAD_ARENA.to_bytes_with_nul()) }.ok()
 }
 
-/// Lets this thread allocate from an arena that [`arena`] has returned. After a failure, the thread keeps its own.
+/// Lets this thread allocate from an arena that [`arena`] has returned.
+/// After a failure, the thread keeps its own.
 #[allow(unsafe_code, reason = "a control of jemalloc that its crate lacks")]
 pub fn use_arena(arena: u32) {
     // SAFETY: the number of an arena has the type `unsigned`.
@@ -104,8 +106,8 @@ pub fn purge() {
     control(c"arena.4096.purge");
 }
 
-/// Returns the pages to the system that have been unused for some time. The allocator does this itself, but only while the
-/// process allocates memory.
+/// Returns the pages to the system that have been unused for some time.
+/// The allocator does this itself, but only while the process allocates memory.
 pub fn purge_old() {
     control(c"arena.4096.decay");
 }

@@ -1,4 +1,5 @@
-//! The threads that compute long reads. They take turns, so they use one core, and a short read does not wait for a long one.
+//! The threads that compute long reads. They take turns, so they use one core, and a short read does not wait
+//! for a long one.
 
 use mio::Waker;
 use shoal_event_loop::Courtesy;

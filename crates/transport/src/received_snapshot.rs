@@ -1,4 +1,5 @@
-//! The file for the snapshot that a replica receives, if the replica does not load it directly from the socket.
+//! The file for the snapshot that a replica receives, if the replica does not load it directly from the
+//! socket.
 
 use crate::disk::{self, DiskFile, DiskWriter, ReadFile, SharedDisk};
 use shoal_node::SnapshotFile as _;

@@ -44,7 +44,8 @@ pub struct ServerSettings {
     pub listeners: Listeners,
     pub log: Arc<dyn Log>,
     pub disk: SharedDisk,
-    /// Returns the number of allocated bytes. The call must be cheap. The result is 0 if the allocator does not count them.
+    /// Returns the number of allocated bytes. The call must be cheap.
+    /// The result is 0 if the allocator does not count them.
     pub used_memory: fn() -> u64,
     pub thread_memory: ThreadMemory,
     /// The allocator, if it supports defragmentation.
@@ -173,11 +174,11 @@ impl Server {
         Ok(())
     }
 
-    /// Closes all other resources and returns the connections. The caller drops them last, because clients take the end of
-    /// their connection as the end of the server, and then use its files.
+    /// Closes all other resources and returns the connections. The caller drops them last, because clients
+    /// take the end of their connection as the end of the server, and then use its files.
     ///
-    /// Does not free the dataset. The process ends now, and the system takes the memory back immediately. Freeing a large
-    /// keyspace key by key would take seconds.
+    /// Does not free the dataset. The process ends now, and the system takes the memory back immediately.
+    /// Freeing a large keyspace key by key would take seconds.
     #[must_use]
     pub fn close(self) -> impl Sized {
         let Self { node, io: NodeIo { sockets, .. }, .. } = self;
@@ -197,8 +198,8 @@ impl Server {
         }
     }
 
-    /// Runs one turn. Also returns the time of its end. The clocks are read rarely, because a reading costs as much as a small
-    /// command.
+    /// Runs one turn. Also returns the time of its end.
+    /// The clocks are read rarely, because a reading costs as much as a small command.
     fn turn(&mut self) -> (Turn, Monotonic) {
         let began = self.io.host.clock.monotonic();
         let mut turn = run_turn(&mut self.node, &mut self.io);
@@ -290,8 +291,8 @@ impl Io<Node> for NodeIo {
             Action::DisconnectPrimary => self.sockets.drop_links(is_to_primary),
             Action::ShutdownAborted => (self.shutdown_aborted)(),
             Action::Shutdown(_) => {
-                // The listeners close before the connection that sent SHUTDOWN. So a client that notices the end cannot connect
-                // again.
+                // The listeners close before the connection that sent SHUTDOWN.
+                // So a client that notices the end cannot connect again.
                 self.host.listeners.close();
                 self.is_stopping = true;
             }

@@ -6,8 +6,9 @@
 //!      └──────────── pipe ───────────┘   stream: the snapshot's bytes; file: a child's reason of a failure
 //! ```
 //!
-//! The child has only one thread, and a copy of the whole memory. This includes locks that other threads held. So the child
-//! takes no locks, logs nothing and runs no destructors. The allocator makes itself usable after a fork.
+//! The child has only one thread, and a copy of the whole memory. This includes locks that other threads
+//! held. So the child takes no locks, logs nothing and runs no destructors. The allocator makes itself usable
+//! after a fork.
 
 use crate::aof;
 use crate::child_report::{ChildReport, Reporter};
@@ -35,7 +36,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The buffer between snapshot and file.
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
-/// The number of bytes after which the disk gets the file. That keeps the number of dirty pages in the system's cache small.
+/// The number of bytes after which the disk gets the file.
+/// That keeps the number of dirty pages in the system's cache small.
 const SYNC_EVERY_BYTES: usize = 4 * 1024 * 1024;
 /// The maximum length of an error text from a child.
 const REASON_MAX_BYTES: usize = 4096;
@@ -134,14 +136,16 @@ impl SnapshotWriter {
         let parent = std::process::id();
         let began = Instant::now();
         let forked_at = SystemTime::now();
-        // The child only does what is allowed after a fork of a process with several threads. See the comment of this module.
+        // The child only does what is allowed after a fork of a process with several threads.
+        // See the comment of this module.
         match fork().map_err(|error| error.to_string())? {
             Fork::Child => {
                 drop(receiver);
                 close_sockets();
                 end_with(parent);
                 run_as(work_of(target));
-                // A replica or another node waits for a stream, so a child that writes one keeps its priority.
+                // A replica or another node waits for a stream, so a child that writes one keeps its
+                // priority.
                 if !is_piped(target) {
                     give_way();
                 }
@@ -323,8 +327,8 @@ impl SnapshotWriter {
         self.sends.push(FileSend { handle, file: self.disk.open(Path::new(&self.file_name)).ok() });
     }
 
-    /// Passes more of the file to replicas that have little waiting output. Adds replicas to `ended` if they have the whole
-    /// file, or if reading has failed.
+    /// Passes more of the file to replicas that have little waiting output.
+    /// Adds replicas to `ended` if they have the whole file, or if reading has failed.
     pub fn poll_file_sends(&mut self, node: &mut Node, ended: &mut Vec<(Handle, Result<(), String>)>) {
         let mut buffer = vec![0; FILE_CHUNK_BYTES];
         self.sends.retain_mut(|send| {
@@ -385,7 +389,8 @@ fn run_child(
     let mut reporter = report.map(Reporter::new);
     let progress =
         &mut |chunk: Chunk<'_>| reporter.iter_mut().for_each(|reporter| reporter.wrote(chunk.keys));
-    // The child does not handle the signals of the executor. SIGUSR1 has its default effect and ends the child.
+    // The child does not handle the signals of the executor.
+    // SIGUSR1 has its default effect and ends the child.
     let process_id = std::process::id();
     let temporary = temporary_of(process_id, target, path);
     let job = Job { context, permit: &Permit::default(), progress };
@@ -482,7 +487,8 @@ impl Job<'_> {
             })?;
             drop(writer);
             file.sync()?;
-            // The last close frees the blocks of the old file. That can take seconds, so it must not hold the permit.
+            // The last close frees the blocks of the old file.
+            // That can take seconds, so it must not hold the permit.
             let replaced =
                 std::fs::metadata(path).is_ok_and(|facts| facts.is_file()).then(|| std::fs::File::open(path));
             permit.run(|| disk.rename(temporary, path))?;

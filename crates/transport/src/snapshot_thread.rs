@@ -62,7 +62,8 @@ impl Shared {
     }
 }
 
-/// The batches as the thread receives them. Asking for the next one reports that the last one is written and freed.
+/// The batches as the thread receives them. Asking for the next one reports that the last one is written and
+/// freed.
 pub struct Batches {
     receiver: Receiver<Batch>,
     /// The weight of the batch that is being written.

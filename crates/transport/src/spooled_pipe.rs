@@ -1,4 +1,5 @@
-//! The pipe of a snapshot without fork. While memory is short, the bytes that the pipe does not take wait in a file.
+//! The pipe of a snapshot without fork. While memory is short, the bytes that the pipe does not take wait in
+//! a file.
 //!
 //! ```text
 //!  snapshot thread ─┬─ nothing waits ──────────────────────▶ pipe ─▶ executor ─▶ replicas, or the target of slots

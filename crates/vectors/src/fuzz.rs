@@ -2,8 +2,8 @@
 
 use crate::filter::{BLOCK_ROWS, Columns, Filter, Sieve};
 
-/// Checks that the columns never contradict the text of attributes. The first line is a filter, and each other line has the
-/// attributes of one element.
+/// Checks that the columns never contradict the text of attributes.
+/// The first line is a filter, and each other line has the attributes of one element.
 ///
 /// # Panics
 /// The two results differ.

@@ -1,7 +1,8 @@
 //! Vector sets: named vectors with attributes, and the search for similar ones.
 //!
-//! Replies, quantisation and the stored form are those of Redis 8.8. The stored vectors depend only on the commands, so replicas
-//! have the same ones. Links can differ between processors, and are not a part of the digest.
+//! Replies, quantisation and the stored form are those of Redis 8.8. The stored vectors depend only on the
+//! commands, so replicas have the same ones. Links can differ between processors, and are not a part of the
+//! digest.
 
 mod commands;
 mod filter;

@@ -1,8 +1,8 @@
 //! Chooses how VSIM finds its elements.
 //!
-//! A walk in the graph gets slower as fewer elements pass the filter, and a scan of the passing elements gets faster. A sample
-//! estimates both costs. A walk that takes longer than the scan would is abandoned. This happens if the passing elements are far
-//! from the query.
+//! A walk in the graph gets slower as fewer elements pass the filter, and a scan of the passing elements gets
+//! faster. A sample estimates both costs. A walk that takes longer than the scan would is abandoned. This
+//! happens if the passing elements are far from the query.
 
 use crate::filter::{BLOCK_ROWS, Filter, Sieve};
 use crate::set::VectorSet;
@@ -13,7 +13,8 @@ const DEFAULT_EF: usize = 100;
 /// Only passing elements count as candidates, so fewer give the same recall.
 const DEFAULT_FILTERED_EF: usize = 64;
 const SAMPLE_SIZE: usize = 128;
-/// 2⁶⁴ divided by the golden ratio. Its multiples spread evenly, also over attributes that repeat with a period.
+/// 2⁶⁴ divided by the golden ratio. Its multiples spread evenly, also over attributes that repeat with a
+/// period.
 const SAMPLE_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 /// A walk costs about as much as a scan of this many vectors for each candidate.
 const DISTANCES_PER_CANDIDATE: usize = 24;

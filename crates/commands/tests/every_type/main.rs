@@ -1,4 +1,5 @@
-//! The promises that each type of a built-in module keeps. The commands come from `testing/exercise/families`.
+//! The promises that each type of a built-in module keeps.
+//! The commands come from `testing/exercise/families`.
 
 mod heap;
 

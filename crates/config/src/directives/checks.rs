@@ -14,7 +14,8 @@ pub(super) const LONG: i128 = i64::MAX as i128;
 /// The largest value of C's `unsigned long long`.
 pub(super) const UNSIGNED_LONG: i128 = u64::MAX as i128;
 
-/// The maximum size of an announced host name or node name. It includes the NUL byte at the end, which the bus sends too.
+/// The maximum size of an announced host name or node name.
+/// It includes the NUL byte at the end, which the bus sends too.
 const HOST_NAME_SIZE: usize = 256;
 
 /// The variables that the template of the process title may contain, as `{title}`.
@@ -115,8 +116,8 @@ pub(super) fn human_node_name(name: &[u8]) -> Result<(), &'static str> {
     if name.len() >= HOST_NAME_SIZE {
         return Err("Announced human node name must be less than 256 characters");
     }
-    // Log lines and nodes.conf contain the name. So the name must not contain their separators. Redis also stores the
-    // names of its peers, and does not start with a colon in one.
+    // Log lines and nodes.conf contain the name. So the name must not contain their separators.
+    // Redis also stores the names of its peers, and does not start with a colon in one.
     let is_fine = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'/');
     if name.iter().all(is_fine) {
         Ok(())

@@ -126,7 +126,8 @@ const CHANGING: SetContext = SetContext { is_loading: false, is_local_client: tr
 const COMMON: &str = "maxmemory 100mb\nsave 900 1\ntimeout 5\nrequirepass common\nreplicaof a 1\n\
                       client-output-buffer-limit pubsub 1mb 1mb 1\nbind 10.0.0.1";
 
-/// Each case has a file, options, a change at run time, and the rewritten file. The text of `common` is [`COMMON`].
+/// Each case has a file, options, a change at run time, and the rewritten file.
+/// The text of `common` is [`COMMON`].
 #[test]
 #[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn changed_values_count_after_included_files() {

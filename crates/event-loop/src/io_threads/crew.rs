@@ -83,7 +83,8 @@ impl<L: Send + 'static> Crew<L> {
         Ok(())
     }
 
-    /// Ends all threads, after they have sent what their clients can take. Returns all connections that they had.
+    /// Ends all threads, after they have sent what their clients can take.
+    /// Returns all connections that they had.
     pub fn dismiss(&mut self) -> Vec<Box<Connection<L>>> {
         let mut connections = Vec::new();
         for thread in &mut self.threads {
@@ -126,7 +127,8 @@ impl<L: Send + 'static> Crew<L> {
         post.is_some_and(|post| post.is_recalled)
     }
 
-    /// Sends a connection to its thread, or to the next one if it has none, with the other orders of this turn.
+    /// Sends a connection to its thread, or to the next one if it has none, with the other orders of this
+    /// turn.
     pub fn post(&mut self, mut connection: Box<Connection<L>>) {
         let handle = connection.handle;
         let (thread, is_new) = match connection.watched_by {

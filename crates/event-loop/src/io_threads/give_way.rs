@@ -1,7 +1,8 @@
 //! Lets other threads run before this one sleeps.
 //!
-//! On a busy machine, clients and other threads cause more work in the meantime. So a thread wakes less often for the same number
-//! of requests, and waking costs more than a request. On an idle processor, the call returns at once.
+//! On a busy machine, clients and other threads cause more work in the meantime. So a thread wakes less often
+//! for the same number of requests, and waking costs more than a request. On an idle processor, the call
+//! returns at once.
 
 use std::thread::yield_now;
 use std::time::{Duration, Instant};

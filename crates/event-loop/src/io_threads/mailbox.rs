@@ -3,8 +3,8 @@
 use super::sync::{Mutex, MutexGuard};
 use std::sync::PoisonError;
 
-/// See the module's comment. Senders add several messages at once, and the reader takes all of them. So the lock is held rarely
-/// and briefly.
+/// See the module's comment. Senders add several messages at once, and the reader takes all of them.
+/// So the lock is held rarely and briefly.
 #[derive(Debug)]
 pub(crate) struct Mailbox<T>(Mutex<State<T>>);
 

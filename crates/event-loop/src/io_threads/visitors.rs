@@ -1,7 +1,8 @@
 //! The connections of I/O threads at the main thread. Here they run their requests like all others.
 //!
-//! A connection returns to its thread in the same turn, unless something else than its own requests can cause output for it. So
-//! the main thread alone deals with subscribers, waiting clients, replicas and clients that do not take their replies.
+//! A connection returns to its thread in the same turn, unless something else than its own requests can cause
+//! output for it. So the main thread alone deals with subscribers, waiting clients, replicas and clients that
+//! do not take their replies.
 
 use crate::connection::Connection;
 use crate::receive::readers;
@@ -11,15 +12,16 @@ use mio::{Interest, Token};
 use shoal_server_core::{ClientService, CoreHost, Handle, LogLevel};
 use shoal_system::processors::{self, Work};
 
-/// A new connection moves to an I/O thread after this number of turns with requests. Those of short programs end before.
+/// A new connection moves to an I/O thread after this number of turns with requests.
+/// Those of short programs end before.
 const TURNS_BEFORE_MOVE: u8 = 4;
 
 /// The number of connections whose keys are looked up together.
 const GROUP_MAX: usize = 16;
 
 impl<L: Copy + Send + 'static> Sockets<L> {
-    /// Starts or ends I/O threads after a change of `io-threads`. This number includes the main thread. Threads that share a
-    /// core wait for each other, so the number of cores limits it.
+    /// Starts or ends I/O threads after a change of `io-threads`. This number includes the main thread.
+    /// Threads that share a core wait for each other, so the number of cores limits it.
     pub(crate) fn adjust_threads<S: ClientService<Link = L>>(&mut self, service: &mut S, host: &mut S::Host) {
         let wanted = service.core().config.io_threads;
         if wanted == self.io_threads {

@@ -7,8 +7,8 @@
 //!               └────────────────────────────────────────┘
 //! ```
 //!
-//! A connection is always at one place: at its I/O thread, on the way, or at the main thread. So its requests and replies keep
-//! their order without any lock.
+//! A connection is always at one place: at its I/O thread, on the way, or at the main thread.
+//! So its requests and replies keep their order without any lock.
 
 use super::give_way::GiveWay;
 use super::mailbox::Mailbox;
@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 const EVENTS_PER_STEP: usize = 256;
 /// The first token of connections. The smaller one belongs to the waker.
 const FIRST_CONNECTION: usize = 1;
-/// The maximum number of connections of one thread that are at the main thread. The others wait with their input, so this also
-/// limits the messages and the buffers.
+/// The maximum number of connections of one thread that are at the main thread.
+/// The others wait with their input, so this also limits the messages and the buffers.
 const AWAY_MAX: usize = if cfg!(test) { 3 } else { 256 };
 /// The buffer for one read. It travels with the connection.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
@@ -35,11 +35,13 @@ const READ_BUFFER_BYTES: usize = 16 * 1024;
 const WRITTEN_PER_STEP_BYTES: usize = 256 * 1024;
 /// Bytes of a large argument that are read before the main thread counts them.
 const READ_TOGETHER_BYTES: usize = 1024 * 1024;
-/// Connections with requests wait for others, but only until this number of them is ready, or this number of steps has passed.
+/// Connections with requests wait for others, but only until this number of them is ready, or this number of
+/// steps has passed.
 const HANDED_OVER_TOGETHER: usize = 32;
 const DELAYS_MAX: u8 = 4;
 const SLICES_PER_WRITE: usize = 64;
-/// A client that takes its replies more slowly is left to the main thread, which applies the limits for output.
+/// A client that takes its replies more slowly is left to the main thread, which applies the limits for
+/// output.
 const SLOW_MS: u64 = if cfg!(test) { 0 } else { 100 };
 
 /// A message from the main thread. The connections in them were at the main thread.

@@ -4,8 +4,9 @@
 //! #CRC:LENGTH:UNSYNCED:ZEROS:SUM:CHECK        hexadecimal; see BlockHead. CHECK is the checksum of the line before it
 //! ```
 //!
-//! The head comes first and has its own checksum. So no changed command runs, and a changed length does not look like
-//! a torn end. Commands outside of blocks are valid, because Redis and older versions continue the same files.
+//! The head comes first and has its own checksum. So no changed command runs, and a changed length does not
+//! look like a torn end. Commands outside of blocks are valid, because Redis and older versions continue the
+//! same files.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use std::io::Write as _;
@@ -49,8 +50,8 @@ impl BlockHead {
         }
     }
 
-    /// Whether a line, with or without its end, is a head. It may be damaged. A head with a damaged prefix differs from
-    /// unknown annotations by its own checksum, which fits the right prefix.
+    /// Whether a line, with or without its end, is a head. It may be damaged. A head with a damaged prefix
+    /// differs from unknown annotations by its own checksum, which fits the right prefix.
     pub fn is_stated_in(line: &[u8]) -> bool {
         let Some((prefix, fields)) = line.split_at_checked(PREFIX.len()) else { return false };
         prefix == PREFIX.as_bytes()

@@ -1,5 +1,5 @@
-//! A reader for the commands of an append-only file. Commands have the form that clients send. Lines between them that begin
-//! with `#` are annotations.
+//! A reader for the commands of an append-only file. Commands have the form that clients send.
+//! Lines between them that begin with `#` are annotations.
 
 use super::block::{BlockHead, Flaw, has_empty_sector};
 use crate::ReplicationPlace;
@@ -16,7 +16,8 @@ pub const PREVIOUS_SIZE_PREFIX: &str = "#AFTER:";
 const LINE_MAX_BYTES: usize = 1024;
 const WORDS_MAX: i64 = 1 << 31;
 const WORD_MAX_BYTES: i64 = 1 << 32;
-/// Words of this length or more get a shared block of their own. Later steps can then use them without a copy.
+/// Words of this length or more get a shared block of their own.
+/// Later steps can then use them without a copy.
 const SHARED_FROM_BYTES: usize = 32 * 1024;
 /// The number of word ranges reserved before the words arrive.
 const RESERVED_WORDS: usize = 64;
@@ -77,7 +78,8 @@ pub struct CommandReader {
 }
 
 impl CommandReader {
-    /// Creates a reader that starts at this offset of the file. `place` is the position of the data before the commands.
+    /// Creates a reader that starts at this offset of the file.
+    /// `place` is the position of the data before the commands.
     pub fn new(offset: u64, place: Option<ReplicationPlace>) -> Self {
         Self { offset, place, ..Self::default() }
     }
@@ -98,8 +100,8 @@ impl CommandReader {
         self.previous_size.filter(|_| !self.ignores_checksums)
     }
 
-    /// Continues without a check in the block in which the file ends. Returns `None` without such a block, or if
-    /// it may have lost a sector.
+    /// Continues without a check in the block in which the file ends.
+    /// Returns `None` without such a block, or if it may have lost a sector.
     pub fn enter_short_block(&mut self) -> Option<ShortBlock> {
         let (line, next) = self.line().ok()??;
         BlockHead::parse(line)?;
@@ -130,7 +132,8 @@ impl CommandReader {
         self.offset + self.start as u64
     }
 
-    /// The position in the replication stream after the last returned command. `None` if the file does not state it.
+    /// The position in the replication stream after the last returned command.
+    /// `None` if the file does not state it.
     pub fn place(&self) -> Option<ReplicationPlace> {
         self.place
     }

@@ -149,7 +149,8 @@ impl Manifest {
         format!("{prefix}.{}.base.{ending}", self.base_sequence + 1)
     }
 
-    /// Replaces the base and the command files that the new base covers. The last `kept_increments` command files stay.
+    /// Replaces the base and the command files that the new base covers.
+    /// The last `kept_increments` command files stay.
     pub fn replace_base(&mut self, prefix: &str, form: BaseForm, kept_increments: usize) {
         let name = self.next_base_name(prefix, form);
         self.base_sequence += 1;

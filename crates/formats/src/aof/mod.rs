@@ -1,4 +1,5 @@
-//! The append-only file. A directory holds a snapshot, the commands since the snapshot, and a list of these files.
+//! The append-only file. A directory holds a snapshot, the commands since the snapshot, and a list of these
+//! files.
 //!
 //! ```text
 //! appendonlydir/

@@ -5,8 +5,8 @@
 //! #REPL:                                                       the position is unknown from here on
 //! ```
 //!
-//! Each command after the annotation advances the offset by its length, because the stream has the same bytes. If the stream
-//! differs, another annotation follows. Redis ignores these lines.
+//! Each command after the annotation advances the offset by its length, because the stream has the same
+//! bytes. If the stream differs, another annotation follows. Redis ignores these lines.
 
 use crate::ReplicationPlace;
 use shoal_protocol::number::parse_i64;

@@ -73,7 +73,8 @@ impl Encoded {
     }
 }
 
-/// The number of bytes of the encoding and of the string after it. `None` if the encoding is invalid or incomplete.
+/// The number of bytes of the encoding and of the string after it.
+/// `None` if the encoding is invalid or incomplete.
 #[inline]
 fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
     let first = *bytes.first()?;
@@ -94,15 +95,16 @@ fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
     })
 }
 
-/// The size of the element at the start of `bytes`, without its backward length. `None` if it is malformed or incomplete.
+/// The size of the element at the start of `bytes`, without its backward length.
+/// `None` if it is malformed or incomplete.
 pub(super) fn checked_length(bytes: &[u8]) -> Option<usize> {
     let (head, content) = lengths(bytes)?;
     let length = head + content;
     (length <= bytes.len()).then_some(length)
 }
 
-/// The size of a small integer or a short string at the start of `bytes`, with its backward length. `None` for other elements
-/// and for malformed ones.
+/// The size of a small integer or a short string at the start of `bytes`, with its backward length.
+/// `None` for other elements and for malformed ones.
 #[inline]
 pub(super) fn checked_short_size(bytes: &[u8]) -> Option<usize> {
     let length = match *bytes.first()? {
@@ -150,7 +152,8 @@ pub(super) fn read_entry(bytes: &[u8]) -> (Element<'_>, usize) {
 pub(super) fn read(bytes: &[u8]) -> Element<'_> {
     let first = bytes[0];
     let signed = |count: usize| {
-        // The most significant byte holds the sign. So the bytes move to the top, and the shift extends the sign.
+        // The most significant byte holds the sign.
+        // So the bytes move to the top, and the shift extends the sign.
         let mut wide = [0; 8];
         wide[8 - count..].copy_from_slice(&bytes[1..=count]);
         Element::Integer(i64::from_le_bytes(wide) >> (64 - 8 * count))
@@ -186,8 +189,9 @@ pub(super) const fn back_length_bytes(length: usize) -> usize {
     }
 }
 
-/// Writes the backward length of an element of `length` bytes. It consists of groups of seven bits, the highest group first.
-/// All groups except the first have their high bit set, so a reader can start at the end.
+/// Writes the backward length of an element of `length` bytes. It consists of groups of seven bits, the
+/// highest group first. All groups except the first have their high bit set, so a reader can start at the
+/// end.
 #[inline]
 pub(super) fn write_back_length(length: usize, bytes: &mut [u8; BACK_LENGTH_MAX]) -> &[u8] {
     let count = back_length_bytes(length);

@@ -5,7 +5,8 @@ use super::{Element, Listpack};
 /// Reads a listpack from both ends, changes it, and compares with a plain list.
 ///
 /// # Panics
-/// Reading backwards gives other elements than reading forwards, or a change has another effect than on a plain list.
+/// Reading backwards gives other elements than reading forwards, or a change has another effect than on a
+/// plain list.
 pub fn fuzz_listpack(bytes: &[u8]) {
     let Ok(mut listpack) = Listpack::from_bytes(bytes) else { return };
     let mut model: Vec<Vec<u8>> = listpack.iter().map(Element::to_vec).collect();

@@ -1,5 +1,5 @@
-//! Listpacks. A listpack keeps a sequence of integers and strings in one block. Memory, files and DUMP payloads use the same
-//! bytes for small collections.
+//! Listpacks. A listpack keeps a sequence of integers and strings in one block.
+//! Memory, files and DUMP payloads use the same bytes for small collections.
 //!
 //! ```text
 //! ┌ total bytes 32 ┬ elements 16 ┬ element … ┬ FF ┐      little endian; 65535 elements: not counted
@@ -54,7 +54,8 @@ impl<'a> Element<'a> {
         Self::Bytes(text)
     }
 
-    /// The element in the form that listpacks store. Bytes in the canonical form of an integer become an integer.
+    /// The element in the form that listpacks store.
+    /// Bytes in the canonical form of an integer become an integer.
     #[inline]
     pub fn canonical(self) -> Self {
         match self {
@@ -82,7 +83,8 @@ impl<'a> Element<'a> {
     }
 }
 
-/// The position of an element, in bytes from the start of the listpack. It is valid until the listpack changes before it.
+/// The position of an element, in bytes from the start of the listpack.
+/// It is valid until the listpack changes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct At(u32);
 
@@ -103,7 +105,8 @@ impl Listpack {
         Self { bytes: ThinBytes::new(&EMPTY) }
     }
 
-    /// Copies a listpack from a file or a payload. All elements are checked, so the other functions need no checks.
+    /// Copies a listpack from a file or a payload.
+    /// All elements are checked, so the other functions need no checks.
     ///
     /// # Errors
     /// The bytes are not a valid listpack.
@@ -119,8 +122,8 @@ impl Listpack {
         visit_checked(&bytes, visit).map(|_| Self { bytes: ThinBytes::new(&bytes) })
     }
 
-    /// Like [`Listpack::from_bytes`], but stores strings in the canonical form of an integer as integers. Searches expect this.
-    /// Files of other programs may have such strings.
+    /// Like [`Listpack::from_bytes`], but stores strings in the canonical form of an integer as integers.
+    /// Searches expect this. Files of other programs may have such strings.
     ///
     /// # Errors
     /// The bytes are not a valid listpack.
@@ -154,8 +157,8 @@ impl Listpack {
         self.bytes.size_bytes()
     }
 
-    /// Reserves space at both ends. Changes there then move fewer bytes and allocate less often. Up to a quarter of the memory
-    /// may be unused until [`Listpack::compact`].
+    /// Reserves space at both ends. Changes there then move fewer bytes and allocate less often.
+    /// Up to a quarter of the memory may be unused until [`Listpack::compact`].
     #[inline]
     pub fn make_roomy(&mut self) {
         self.bytes.make_roomy();
@@ -166,8 +169,8 @@ impl Listpack {
         self.bytes.compact();
     }
 
-    /// Moves the bytes to a block that several listpacks share. They get their own block again with the first change of their
-    /// length.
+    /// Moves the bytes to a block that several listpacks share.
+    /// They get their own block again with the first change of their length.
     pub fn pack(&mut self, pack: &mut Pack) {
         self.bytes.pack(pack);
     }
@@ -257,7 +260,8 @@ impl Listpack {
         Some(At((at - own - length) as u32))
     }
 
-    /// The position of the element with this index. Negative indexes count from the end, -1 is the last element.
+    /// The position of the element with this index.
+    /// Negative indexes count from the end, -1 is the last element.
     pub fn seek(&self, index: i64) -> Option<At> {
         let from_end = match self.stored_count() {
             _ if index < 0 => true,
@@ -310,8 +314,8 @@ impl Listpack {
         Iter { rest: &self.bytes[at.0 as usize..self.end()] }
     }
 
-    /// The position of the first element from `at` on that equals `text`. The search skips `skip` elements after each
-    /// comparison.
+    /// The position of the first element from `at` on that equals `text`.
+    /// The search skips `skip` elements after each comparison.
     pub fn find(&self, at: Option<At>, text: &[u8], skip: usize) -> Option<At> {
         self.find_element(at, Element::of(text), skip)
     }
@@ -422,8 +426,8 @@ impl Listpack {
         self.write_header(count);
     }
 
-    /// Removes up to `count` elements from `at` on and returns how many were removed. The next element, if any, is at `at`
-    /// afterwards.
+    /// Removes up to `count` elements from `at` on and returns how many were removed.
+    /// The next element, if any, is at `at` afterwards.
     pub fn remove(&mut self, at: At, count: usize) -> usize {
         let mut removed = 0;
         let mut end = at.0 as usize;
@@ -484,7 +488,8 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Creates a builder for at most `count` elements with `bytes` bytes in total. `None` if they may not fit into a listpack.
+    /// Creates a builder for at most `count` elements with `bytes` bytes in total.
+    /// `None` if they may not fit into a listpack.
     pub fn with_room(count: usize, bytes: usize) -> Option<Self> {
         let room = EMPTY.len() + bytes + count * ELEMENT_OVERHEAD_MAX_BYTES;
         (room <= MAX_BYTES).then(|| {
@@ -560,7 +565,8 @@ fn content_of(element: Element<'_>) -> &[u8] {
     }
 }
 
-/// Whether an element is this string. Strings of one collection often have the same start, so their ends are compared first.
+/// Whether an element is this string. Strings of one collection often have the same start, so their ends are
+/// compared first.
 #[inline]
 fn is_text(element: Element<'_>, text: &[u8]) -> bool {
     const END_BYTES: usize = 8;

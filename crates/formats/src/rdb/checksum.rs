@@ -1,5 +1,5 @@
-//! Compares an RDB file with its own checksum while it arrives. Unlike the reader, this needs no memory for large values, and
-//! also works for types that Shoal lacks.
+//! Compares an RDB file with its own checksum while it arrives.
+//! Unlike the reader, this needs no memory for large values, and also works for types that Shoal lacks.
 
 use super::opcode;
 use crate::crc64::Crc64;
@@ -27,7 +27,8 @@ impl RdbChecksum {
         self.last.extend_from_slice(late);
     }
 
-    /// Whether the file has its end and the right checksum. A server with `rdbchecksum no` writes zeros, which always pass.
+    /// Whether the file has its end and the right checksum.
+    /// A server with `rdbchecksum no` writes zeros, which always pass.
     pub fn is_intact(mut self) -> bool {
         let Some((&opcode::END, stored)) = self.last.split_first() else { return false };
         self.sum.update(&[opcode::END]);

@@ -1,4 +1,5 @@
-//! Copies keys from the events of RDB files into another file. No value is in memory as a whole, unless it is one string.
+//! Copies keys from the events of RDB files into another file.
+//! No value is in memory as a whole, unless it is one string.
 
 use super::{RdbEvent, RdbOpen, RdbWriter, VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4, ValueLayout};
 
@@ -16,13 +17,14 @@ pub struct RdbCopier<'a, E> {
 type Sink<'a, E> = Box<dyn FnMut(&[u8]) -> Result<(), E> + 'a>;
 
 impl<'a, E> RdbCopier<'a, E> {
-    /// `writer` can already have the head of the file, such as its functions. `sink` gets the bytes in their order.
+    /// `writer` can already have the head of the file, such as its functions.
+    /// `sink` gets the bytes in their order.
     pub fn new(writer: RdbWriter, sink: impl FnMut(&[u8]) -> Result<(), E> + 'a) -> Self {
         Self { writer, database: None, keys: 0, sink: Box::new(sink) }
     }
 
-    /// Copies a key or a part of its value into this database. Ignores all other events. The caller must pass a listpack with
-    /// expiring fields as single fields, because the writer lacks its layout.
+    /// Copies a key or a part of its value into this database. Ignores all other events. The caller must pass
+    /// a listpack with expiring fields as single fields, because the writer lacks its layout.
     ///
     /// # Errors
     /// The sink has failed.

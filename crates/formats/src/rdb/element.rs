@@ -1,5 +1,5 @@
-//! The parts of values that consist of more than one string. This module defines the parts, reads them one by one, and
-//! writes them.
+//! The parts of values that consist of more than one string.
+//! This module defines the parts, reads them one by one, and writes them.
 //!
 //! ```text
 //! list                count, for each element:  string
@@ -81,7 +81,8 @@ pub enum Element<T> {
         /// The score. Files may hold any eight bytes here, including NaN.
         score: f64,
     },
-    /// The index for the next insertion into an array. It comes before the elements, and does not count as one.
+    /// The index for the next insertion into an array.
+    /// It comes before the elements, and does not count as one.
     ArrayCursor(u64),
     /// An element of an array.
     Indexed {
@@ -89,7 +90,8 @@ pub enum Element<T> {
         value: ArrayValue<T>,
     },
     Node {
-        /// True if the bytes are a single element. Otherwise they are a listpack, or a ziplist in the older layout.
+        /// True if the bytes are a single element.
+        /// Otherwise they are a listpack, or a ziplist in the older layout.
         plain: bool,
         bytes: T,
     },
@@ -104,7 +106,8 @@ pub enum Element<T> {
     Group {
         name: T,
         last_id: StreamId,
-        /// The number of entries that the group has read, -1 if unknown. `None` if the layout has no such field.
+        /// The number of entries that the group has read, -1 if unknown.
+        /// `None` if the layout has no such field.
         entries_read: Option<i64>,
         /// How many pending entries follow.
         pending: u64,
@@ -125,7 +128,8 @@ pub enum Element<T> {
         name: T,
         /// The time when the consumer was last seen, in milliseconds since 1970.
         seen_ms: i64,
-        /// The time of the last delivery to the consumer, -1 for never. `None` if the layout has no such field.
+        /// The time of the last delivery to the consumer, -1 for never.
+        /// `None` if the layout has no such field.
         active_ms: Option<i64>,
         /// How many pending entries follow.
         pending: u64,
@@ -277,7 +281,8 @@ impl ElementReader {
         Self { layout, base_ms, phase }
     }
 
-    /// Returns the next part, or `None` after the last one. If the bytes end too early, the reader keeps its position.
+    /// Returns the next part, or `None` after the last one.
+    /// If the bytes end too early, the reader keeps its position.
     pub(crate) fn next(
         &mut self,
         cursor: &mut Cursor<'_>,
@@ -342,7 +347,8 @@ impl ElementReader {
                 )
             }
         };
-        // Strings are decompressed only when the whole part has arrived. Otherwise each small chunk would repeat the work.
+        // Strings are decompressed only when the whole part has arrived.
+        // Otherwise each small chunk would repeat the work.
         let element = place(element, cursor, scratch)?;
         self.phase = phase;
         Ok(Some(element))
@@ -540,8 +546,9 @@ fn read_consumer(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(Elemen
     Ok((Element::Consumer { name, seen_ms, active_ms, pending }, pending))
 }
 
-/// Appends a part of a value in this layout. Data that the layout does not support is omitted. Data that the layout needs
-/// but the part lacks is written as unknown. No field expires before `base_ms`. `text` appends a string.
+/// Appends a part of a value in this layout. Data that the layout does not support is omitted. Data that the
+/// layout needs but the part lacks is written as unknown. No field expires before `base_ms`. `text` appends a
+/// string.
 pub(crate) fn write_element(
     layout: ValueLayout,
     base_ms: u64,

@@ -1,7 +1,8 @@
-//! The headers of `BF.LOADCHUNK` and `CF.LOADCHUNK`. They have the numbers of a stored filter, in another order.
+//! The headers of `BF.LOADCHUNK` and `CF.LOADCHUNK`.
+//! They have the numbers of a stored filter, in another order.
 //!
-//! Both functions take one number for each stored field. A double gives its bits, and an array gives its length.
-//! Missing fields give a short header, which servers refuse.
+//! Both functions take one number for each stored field. A double gives its bits, and an array gives its
+//! length. Missing fields give a short header, which servers refuse.
 
 /// The version of the stored forms.
 pub const VERSION: u16 = 4;

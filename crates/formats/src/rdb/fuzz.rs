@@ -4,8 +4,8 @@ use super::{RdbReader, ValueReader};
 use crate::dump_payload;
 use crate::lzf;
 
-/// The first byte is the chunk size. The rest is read as a file, as a payload and as compressed data. No input may cause a
-/// panic. Reading in chunks must give the same events as reading the whole file.
+/// The first byte is the chunk size. The rest is read as a file, as a payload and as compressed data.
+/// No input may cause a panic. Reading in chunks must give the same events as reading the whole file.
 pub fn fuzz_rdb(data: &[u8]) {
     let Some((&first, data)) = data.split_first() else { return };
     let piece = usize::from(first).max(1);

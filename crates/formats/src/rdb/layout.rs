@@ -50,7 +50,8 @@ pub enum ValueLayout {
     TimedHashListpackPreview,
     /// A hash, field by field, each with its expiry relative to the first expiry. Written since Redis 7.4.
     TimedHash,
-    /// A hash in one listpack of fields, values and expiries, after the first expiry. Written since Redis 7.4.
+    /// A hash in one listpack of fields, values and expiries, after the first expiry.
+    /// Written since Redis 7.4.
     TimedHashListpack,
     /// A hash, field by field, each with its value and its expiry. Written since Valkey 9.
     ValkeyTimedHash,
@@ -93,8 +94,8 @@ const BYTES: [(u8, ValueLayout); 27] = [
 ];
 
 impl ValueLayout {
-    /// Returns the layout for a type byte in a file or payload of this version. From [`VALKEY_VERSION_MIN`] on, the types from 22
-    /// on are those of Valkey.
+    /// Returns the layout for a type byte in a file or payload of this version.
+    /// From [`VALKEY_VERSION_MIN`] on, the types from 22 on are those of Valkey.
     ///
     /// # Errors
     /// The byte is unknown, or the layout is not supported.

@@ -14,7 +14,8 @@
 //! FF checksum                                EOF: CRC-64 of all bytes before, eight bytes
 //! ```
 //!
-//! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written by Valkey 9.
+//! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written
+//! by Valkey 9.
 
 mod array;
 mod checksum;
@@ -56,8 +57,8 @@ use std::fmt;
 const VERSION_OF_REDIS_8_10: u16 = 15;
 /// The greatest version that fits behind the signature of Valkey.
 const VERSION_MAX: u16 = 999;
-/// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis. Files of this format
-/// begin with `VALKEY` instead of `REDIS`.
+/// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis.
+/// Files of this format begin with `VALKEY` instead of `REDIS`.
 pub const VALKEY_VERSION_MIN: u16 = 80;
 /// The version that is written, unless an older one is asked for or the data need a newer one.
 pub const VERSION: u16 = 11;
@@ -89,8 +90,9 @@ pub fn is_snapshot(start: &[u8]) -> Option<bool> {
     if is_short { None } else { Some(SIGNATURES.iter().any(|signature| start.starts_with(signature))) }
 }
 
-/// The version of a file or payload for a reader of version `newest`. The version is only as high as the data requires, so that
-/// older servers can read the data. Values of Redis 8.8 have no older form. They get its version, even if the reader must refuse it.
+/// The version of a file or payload for a reader of version `newest`. The version is only as high as the data
+/// requires, so that older servers can read the data. Values of Redis 8.8 have no older form. They get its
+/// version, even if the reader must refuse it.
 pub fn version_to_write(newest: u16, used: Features) -> u16 {
     match newest {
         _ if used.has(Features::REDIS_8_8) => VERSION_OF_REDIS_8_8,

@@ -138,8 +138,8 @@ pub(super) fn write_field(
     }
 }
 
-/// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark. The result ends early at a damaged string, after
-/// 2^22 fields, or before 64 MiB of strings.
+/// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark.
+/// The result ends early at a damaged string, after 2^22 fields, or before 64 MiB of strings.
 pub fn aux_fields(data: &[u8]) -> Vec<ModuleField<Vec<u8>>> {
     let mut cursor = Cursor::new(data, 0);
     let mut fields = Vec::new();

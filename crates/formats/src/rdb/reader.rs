@@ -1,7 +1,7 @@
 //! An incremental reader for RDB files.
 //!
-//! The reader keeps only the bytes of the incomplete record. A value of many parts is returned part by part. The returned
-//! strings are slices of the reader's buffer, so reading a file needs no allocation per key.
+//! The reader keeps only the bytes of the incomplete record. A value of many parts is returned part by part.
+//! The returned strings are slices of the reader's buffer, so reading a file needs no allocation per key.
 
 use super::cursor::{Cursor, Stop};
 use super::element::{Element, ElementReader, Opening, skip_to_packed};
@@ -89,7 +89,8 @@ impl RdbOpen<'_> {
     }
 }
 
-/// The types of module values. Values of the old type cannot be read, because their format does not show their length.
+/// The types of module values. Values of the old type cannot be read, because their format does not show
+/// their length.
 const MODULE_VALUE_OLD: u8 = 6;
 const MODULE_VALUE: u8 = ValueLayout::Module.byte();
 /// The maximum length of a key in an error.
@@ -153,7 +154,8 @@ pub struct RdbReader {
 }
 
 impl RdbReader {
-    /// Creates a reader for a new file. With `check_checksum`, the checksum at the end is checked if the file has one.
+    /// Creates a reader for a new file. With `check_checksum`, the checksum at the end is checked if the file
+    /// has one.
     pub fn new(check_checksum: bool) -> Self {
         Self {
             buffer: Vec::new(),
@@ -214,7 +216,8 @@ impl RdbReader {
         self.state == State::Done
     }
 
-    /// Removes and returns the bytes that were fed but not read. After the end of the file, they belong to other data.
+    /// Removes and returns the bytes that were fed but not read.
+    /// After the end of the file, they belong to other data.
     pub fn take_rest(&mut self) -> Vec<u8> {
         self.offset += self.consumed as u64;
         let rest = self.buffer.split_off(self.consumed);
@@ -445,7 +448,8 @@ fn read_entry(
 ) -> Result<Record, Stop> {
     let whole = layout == ValueLayout::String || layout.is_packed();
     let start = cursor.position();
-    // Strings are decompressed only when the whole record has arrived. Otherwise each small chunk would repeat the work.
+    // Strings are decompressed only when the whole record has arrived.
+    // Otherwise each small chunk would repeat the work.
     read_string(cursor)?;
     if !whole {
         let opening = Opening::read(layout, cursor)?;
@@ -472,8 +476,8 @@ fn to_expiry(bytes: [u8; 8]) -> Option<u64> {
     }
 }
 
-/// Reads a function library as written by previews of Redis 7.0. Such a record holds name, engine, an optional description
-/// and the code. The result is code that begins with a line for engine and name.
+/// Reads a function library as written by previews of Redis 7.0. Such a record holds name, engine, an
+/// optional description and the code. The result is code that begins with a line for engine and name.
 fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) -> Result<Record, Stop> {
     let start = cursor.position();
     read_string(cursor)?;

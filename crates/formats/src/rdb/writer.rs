@@ -108,16 +108,16 @@ impl RdbWriter {
         write_in_pieces(value.text(), self.compressor.as_mut(), &mut self.output, drain);
     }
 
-    /// Begins a key with a value of `count` parts. [`RdbWriter::element`] writes the parts. Callers may drain the writer
-    /// between parts, so a large value is never in memory as a whole.
+    /// Begins a key with a value of `count` parts. [`RdbWriter::element`] writes the parts.
+    /// Callers may drain the writer between parts, so a large value is never in memory as a whole.
     pub fn open(&mut self, key: &[u8], notes: EntryNotes, layout: ValueLayout, count: u64) {
         self.key(key, notes, layout);
         write_length(count, &mut self.output);
         self.layout = layout;
     }
 
-    /// Same as [`RdbWriter::open`], for a hash of `count` fields, whose earliest expiry is `base_ms`. The fields are
-    /// [`RdbElement::TimedField`]s.
+    /// Same as [`RdbWriter::open`], for a hash of `count` fields, whose earliest expiry is `base_ms`.
+    /// The fields are [`RdbElement::TimedField`]s.
     pub fn open_timed_hash(&mut self, key: &[u8], notes: EntryNotes, base_ms: u64, count: u64) {
         self.layout = timed_hash_layout(self.version);
         self.base_ms = base_ms;

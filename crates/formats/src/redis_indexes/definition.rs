@@ -1,4 +1,5 @@
-//! Turns the fields of one index into commands. Each function returns `None` at a field or a value that it does not know.
+//! Turns the fields of one index into commands. Each function returns `None` at a field or a value that it
+//! does not know.
 
 use super::{Field, number};
 use std::collections::BTreeMap;
@@ -10,7 +11,8 @@ const SEVERAL_VECTORS_SINCE: u16 = 21;
 const INDEX_ALL_SINCE: u16 = 24;
 const NO_CAPACITY_SINCE: u16 = 25;
 
-/// The maximum size of the commands for synonyms and aliases. They repeat strings that the file has only once.
+/// The maximum size of the commands for synonyms and aliases.
+/// They repeat strings that the file has only once.
 const FURTHER_BYTES_MAX: usize = 16 << 20;
 
 /// The options of an index that clear a flag.
@@ -174,7 +176,8 @@ impl<'a> Reader<'a> {
         let construction = self.number()?;
         let runtime = self.number()?;
         let parameters = format!(" M {links} EF_CONSTRUCTION {construction} EF_RUNTIME {runtime}");
-        // EPSILON is the only parameter that is not an integer. FT.CREATE refuses 0, so that value means the default.
+        // EPSILON is the only parameter that is not an integer.
+        // FT.CREATE refuses 0, so that value means the default.
         Some(match self.double().filter(|epsilon| *epsilon != 0.0) {
             Some(epsilon) => format!("{parameters} EPSILON {epsilon}"),
             None => parameters,

@@ -4,8 +4,8 @@
 //! ┌ owners 32 ┬ size 32 ┬ bytes of one owner ┬ bytes of the next owner ┬ …
 //! ```
 //!
-//! An allocator has few sizes, so it leaves about a tenth of a block of some kilobytes unused. A block for several owners loses
-//! less. It is freed with its last owner.
+//! An allocator has few sizes, so it leaves about a tenth of a block of some kilobytes unused.
+//! A block for several owners loses less. It is freed with its last owner.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
@@ -52,8 +52,8 @@ impl Pack {
         Self { block, size, used: HEADER_BYTES }
     }
 
-    /// Reserves the next `bytes` bytes for a new owner. Returns the place and its distance from the start of the block, or
-    /// `None` if there is not enough space. The place has the alignment of a `u32`.
+    /// Reserves the next `bytes` bytes for a new owner. Returns the place and its distance from the start of
+    /// the block, or `None` if there is not enough space. The place has the alignment of a `u32`.
     pub(super) fn reserve(&mut self, bytes: usize) -> Option<(NonNull<u8>, usize)> {
         let distance = self.used;
         let end = distance.checked_add(bytes)?.next_multiple_of(align_of::<u32>());
@@ -81,8 +81,8 @@ impl Drop for Pack {
 /// # Safety
 /// `block` is the start of a pack, and the caller gives up one owner's right to use it.
 pub(super) unsafe fn release(block: NonNull<u8>) {
-    // SAFETY: the block exists while it has owners. Owners may be on different threads, so what they did happens before the
-    // block is freed.
+    // SAFETY: the block exists while it has owners.
+    // Owners may be on different threads, so what they did happens before the block is freed.
     unsafe {
         if block.cast::<AtomicU32>().as_ref().fetch_sub(1, Ordering::Release) == 1 {
             fence(Ordering::Acquire);

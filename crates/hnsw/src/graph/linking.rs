@@ -2,8 +2,8 @@
 //!
 //! A full node drops a link only if a short detour exists. So new nodes never split a level.
 //!
-//! Nodes with equal vectors (*twins*) would fill each other's lists. Only the first one gets normal links. The others form a
-//! chain on level 0 that begins at the first.
+//! Nodes with equal vectors (*twins*) would fill each other's lists. Only the first one gets normal links.
+//! The others form a chain on level 0 that begins at the first.
 
 use super::walk::{Ranked, Target, Walk};
 use super::{Graph, LEVEL_MAX, NodeId, Predicate, State, WAITING};
@@ -17,12 +17,13 @@ const LONG_DETOUR_TRIES: usize = 2;
 const DETOUR_STARTS_MAX: usize = 32;
 /// The most lists of level 0 that one step allocates for other nodes.
 const OPENED_ROWS_MAX: u32 = 1024;
-/// A restored node gets new links if it has lost more than this part (1/16) of them. Small losses add up over restarts.
+/// A restored node gets new links if it has lost more than this part (1/16) of them.
+/// Small losses add up over restarts.
 const LOST_LINKS_SHARE: usize = 16;
 
 impl Graph {
-    /// Takes one step towards a graph without unlinked nodes. Most steps link one node. Returns the approximate nanoseconds
-    /// of work, or `None` if all nodes were linked already.
+    /// Takes one step towards a graph without unlinked nodes. Most steps link one node.
+    /// Returns the approximate nanoseconds of work, or `None` if all nodes were linked already.
     pub fn link_next(&mut self) -> Option<usize> {
         let entry = self.entry.filter(|entry| self.state(*entry) != State::Linked);
         let node = entry.or_else(|| WAITING.iter().find_map(|state| self.last_in(*state)))?;
@@ -38,14 +39,15 @@ impl Graph {
         Some(STEP_NS + distances * self.space.distance_ns())
     }
 
-    /// Gives an unlinked node the neighbours that [`Graph::links`] has shown, without computing distances. Returns false and
-    /// does nothing if the node is not unlinked, or if `levels` is empty.
+    /// Gives an unlinked node the neighbours that [`Graph::links`] has shown, without computing distances.
+    /// Returns false and does nothing if the node is not unlinked, or if `levels` is empty.
     ///
-    /// The lists are not trusted. Pass `NodeId::MAX` for a neighbour that is missing. A link appears when the second of its
-    /// nodes is restored, so only the ids of earlier nodes must be known. Nodes can be added and removed between the calls.
+    /// The lists are not trusted. Pass `NodeId::MAX` for a neighbour that is missing. A link appears when the
+    /// second of its nodes is restored, so only the ids of earlier nodes must be known. Nodes can be added
+    /// and removed between the calls.
     ///
-    /// After the last call, and not earlier, call [`Graph::link_next`] until it returns `None`. It computes distances only for
-    /// nodes that are cut off or have lost neighbours.
+    /// After the last call, and not earlier, call [`Graph::link_next`] until it returns `None`.
+    /// It computes distances only for nodes that are cut off or have lost neighbours.
     pub fn restore_links(&mut self, node: NodeId, levels: &[impl AsRef<[NodeId]>]) -> bool {
         if levels.is_empty() || !self.contains(node) || self.state(node) != State::Unlinked {
             return false;
@@ -67,7 +69,8 @@ impl Graph {
         true
     }
 
-    /// Frees a place in the list of a node, if it has none. Only a link longer than `above` is dropped. Returns whether there is room.
+    /// Frees a place in the list of a node, if it has none. Only a link longer than `above` is dropped.
+    /// Returns whether there is room.
     pub(super) fn make_room(&mut self, node: NodeId, level: usize, above: f32) -> bool {
         if self.links.room(node, level) > 0 {
             return true;
@@ -86,7 +89,8 @@ impl Graph {
         dropped.inspect(|other| self.links.disconnect(node, *other, level)).is_some()
     }
 
-    /// Links a node with a host that can be full. Then the node goes into the middle of the host's longest link.
+    /// Links a node with a host that can be full.
+    /// Then the node goes into the middle of the host's longest link.
     pub(super) fn force_link(&mut self, node: NodeId, host: NodeId, level: usize) -> bool {
         if self.links.of(node, level).contains(&host) {
             return true;
@@ -147,7 +151,8 @@ impl Graph {
         distances
     }
 
-    /// Accepts the saved links of a node, and adds more if they are not enough. Returns the number of distances.
+    /// Accepts the saved links of a node, and adds more if they are not enough.
+    /// Returns the number of distances.
     fn settle(&mut self, node: NodeId) -> usize {
         let slot = self.slots.item(node);
         let neighbours = self.links.of(node, 0).to_vec();
@@ -189,10 +194,12 @@ impl Graph {
         (levels, distances)
     }
 
-    /// Links a node with near candidates in different directions. A candidate is skipped if a chosen one is nearer to it.
+    /// Links a node with near candidates in different directions.
+    /// A candidate is skipped if a chosen one is nearer to it.
     fn choose(&mut self, node: NodeId, level: usize, candidates: &[Ranked]) {
         let wanted = self.m().min(self.links.room(node, level));
-        // A long vector has small gaps in all directions, and is often full. So unequal lengths need milder rules.
+        // A long vector has small gaps in all directions, and is often full.
+        // So unequal lengths need milder rules.
         let has_unequal_lengths = candidates
             .iter()
             .take(wanted)

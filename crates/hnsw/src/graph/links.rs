@@ -1,11 +1,12 @@
-//! The lists of neighbours. Each link is in the lists of both its nodes. Lists are sorted, so a restored graph behaves like the
-//! saved one.
+//! The lists of neighbours. Each link is in the lists of both its nodes.
+//! Lists are sorted, so a restored graph behaves like the saved one.
 //!
 //! ```text
 //!  row: [ count │ row of the next level │ owner │ neighbours … ]
 //! ```
 //!
-//! The row of level 0 has the number of its node. The rows of all higher levels share a second list, which has no gaps.
+//! The row of level 0 has the number of its node.
+//! The rows of all higher levels share a second list, which has no gaps.
 
 use super::NodeId;
 use crate::Rows;

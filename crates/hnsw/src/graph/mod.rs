@@ -5,8 +5,8 @@
 //!                     └── restore_links ──▶ Restored ── a neighbour is linked ──▶ Reached ──▶──┘
 //! ```
 //!
-//! The three states in the middle each have a queue. Searches scan these queues. A restored node counts as linked only after a
-//! path to it is known. So saved links with gaps or errors cannot hide a node.
+//! The three states in the middle each have a queue. Searches scan these queues. A restored node counts as
+//! linked only after a path to it is known. So saved links with gaps or errors cannot hide a node.
 
 mod linking;
 mod links;
@@ -72,8 +72,8 @@ pub struct Graph {
 }
 
 impl Graph {
-    /// Creates an empty graph. A node has at most `2 * m` links on level 0, and `m` above. `m` is clamped to 4 to
-    /// [`LINKS_MAX`]. `ef_construction` is the number of candidates for the links of a new node.
+    /// Creates an empty graph. A node has at most `2 * m` links on level 0, and `m` above. `m` is clamped to
+    /// 4 to [`LINKS_MAX`]. `ef_construction` is the number of candidates for the links of a new node.
     pub fn new(space: Space, m: usize, ef_construction: usize) -> Self {
         Self {
             space,
@@ -159,7 +159,8 @@ impl Graph {
         self.row(node).map(|row| self.space.between(&query.0, row))
     }
 
-    /// The neighbours of a node on each of its levels, from level 0. An unlinked or missing node has no levels.
+    /// The neighbours of a node on each of its levels, from level 0.
+    /// An unlinked or missing node has no levels.
     pub fn links(&self, node: NodeId) -> impl ExactSizeIterator<Item = &[NodeId]> + DoubleEndedIterator {
         (0..self.level_count(node)).map(move |level| self.links.of(node, level))
     }

@@ -10,8 +10,8 @@ const REPAIR_WINDOW: usize = 32;
 const SUBSTITUTES: usize = 6;
 
 impl Graph {
-    /// Removes a node, and gives its id to the node with the highest id. So the memory shrinks, and the ids get no gap.
-    /// Returns false if the node does not exist.
+    /// Removes a node, and gives its id to the node with the highest id.
+    /// So the memory shrinks, and the ids get no gap. Returns false if the node does not exist.
     pub fn swap_remove(&mut self, node: NodeId) -> bool {
         if !self.contains(node) {
             return false;
@@ -44,7 +44,8 @@ impl Graph {
         true
     }
 
-    /// Gives a node another vector, as [`Graph::add`] does. The node is then unlinked. Returns false if it does not exist.
+    /// Gives a node another vector, as [`Graph::add`] does. The node is then unlinked.
+    /// Returns false if it does not exist.
     pub fn replace(&mut self, node: NodeId, vector: &Vector, seed: u64) -> bool {
         let exists = self.contains(node);
         if exists {
@@ -78,7 +79,8 @@ impl Graph {
         }
     }
 
-    /// Links each former neighbour of a node with one that was nearer to that node. So long links keep their direction.
+    /// Links each former neighbour of a node with one that was nearer to that node.
+    /// So long links keep their direction.
     fn substitute(&mut self, nearest_first: &[NodeId], level: usize) {
         for (index, &node) in nearest_first.iter().enumerate().rev() {
             let nearer = nearest_first[..index].iter().take(SUBSTITUTES);

@@ -33,8 +33,8 @@ pub type Spend<'a> = &'a mut dyn FnMut(usize) -> bool;
 pub type Predicate<'a> = Option<&'a dyn Fn(NodeId) -> bool>;
 
 impl Graph {
-    /// Finds approximately the `count` nearest nodes among `ef` candidates. It returns fewer only if fewer pass the predicate.
-    /// If few nodes pass, [`Graph::exact_among`] is faster; see [`Graph::prefers_exact`].
+    /// Finds approximately the `count` nearest nodes among `ef` candidates. It returns fewer only if fewer
+    /// pass the predicate. If few nodes pass, [`Graph::exact_among`] is faster; see [`Graph::prefers_exact`].
     ///
     /// # Errors
     /// `spend` has returned false.
@@ -106,7 +106,8 @@ impl Graph {
         Ok(results(best.into_vec(), count))
     }
 
-    /// Finds approximately all nodes with a distance of at most `radius`. The search looks further by the share `epsilon`.
+    /// Finds approximately all nodes with a distance of at most `radius`.
+    /// The search looks further by the share `epsilon`.
     ///
     /// # Errors
     /// `spend` has returned false.

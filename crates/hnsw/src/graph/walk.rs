@@ -1,7 +1,8 @@
 //! The best-first walk on one level. Searches and the linking of nodes spend most of their time here.
 //!
-//! Nodes that are much nearer to each other than to the target form a *crowd*. Examples are the embeddings of almost equal texts.
-//! A large crowd would displace all other candidates, and the walk would end in it. So crowds have a separate list.
+//! Nodes that are much nearer to each other than to the target form a *crowd*. Examples are the embeddings of
+//! almost equal texts. A large crowd would displace all other candidates, and the walk would end in it. So
+//! crowds have a separate list.
 
 use super::{Graph, NodeId, Predicate};
 use shoal_store::module::prefetch;
@@ -13,7 +14,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 const VECTORS_AHEAD: usize = 2;
 /// The part of a vector that is prefetched. The processor continues by itself.
 const PREFETCH_BYTES_MAX: usize = 2048;
-/// A set of visited nodes with more words is kept for the next walk. A smaller one is quicker to allocate than to clean.
+/// A set of visited nodes with more words is kept for the next walk.
+/// A smaller one is quicker to allocate than to clean.
 const FRESH_WORDS_MAX: usize = 4096;
 /// The first capacity of the lists of a walk.
 const RESERVED_NODES: usize = 256;
@@ -120,7 +122,8 @@ impl Visited {
         self.words[node as usize / 64] & (1 << (node % 64)) != 0
     }
 
-    /// Marks nodes, and returns the new ones. The loop has no branch, because the processor could not predict it.
+    /// Marks nodes, and returns the new ones. The loop has no branch, because the processor could not predict
+    /// it.
     #[inline]
     fn add(&mut self, nodes: &[NodeId]) -> &[NodeId] {
         let start = self.nodes.len();
@@ -159,7 +162,8 @@ pub(super) struct Walk<'a> {
     crowded: Best,
     /// The nodes whose neighbours are not visited yet.
     frontier: BinaryHeap<Reverse<Ranked>>,
-    /// Further results, by the bits of their distance. Twins in `best` would displace the nodes that lead to nearer ones.
+    /// Further results, by the bits of their distance.
+    /// Twins in `best` would displace the nodes that lead to nearer ones.
     twins: BTreeMap<u32, Vec<Ranked>>,
     twins_max: usize,
     distances: Vec<f32>,
@@ -278,7 +282,8 @@ impl Graph {
         nearest.node()
     }
 
-    /// Whether two nodes are much nearer to each other than to the target. The first test is quick, and refuses most pairs.
+    /// Whether two nodes are much nearer to each other than to the target.
+    /// The first test is quick, and refuses most pairs.
     #[inline]
     fn are_crowded(&self, target: Target<'_>, left: Ranked, right: Ranked) -> bool {
         (left.distance() - right.distance()).abs() < CROWD_SHARE * left.distance().abs()

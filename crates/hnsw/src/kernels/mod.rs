@@ -1,15 +1,16 @@
 //! Sums over the elements of two vectors, with the vector instructions that the processor has.
 //!
-//! Each [`Version`] is a table of the same functions for one instruction set. Sums of integers are equal in all versions. Sums
-//! of floats can differ in their last bits.
+//! Each [`Version`] is a table of the same functions for one instruction set.
+//! Sums of integers are equal in all versions. Sums of floats can differ in their last bits.
 //!
-//! The `unsafe` code relies on two rules. The functions of a version run only if its `is_available` has returned true. A step
-//! of `kernel!` reads at most the stated number of bytes from each pointer, and needs no alignment.
+//! The `unsafe` code relies on two rules. The functions of a version run only if its `is_available` has
+//! returned true. A step of `kernel!` reads at most the stated number of bytes from each pointer, and needs
+//! no alignment.
 
 #![allow(unsafe_code, reason = "calls instructions that only some processors have")]
 
-/// Builds a [`Sum`] from a step that adds `$bytes` bytes of both vectors to a register. Four registers hide the latency of
-/// the additions. `$rest` takes the bytes after the last whole step.
+/// Builds a [`Sum`] from a step that adds `$bytes` bytes of both vectors to a register.
+/// Four registers hide the latency of the additions. `$rest` takes the bytes after the last whole step.
 #[cfg(any(target_arch = "x86_64", all(target_arch = "aarch64", target_endian = "little")))]
 macro_rules! kernel {
     ($features:literal, $bytes:expr, $add:ident, $total:ident, $rest:expr, |$sum:ident, $left:ident, $right:ident| $step:expr) => {{
@@ -20,7 +21,8 @@ macro_rules! kernel {
             if length < $bytes {
                 return $rest(left, right);
             }
-            // SAFETY: the loops take a step only if both slices have its bytes. Zero bits are a valid register.
+            // SAFETY: the loops take a step only if both slices have its bytes.
+            // Zero bits are a valid register.
             let total = unsafe {
                 let step = |$sum, at: usize| {
                     let ($left, $right) = (left.as_ptr().add(at), right.as_ptr().add(at));

@@ -45,7 +45,8 @@ pub(super) const AVX2: Version = Version {
     different_bits,
 };
 
-/// The first processors with AVX-512 lower their clock rate for wide registers. They lack VPOPCNTQ, and so use [`AVX2`].
+/// The first processors with AVX-512 lower their clock rate for wide registers.
+/// They lack VPOPCNTQ, and so use [`AVX2`].
 pub(super) const AVX512: Version = Version {
     is_available: || {
         (AVX2.is_available)()

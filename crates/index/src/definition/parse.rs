@@ -16,7 +16,8 @@ const NARROW_TEXT_FIELDS_MAX: usize = 32;
 const PREFIXES_MAX: usize = 1_000_000;
 const STOP_WORDS_MAX: usize = 1024;
 const PHONETIC_MATCHERS: [&str; 4] = ["dm:en", "dm:fr", "dm:pt", "dm:es"];
-/// Comes before a field whose name would be read as an option of the field before it. Only FT.ALTER can add such a field.
+/// Comes before a field whose name would be read as an option of the field before it.
+/// Only FT.ALTER can add such a field.
 pub(super) const FIELD_MARK: &str = "_FIELD";
 
 /// The unread words. The `option` of a function is for its errors.

@@ -1,4 +1,5 @@
-//! The structures of one field. Each knows the values of a document, so a change needs no old copy of the key.
+//! The structures of one field. Each knows the values of a document, so a change needs no old copy of the
+//! key.
 
 pub mod shape;
 pub mod stream;

@@ -1,7 +1,7 @@
 //! Points and polygons in a plane or on a sphere, read from well-known text (WKT).
 //!
-//! A point on the sphere is a unit vector, so the poles and longitude 180 are not special. An edge is the shorter arc of a great
-//! circle. A ring encloses the smaller of its two sides.
+//! A point on the sphere is a unit vector, so the poles and longitude 180 are not special.
+//! An edge is the shorter arc of a great circle. A ring encloses the smaller of its two sides.
 
 use super::parse_number;
 use crate::storage::varint;
@@ -28,7 +28,8 @@ type Edge = [Point; 2];
 #[derive(Clone, Debug)]
 pub struct Shape {
     surface: Surface,
-    /// The outer ring, and then the holes. Each ring ends with its first point. A point is a ring of two equal points.
+    /// The outer ring, and then the holes. Each ring ends with its first point.
+    /// A point is a ring of two equal points.
     rings: Vec<Vec<Point>>,
     /// The lowest and the highest corner of a box around the shape.
     bounds: [Point; 2],
@@ -295,8 +296,9 @@ impl Surface {
             };
             return ring.array_windows().filter(passes_right).count() % 2 == 1;
         }
-        // Each edge forms a triangle with the opposite of the point. Their signed areas add up to the side of the ring that lacks
-        // the point. The formula is from Van Oosterom and Strackee, "The Solid Angle of a Plane Triangle", 1983.
+        // Each edge forms a triangle with the opposite of the point. Their signed areas add up to the side of
+        // the ring that lacks the point. The formula is from Van Oosterom and Strackee, "The Solid Angle of a
+        // Plane Triangle", 1983.
         let area = |edge: &Edge| {
             let [from, to] = edge.map(|end| minus(end, point));
             2.0 * dot(cross(from, to), point).atan2(dot(from, to))
@@ -324,8 +326,8 @@ impl Surface {
         dot(minus(from, point), minus(to, point)) <= 0.0 && self.side(edge, point) == 0.0
     }
 
-    /// Whether two edges cross in a point that is not one of their ends. Two great circles meet twice, and the signs show whether
-    /// both arcs have the same of these points.
+    /// Whether two edges cross in a point that is not one of their ends.
+    /// Two great circles meet twice, and the signs show whether both arcs have the same of these points.
     fn crosses(self, first: Edge, second: Edge) -> bool {
         let start = self.side(first, second[0]);
         start * self.side(first, second[1]) < 0.0

@@ -1,9 +1,12 @@
-//! The *stream* of a document has the ids of its words in the order of the text. Streams exist only in memory.
+//! The *stream* of a document has the ids of its words in the order of the text.
+//! Streams exist only in memory.
 //!
-//! A word is its id plus 1. The number 0 and the number of a TEXT field begin a value. A first value of field 0 has no such header.
+//! A word is its id plus 1. The number 0 and the number of a TEXT field begin a value.
+//! A first value of field 0 has no such header.
 //!
-//! A short stream is [`packed`]. A long stream has [`LONG_MARK`] and then varints. These take a little more memory, but a search for
-//! their bytes is much faster than decoding. The number of a field takes one byte, and no word has the byte 0.
+//! A short stream is [`packed`]. A long stream has [`LONG_MARK`] and then varints. These take a little more
+//! memory, but a search for their bytes is much faster than decoding. The number of a field takes one byte,
+//! and no word has the byte 0.
 
 use crate::storage::{FieldMask, packed, varint};
 use memchr::memmem::Finder;
@@ -147,7 +150,8 @@ impl Needle {
         Self(Finder::new(&bytes).into_owned())
     }
 
-    /// The offsets at which a value has these bytes. They can overlap. Each one is a match if it passes [`is_start`].
+    /// The offsets at which a value has these bytes. They can overlap.
+    /// Each one is a match if it passes [`is_start`].
     pub fn candidates(&self, value: &[u8]) -> impl Iterator<Item = usize> {
         let mut from = 0;
         std::iter::from_fn(move || {

@@ -1,8 +1,10 @@
 //! The TEXT fields of an index, which share one dictionary.
 //!
-//! Each document has a [`stream`] of its words. The stream gives the positions for phrases, and the postings to remove.
+//! Each document has a [`stream`] of its words. The stream gives the positions for phrases, and the postings
+//! to remove.
 //!
-//! A *root* is a stem or a sound. Its postings are not documents but words. Their frequency is the number of documents that link them.
+//! A *root* is a stem or a sound. Its postings are not documents but words.
+//! Their frequency is the number of documents that link them.
 
 use super::stream::{self, Long, Token, tokens};
 use crate::definition::{Definition, Kind};
@@ -218,8 +220,9 @@ impl Texts {
         ((before.len() + after.len()) * POSTING_NS).max((old.len() + new.len()) * COMPARISON_NS)
     }
 
-    /// The old and new summaries of the words in the changed fields of a long document, and of the words that share a root with them.
-    /// Returns `None` if much has changed, or if the length or the highest frequency needs all words.
+    /// The old and new summaries of the words in the changed fields of a long document, and of the words that
+    /// share a root with them. Returns `None` if much has changed, or if the length or the highest frequency
+    /// needs all words.
     fn changed_part(&self, id: u32, [old, new]: [&[u8]; 2], rules: &TextRules) -> Option<[Vec<Posting>; 2]> {
         let streams = [Long::of(old)?, Long::of(new)?];
         let small_bytes = new.len() / SMALL_CHANGE_RATIO;
@@ -254,7 +257,8 @@ impl Texts {
             .collect()
     }
 
-    /// The ids of these words, and of all words that share a root with them. Returns `None` for more than `count_max` ids.
+    /// The ids of these words, and of all words that share a root with them.
+    /// Returns `None` for more than `count_max` ids.
     fn related_words(
         &self,
         words: &[Posting],

@@ -1,7 +1,7 @@
 //! A VECTOR field. A JSON document can have several vectors, and its distance is that of the nearest one.
 //!
-//! The removal of a linked node repairs the graph, which is slow. So one change removes only a few of them. The others become
-//! *orphans*. Queries ignore orphans, and later slices remove them.
+//! The removal of a linked node repairs the graph, which is slow. So one change removes only a few of them.
+//! The others become *orphans*. Queries ignore orphans, and later slices remove them.
 
 use crate::definition::Vectors;
 use crate::storage::{Blobs, END, Paged, Tree};
@@ -99,7 +99,8 @@ impl VectorField {
         }
     }
 
-    /// Replaces the vectors that differ. A vector keeps its node at any position. Returns the work in nanoseconds.
+    /// Replaces the vectors that differ. A vector keeps its node at any position.
+    /// Returns the work in nanoseconds.
     pub fn set(&mut self, id: u32, key: &[u8], vectors: &[Vector]) -> usize {
         let mut old = BTreeSet::from_iter(self.nodes(id).map(|node| (self.graph.fingerprint(node), node)));
         let work_ns = (old.len() + vectors.len()) * (MATCH_NS + self.graph.space().distance_ns());
@@ -111,7 +112,8 @@ impl VectorField {
                 old.remove(&kept);
                 nodes.push(kept.1);
             } else {
-                // Several vectors of one key need different seeds. All of them can arrive at the same position.
+                // Several vectors of one key need different seeds.
+                // All of them can arrive at the same position.
                 let seed = xxh3_64_with_seed(key, if vectors.len() > 1 { fingerprint } else { 0 });
                 let node = self.graph.add(vector, seed);
                 self.owners.set(node, id);

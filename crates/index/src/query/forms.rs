@@ -60,7 +60,8 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Finds the longest synonym of several words with which the clauses begin. Returns its length, and the clauses of its groups.
+    /// Finds the longest synonym of several words with which the clauses begin.
+    /// Returns its length, and the clauses of its groups.
     fn phrase_at(&mut self, clauses: &[Clause]) -> Parsed<Option<(usize, Vec<Clause>)>> {
         let Some((fields, first)) = clauses.first().and_then(plain_word) else { return Ok(None) };
         let mut longest = None;

@@ -180,7 +180,8 @@ impl Parser<'_> {
         Nearness { slop: self.options.slop, is_in_order: self.options.is_in_order }
     }
 
-    /// Adds each part of a word such as `don’t` as a clause. Otherwise, the slop would count the parts as a gap.
+    /// Adds each part of a word such as `don’t` as a clause.
+    /// Otherwise, the slop would count the parts as a gap.
     fn push_parts(&self, word: Option<Clause>, clauses: &mut Vec<Clause>) {
         match word {
             Some(Clause { test: Test::All(parts, nearness), weight: 1.0, .. })
@@ -221,7 +222,8 @@ impl Parser<'_> {
         Ok(clause)
     }
 
-    /// One term, or in dialect 1 a series of words. The parts of `3.14` or `t-shirt` are a series in all dialects.
+    /// One term, or in dialect 1 a series of words.
+    /// The parts of `3.14` or `t-shirt` are a series in all dialects.
     fn terms(&mut self) -> Found {
         if let [b'*', rest @ ..] = self.input.rest()
             && !rest.first().is_some_and(|byte| is_in_word(*byte) || b"$\"'".contains(byte))

@@ -168,7 +168,8 @@ impl<'a> Scanner<'a> {
         Ok(Some(value))
     }
 
-    /// Takes a parameter that is a word or a tag. Folding it costs more than copying a vector, so its limit is lower.
+    /// Takes a parameter that is a word or a tag.
+    /// Folding it costs more than copying a vector, so its limit is lower.
     pub fn text_parameter(&mut self) -> Parsed<Option<&'a [u8]>> {
         let value = self.parameter()?;
         self.text_bytes += value.map_or(0, <[u8]>::len);

@@ -6,7 +6,8 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 /// A query finds a phrase by its first word that is not a stop word. That word must be among this many.
 const PHRASE_WORDS_MAX: usize = 4;
 
-/// Groups or terms, each with a stamp. The synonym applies to the documents with the stamp 0, and to those written since then.
+/// Groups or terms, each with a stamp. The synonym applies to the documents with the stamp 0, and to those
+/// written since then.
 type Memberships = Vec<(String, u64)>;
 
 /// The terms are folded. Clones share their entries.

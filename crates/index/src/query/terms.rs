@@ -57,7 +57,8 @@ impl<'a> Parser<'a> {
         self.or_parts(whole, &word, is_open, &Form::Quoted)
     }
 
-    /// Adds the phrase of the parts of a term with punctuation. A document has the whole term only if it escapes the punctuation too.
+    /// Adds the phrase of the parts of a term with punctuation.
+    /// A document has the whole term only if it escapes the punctuation too.
     fn or_parts(&mut self, whole: Option<Clause>, term: &[u8], is_open: [bool; 2], form: &Form) -> Found {
         if !term.iter().copied().any(is_punctuation) {
             return Ok(whole);

@@ -1,6 +1,7 @@
 //! Matches ranges, circles, shapes and distances of vectors.
 //!
-//! A filter tests the stored values of a document. Only a leading filter first collects its candidates from an ordered structure.
+//! A filter tests the stored values of a document.
+//! Only a leading filter first collects its candidates from an ordered structure.
 
 use super::matcher::first_from;
 use super::{ITEM_NS, LOOKUP_NS, STEP_NS, Work};

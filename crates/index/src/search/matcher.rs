@@ -1,6 +1,7 @@
 //! The operators of a running query.
 //!
-//! An intersection asks its rarest clause first. Only that clause must find its next match; the others test single ids.
+//! An intersection asks its rarest clause first. Only that clause must find its next match; the others test
+//! single ids.
 
 use super::filter::Filter;
 use super::positions::Phrase;
@@ -134,7 +135,8 @@ impl<'a> Matcher<'a> {
             .map(move |at| &children[chosen.map_or(at, |chosen| chosen[at])])
     }
 
-    /// The rows of clauses as which the present match can count for nearness. The words of a phrase are not a gap, also in a union.
+    /// The rows of clauses as which the present match can count for nearness.
+    /// The words of a phrase are not a gap, also in a union.
     fn readings(&self) -> Vec<&[Self]> {
         let mut readings = Vec::new();
         match &self.operator {

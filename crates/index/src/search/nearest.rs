@@ -1,6 +1,8 @@
-//! KNN. If few documents pass the filter, all their vectors are compared. Otherwise a walk in the graph asks the filter.
+//! KNN. If few documents pass the filter, all their vectors are compared.
+//! Otherwise a walk in the graph asks the filter.
 //!
-//! A walk that takes longer than this scan would is abandoned. This happens if the matches are far from the query.
+//! A walk that takes longer than this scan would is abandoned.
+//! This happens if the matches are far from the query.
 
 use super::matcher::{Matcher, Operator};
 use super::{ITEM_NS, Reader, STEP_NS, Work};

@@ -96,7 +96,8 @@ fn add_words(clause: &Matcher, words: &mut Vec<u32>) {
     clause.matching().for_each(|child| add_words(child, words));
 }
 
-/// The first position of each place at which one value has these words in a row. `tokens` may lack other words.
+/// The first position of each place at which one value has these words in a row.
+/// `tokens` may lack other words.
 fn phrase_starts(words: &[(u32, FieldMask)], tokens: &[Token]) -> impl Iterator<Item = u32> {
     let is_phrase = move |run: &&[Token]| {
         run.iter().zip(words).enumerate().all(|(offset, (token, (word, fields)))| {
@@ -149,7 +150,8 @@ pub fn are_near(lists: &[Vec<u32>], nearness: Nearness, budget: &mut Budget) -> 
     }
 }
 
-/// The divisor of TFIDF and BM25: the root of the summed squares of the least distances between neighbouring clauses.
+/// The divisor of TFIDF and BM25: the root of the summed squares of the least distances between neighbouring
+/// clauses.
 pub fn penalty(root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
     let count = root.matching().count();
     if count < 2 {

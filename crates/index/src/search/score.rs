@@ -1,4 +1,5 @@
-//! The scorers. `docs/search-queries.md` has their formulas, which give the numbers that the tests of redis-py expect.
+//! The scorers. `docs/search-queries.md` has their formulas, which give the numbers that the tests of
+//! redis-py expect.
 
 use super::filter::Filter;
 use super::matcher::{Matcher, Operator};

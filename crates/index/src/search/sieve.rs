@@ -1,11 +1,12 @@
 //! The fast path for the best matches of a few words with the default scorer.
 //!
-//! The query is an intersection of *clauses*, or one clause. A clause is a union of *terms*, and a term has *words*.
-//! The sieve reads the postings of each word in a window of ids, and marks them in a bitmap. Few documents have several of the
-//! words, and these get a score first. The others can only match a query with one clause. Most of them are just counted, because one word
-//! cannot lift them among the best.
+//! The query is an intersection of *clauses*, or one clause. A clause is a union of *terms*, and a term has
+//! *words*. The sieve reads the postings of each word in a window of ids, and marks them in a bitmap. Few
+//! documents have several of the words, and these get a score first. The others can only match a query with
+//! one clause. Most of them are just counted, because one word cannot lift them among the best.
 //!
-//! The words of the rarest clause are the *leaders*. Each match has one of them, so the other words keep only postings with marked ids.
+//! The words of the rarest clause are the *leaders*.
+//! Each match has one of them, so the other words keep only postings with marked ids.
 //!
 //! The scores equal those of the matchers in each bit, because the sums have the same order.
 

@@ -1,4 +1,5 @@
-//! The fast path for a union of terms with the default scorer. It adds up the scores in a window of ids, term by term.
+//! The fast path for a union of terms with the default scorer.
+//! It adds up the scores in a window of ids, term by term.
 //!
 //! The scores equal those of the matchers in each bit, because the sums have the same order.
 

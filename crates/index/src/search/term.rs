@@ -140,7 +140,8 @@ impl<'a> TermMatcher<'a> {
         self.words.iter().map(|word| &word.cursor)
     }
 
-    /// Visits the postings of an unconditional term: the id, the frequency, and whether a searched field has the word.
+    /// Visits the postings of an unconditional term: the id, the frequency, and whether a searched field has
+    /// the word.
     #[inline]
     pub fn for_each_posting(
         &mut self,

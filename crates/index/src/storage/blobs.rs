@@ -1,7 +1,7 @@
 //! Byte strings by id. The short strings of a page follow each other without gaps.
 //!
-//! The allocator rounds a block up by as much as a quarter. So a page fills a block of the next lower size, and keeps the
-//! remaining strings in a second, small block.
+//! The allocator rounds a block up by as much as a quarter.
+//! So a page fills a block of the next lower size, and keeps the remaining strings in a second, small block.
 
 use super::paged::{Pages, Vacancy};
 use super::{fit, part_bytes, slice_bytes};

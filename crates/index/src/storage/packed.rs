@@ -1,9 +1,11 @@
-//! A list of numbers without byte boundaries. Three bits choose the class of a number, and its offset in the class follows.
+//! A list of numbers without byte boundaries. Three bits choose the class of a number, and its offset in the
+//! class follows.
 //!
 //! Each number takes more than a byte. So the padding at the end cannot look like a number.
 
 const CLASS_BITS: u32 = 3;
-/// The bits of an offset in each class. They suit the ids of words, because frequent words tend to get low ids.
+/// The bits of an offset in each class. They suit the ids of words, because frequent words tend to get low
+/// ids.
 const WIDTHS: [u32; 1 << CLASS_BITS] = [7, 9, 11, 12, 14, 16, 21, 32];
 /// The first number of each class.
 const STARTS: [u32; WIDTHS.len()] = {

@@ -1,7 +1,8 @@
 //! Blocks of postings, ordered by id.
 //!
-//! A posting is twice the distance from the id before it. An odd number means that a frequency and fields follow. Otherwise both are 1.
-//! The first fields share one number with the frequency. If their bits are all 0, the whole mask follows.
+//! A posting is twice the distance from the id before it. An odd number means that a frequency and fields
+//! follow. Otherwise both are 1. The first fields share one number with the frequency. If their bits are all
+//! 0, the whole mask follows.
 
 use super::varint;
 

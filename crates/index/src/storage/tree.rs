@@ -1,6 +1,7 @@
 //! A B-tree with shared nodes, which also knows the rank of each item.
 //!
-//! A branch has the last key of each child. It never keeps a removed key, so the order can depend on data outside the tree.
+//! A branch has the last key of each child. It never keeps a removed key, so the order can depend on data
+//! outside the tree.
 
 use super::{fit, part_bytes, slice_bytes};
 use shoal_store::sharing::{Contents, Part};

@@ -38,7 +38,8 @@ pub enum Targets {
     Cursor,
     /// All shards, for something else than keys, as for SCRIPT LOAD.
     Shards(JoinKind),
-    /// All nodes behind a forwarding port, also replicas, as for CLIENT LIST. Nodes that do not answer are left out.
+    /// All nodes behind a forwarding port, also replicas, as for CLIENT LIST.
+    /// Nodes that do not answer are left out.
     Nodes(JoinKind),
     /// All servers behind a proxy, as for HOTKEYS GET. A forwarding port answers for its own node.
     Pool(JoinKind),
@@ -75,7 +76,8 @@ pub enum JoinKind {
     Keyspace,
     /// The lines of CLIENT LIST. The number of a part becomes the upper bits of its ids.
     Clients,
-    /// A sorted merge, and a second round that fetches only the best entries. `ranked.rs` describes the replies.
+    /// A sorted merge, and a second round that fetches only the best entries.
+    /// `ranked.rs` describes the replies.
     Ranked,
     /// The series of all shards, in order or in groups, as for TS.MRANGE. It needs [`Join::for_request`].
     Series,
@@ -90,7 +92,8 @@ pub enum PartErrors {
     Shown,
     /// One text for all errors of servers, as from twemproxy.
     OneText,
-    /// Nothing, as from predixy: its keys have no values and are not counted. Only a write such as MSET has an error.
+    /// Nothing, as from predixy: its keys have no values and are not counted.
+    /// Only a write such as MSET has an error.
     Hidden,
 }
 
@@ -169,7 +172,8 @@ impl Join {
         })
     }
 
-    /// A request that was split. Each part lists the places of its keys among all keys, and its index is its number.
+    /// A request that was split. Each part lists the places of its keys among all keys, and its index is its
+    /// number.
     pub fn of_keys(kind: JoinKind, places: Vec<Vec<u32>>, errors: PartErrors) -> Self {
         let whole = Self::of_whole(kind, places.len(), errors);
         Self { places, ..whole }

@@ -1,4 +1,5 @@
-//! Joins the texts of INFO and CLIENT LIST. The first reply comes from the client's node, and decides the protocol.
+//! Joins the texts of INFO and CLIENT LIST. The first reply comes from the client's node, and decides the
+//! protocol.
 
 use crate::info::{numbered_fields, property};
 use crate::scanner::bulk;
@@ -22,8 +23,8 @@ pub fn without_databases(info: &[u8]) -> Vec<u8> {
 
 /// Whether the client with this name gets only the four fields of Redis 8 for a database.
 ///
-/// `redis_exporter` before 1.81 drops a line with more fields, and no version reads the fifth. Other programs can read each field by its
-/// name, so they keep all.
+/// `redis_exporter` before 1.81 drops a line with more fields, and no version reads the fifth.
+/// Other programs can read each field by its name, so they keep all.
 pub fn reads_short_databases(client_name: &[u8]) -> bool {
     client_name == b"redis_exporter"
 }

@@ -5,10 +5,12 @@
 //!                            ▲ the socket takes bytes here               ▲ replies are written here
 //! ```
 //!
-//! Short replies are written into the tail. Large values are not copied. The buffer keeps a reference to them.
+//! Short replies are written into the tail. Large values are not copied.
+//! The buffer keeps a reference to them.
 //!
-//! A gap keeps the place for the rest of a long reply. Nothing behind it is sent until it is filled. It counts as one pending
-//! byte, so it is held and approved like the bytes around it. A withheld reply stops the output like a gap.
+//! A gap keeps the place for the rest of a long reply. Nothing behind it is sent until it is filled. It
+//! counts as one pending byte, so it is held and approved like the bytes around it. A withheld reply stops
+//! the output like a gap.
 
 use crate::block_bytes;
 use crate::request::SharedBytes;
@@ -54,7 +56,8 @@ pub struct OutputBuffer {
     popped: usize,
     /// The size of the last tail whose memory was freed. The next one will probably be as large.
     pub(super) expected: usize,
-    /// The number of pending bytes at the front that need not wait. Only a server that holds replies counts them.
+    /// The number of pending bytes at the front that need not wait.
+    /// Only a server that holds replies counts them.
     approved: usize,
     /// The number of bytes behind these that must wait. While there are any, only approved bytes can be sent.
     held: usize,
@@ -125,7 +128,8 @@ impl OutputBuffer {
         self.sealed_bytes + self.tail.capacity()
     }
 
-    /// The memory that would be free without this buffer. Shared values count in equal parts for all their users.
+    /// The memory that would be free without this buffer.
+    /// Shared values count in equal parts for all their users.
     pub fn own_bytes(&self) -> usize {
         let own_part = |block: &Block| match block {
             Block::Owned(bytes) | Block::Withheld(bytes) => block_bytes(bytes.capacity()),
@@ -204,7 +208,8 @@ impl OutputBuffer {
         self.gaps
     }
 
-    /// Keeps the bytes after `mark`, and all later ones, from being sent until [`OutputBuffer::give_withheld`].
+    /// Keeps the bytes after `mark`, and all later ones, from being sent until
+    /// [`OutputBuffer::give_withheld`].
     pub fn withhold(&mut self, mark: OutputPosition) {
         let reply = self.split_off(mark);
         self.seal();
@@ -246,7 +251,8 @@ impl OutputBuffer {
         self.first_gap(bytes).is_some_and(|(_, before)| self.held == 0 || before < self.approved)
     }
 
-    /// Moves all bytes of `slice` to the place before the first gap, which is not held. With `is_last`, the gap ends.
+    /// Moves all bytes of `slice` to the place before the first gap, which is not held.
+    /// With `is_last`, the gap ends.
     pub fn fill_gap(&mut self, slice: &mut OutputBuffer, is_last: bool) {
         let Some((index, before)) = self.first_gap(usize::MAX) else { return };
         slice.seal();
@@ -330,7 +336,8 @@ impl OutputBuffer {
         OutputPosition { block: self.popped + self.sealed.len(), offset: self.tail.len() }
     }
 
-    /// The first contiguous bytes written after `mark`, or an empty slice. Bytes after the mark must not have been sent.
+    /// The first contiguous bytes written after `mark`, or an empty slice.
+    /// Bytes after the mark must not have been sent.
     pub fn written_after(&self, mark: OutputPosition) -> &[u8] {
         let blocks = self.sealed.iter().map(Block::bytes).chain(std::iter::once(self.tail.as_slice()));
         let mut after = blocks.skip(mark.block - self.popped.min(mark.block));

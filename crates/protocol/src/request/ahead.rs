@@ -1,7 +1,7 @@
 //! Requests that a reader has found before anyone asks for them.
 //!
-//! An I/O thread can do this part of the work, and prefetching needs the keys early. The command then only takes the places of
-//! the words.
+//! An I/O thread can do this part of the work, and prefetching needs the keys early.
+//! The command then only takes the places of the words.
 
 use super::{Place, RESERVED_ARGUMENTS, UPCOMING_WORDS, UpcomingWords, short_line};
 
@@ -46,7 +46,8 @@ impl Ahead {
         self.places.capacity() * size_of::<Place>() + self.found.capacity() * size_of::<Found>()
     }
 
-    /// Finds up to `limit` complete, usual requests at the start of `bytes`, unless as many are known already.
+    /// Finds up to `limit` complete, usual requests at the start of `bytes`, unless as many are known
+    /// already.
     pub fn find(&mut self, bytes: &[u8], limit: usize, max_word_bytes: usize) {
         if self.found.len() - self.taken >= limit {
             return;
@@ -99,8 +100,8 @@ impl Ahead {
     }
 }
 
-/// Finds a complete request of the usual form at the start of `bytes`, and adds the places of its words. Without such a request,
-/// nothing changes.
+/// Finds a complete request of the usual form at the start of `bytes`, and adds the places of its words.
+/// Without such a request, nothing changes.
 #[inline]
 pub(super) fn whole_request(bytes: &[u8], places: &mut Vec<Place>, max_word_bytes: usize) -> Option<Found> {
     let (count, mut at) = short_line(bytes, b'*')?;

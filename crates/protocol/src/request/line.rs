@@ -1,7 +1,7 @@
 //! The fast path for lines with a count or a length.
 
-/// Reads a line with `kind` and a plain number of at most seven digits. Returns the number and the position of the next
-/// line.
+/// Reads a line with `kind` and a plain number of at most seven digits.
+/// Returns the number and the position of the next line.
 #[inline]
 pub(super) fn short_line(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
     let digit = |byte: u8| usize::from(byte - b'0');

@@ -2,7 +2,8 @@
 
 use super::{Place, Request, SharedBytes, Words};
 
-/// A request that owns its words. It is used for commands queued in MULTI, for commands of scripts, and in tests.
+/// A request that owns its words. It is used for commands queued in MULTI, for commands of scripts, and in
+/// tests.
 #[derive(Clone, Debug, Default)]
 pub struct OwnedRequest {
     pub(super) buffer: Vec<u8>,

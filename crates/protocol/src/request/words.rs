@@ -4,12 +4,12 @@ use super::{RESERVED_ARGUMENTS, SharedBytes};
 use crate::reply::{OutputBuffer, Reply};
 use std::sync::Arc;
 
-/// The maximum end of a word, relative to the start of its request. A word that would end later gets a block of its own,
-/// even if it is short. Tests use a lower limit that they can reach.
+/// The maximum end of a word, relative to the start of its request. A word that would end later gets a block
+/// of its own, even if it is short. Tests use a lower limit that they can reach.
 pub(super) const RANGES_MAX_BYTES: usize = if cfg!(test) { 128 * 1024 } else { u32::MAX as usize };
 
-/// The location of a word. Normally it is a range of the buffer, relative to the start of the request. If `end` is before
-/// `start`, the word has a block of its own, and `end` is the index of that block.
+/// The location of a word. Normally it is a range of the buffer, relative to the start of the request.
+/// If `end` is before `start`, the word has a block of its own, and `end` is the index of that block.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub start: u32,
@@ -22,7 +22,8 @@ impl Place {
     }
 }
 
-/// The locations of the words of a request. Nearly all are ranges, which are cheap to write, read and discard.
+/// The locations of the words of a request. Nearly all are ranges, which are cheap to write, read and
+/// discard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words {
     pub places: Vec<Place>,
@@ -156,7 +157,8 @@ impl<'a> Request<'a> {
         (0..request.len()).map(move |index| request.argument(index))
     }
 
-    /// Whether the buffer has exactly the request as an array. Its words then begin after its first lines, and others at 0.
+    /// Whether the buffer has exactly the request as an array.
+    /// Its words then begin after its first lines, and others at 0.
     #[inline]
     pub(super) fn is_encoded(&self) -> bool {
         self.places.first().is_some_and(|place| place.start > 0) && self.blocks.is_empty()

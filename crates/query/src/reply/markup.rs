@@ -162,7 +162,8 @@ impl Summary {
         Ok(())
     }
 
-    /// Finds the runs of close matches that have the most different words. Returns ranges of words, in their order.
+    /// Finds the runs of close matches that have the most different words.
+    /// Returns ranges of words, in their order.
     fn best_cores(&self, text: &[u8], marks: &[Range<usize>], words: &[Range<usize>]) -> Vec<Range<usize>> {
         let mut cores: Vec<(Range<usize>, BTreeSet<Vec<u8>>)> = Vec::new();
         for mark in marks {

@@ -1,6 +1,7 @@
 //! Reads FT.AGGREGATE, and the steps that FT.HYBRID shares with it.
 //!
-//! PARAMS and DIALECT can follow the steps. So a first pass only finds the clauses, and a second one compiles them.
+//! PARAMS and DIALECT can follow the steps. So a first pass only finds the clauses, and a second one compiles
+//! them.
 
 use super::layout::Layout;
 use super::options::{Options, take_limit};

@@ -1,8 +1,8 @@
 //! Arranges the steps of FT.AGGREGATE and FT.HYBRID.
 //!
-//! Steps act in their written order. But users of Redis describe one page with several clauses, so these join:
-//! a LIMIT replaces the MAX or LIMIT before it, and a LIMIT of unordered rows belongs to the SORTBY after it.
-//! A FILTER or a GROUPBY between two clauses keeps them apart.
+//! Steps act in their written order. But users of Redis describe one page with several clauses, so these
+//! join: a LIMIT replaces the MAX or LIMIT before it, and a LIMIT of unordered rows belongs to the SORTBY
+//! after it. A FILTER or a GROUPBY between two clauses keeps them apart.
 
 use crate::limits::{self, PROPERTIES_MAX};
 use crate::pipeline::{Grouping, Page, Reducer, SortKey, Step};
@@ -13,7 +13,8 @@ pub struct Steps {
     list: Vec<Step>,
     /// The last page, and its position in the list. Only APPLY has followed it.
     page: Option<(usize, Page)>,
-    /// The keys that have ordered the rows since the last GROUPBY. An empty list means the ranking of FT.HYBRID.
+    /// The keys that have ordered the rows since the last GROUPBY.
+    /// An empty list means the ranking of FT.HYBRID.
     order: Option<Vec<SortKey>>,
     /// The command has given a limit since the last GROUPBY.
     has_limit: bool,
@@ -29,7 +30,8 @@ impl Steps {
         self.list.push(step);
     }
 
-    /// A sort without a limit moves behind the filter. The rows are the same, and the shards can drop most of them.
+    /// A sort without a limit moves behind the filter.
+    /// The rows are the same, and the shards can drop most of them.
     pub fn filter(&mut self, step: Step) {
         let sort = self.page.take_if(|(_, page)| page.is_unlimited());
         self.close_page();

@@ -28,7 +28,8 @@ pub struct Candidate {
 }
 
 impl Candidates {
-    /// Keeps the matches up to the end of the page. After an error, the list has the best of the visited matches.
+    /// Keeps the matches up to the end of the page.
+    /// After an error, the list has the best of the visited matches.
     pub fn find(
         &mut self,
         context: &Context<'_>,
@@ -127,7 +128,8 @@ impl Candidates {
         true
     }
 
-    /// Whether a loser ties with the end of the page in a large integer. Only the documents have its last digits.
+    /// Whether a loser ties with the end of the page in a large integer.
+    /// Only the documents have its last digits.
     #[inline]
     fn is_undecided(
         &self,

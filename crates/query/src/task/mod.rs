@@ -110,7 +110,8 @@ impl Task {
     /// Does the work that needs only the index.
     ///
     /// # Errors
-    /// After [`Stop::Exhausted`], the next call repeats an unfinished search of the index. All other work is kept.
+    /// After [`Stop::Exhausted`], the next call repeats an unfinished search of the index.
+    /// All other work is kept.
     pub fn compute(&mut self, index: &Index, budget: &mut Budget) -> Result<Need, Stop> {
         if self.question.request.selections(self.question.round).is_empty() {
             if !self.is_late {

@@ -6,7 +6,8 @@
 //!  stream C, another shard ────────────┘ handover ancestor: C up to 4200, slots 5-9
 //! ```
 //!
-//! A lineage only ever claims too little. Each bound, and each record that gets lost, turns "contains" into "unknown".
+//! A lineage only ever claims too little. Each bound, and each record that gets lost, turns "contains" into
+//! "unknown".
 
 mod proof;
 #[cfg(test)]
@@ -22,7 +23,8 @@ use shoal_protocol::info::{info_count, info_field};
 
 /// The number of later streams after which an ancestor is forgotten.
 const AGE_MAX: u32 = 64;
-/// The maximum number of ancestors, and of their ranges of slots. A text has about 70 bytes for an ancestor, and 12 for a range.
+/// The maximum number of ancestors, and of their ranges of slots.
+/// A text has about 70 bytes for an ancestor, and 12 for a range.
 const ANCESTORS_MAX: usize = 256;
 const RANGES_MAX: usize = 20_000;
 /// The maximum number of moves of the present stream that keep their own offsets.
@@ -32,9 +34,11 @@ const MOVES_MAX: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     ancestors: Vec<Ancestor>,
-    /// The slots that have left or were assigned during the present stream, the earliest first. No slot is in two of them.
+    /// The slots that have left or were assigned during the present stream, the earliest first.
+    /// No slot is in two of them.
     moves: Vec<Move>,
-    /// The slots whose ancestors are all listed. So a stream that is missing for them was never a part of their history.
+    /// The slots whose ancestors are all listed. So a stream that is missing for them was never a part of
+    /// their history.
     complete: SlotRanges,
     /// Clients of a writable replica have changed the data, so these differ from the stream.
     has_own_writes: bool,
@@ -66,7 +70,8 @@ impl Lineage {
         Self { complete: SlotRanges::all(), ..Self::default() }
     }
 
-    /// Reads the reply to `INFO replication` of any server. That names only the present stream and the one before it.
+    /// Reads the reply to `INFO replication` of any server.
+    /// That names only the present stream and the one before it.
     pub fn of_info(info: &str) -> Self {
         let id_in = |name| ReplicationId::parse(info_field(info, name)?.trim().as_bytes());
         let mut lineage = Self::default();
@@ -165,7 +170,8 @@ impl Lineage {
             LineageRecord::Writable => self.has_own_writes = true,
             LineageRecord::Imported { offset, slots } => {
                 self.forget_ancestors(slots);
-                // The present stream has an earlier state only of slots that have left it. So a reshard needs no further moves.
+                // The present stream has an earlier state only of slots that have left it.
+                // So a reshard needs no further moves.
                 let mut returned = SlotRanges::default();
                 self.moves.iter().for_each(|earlier| returned.add(&earlier.slots.intersection(slots)));
                 if !returned.is_empty() {
@@ -180,7 +186,8 @@ impl Lineage {
         }
     }
 
-    /// Drops the ancestors that no later comparison will ask for. The caller must then ask only for the wanted ones.
+    /// Drops the ancestors that no later comparison will ask for.
+    /// The caller must then ask only for the wanted ones.
     pub fn retain_streams(&mut self, is_wanted: impl Fn(ReplicationId) -> bool) {
         self.ancestors.retain(|ancestor| is_wanted(ancestor.id));
     }
@@ -199,7 +206,8 @@ impl Lineage {
         });
     }
 
-    /// Handovers from one running stream share an ancestor. That stream has not changed the slots that it has handed over earlier.
+    /// Handovers from one running stream share an ancestor.
+    /// That stream has not changed the slots that it has handed over earlier.
     fn inherit(&mut self, new: &Ancestor) {
         let is_same = |old: &&mut Ancestor| {
             old.age == 0 && (old.id, old.first, old.age) == (new.id, new.first, new.age)

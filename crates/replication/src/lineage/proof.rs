@@ -4,7 +4,8 @@ use super::Lineage;
 use crate::id::ReplicationId;
 use shoal_protocol::SlotRanges;
 
-/// The place in a stream that some data show: those of a replica, of a backup, or of the destination of a copy.
+/// The place in a stream that some data show: those of a replica, of a backup, or of the destination of a
+/// copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataPoint {
     /// `None` if the origin of the data is unknown.
@@ -33,7 +34,8 @@ pub struct Proof(());
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The successors have each change of the earlier data. Later commands of clients may have changed or deleted keys.
+    /// The successors have each change of the earlier data.
+    /// Later commands of clients may have changed or deleted keys.
     Contains(Proof),
     /// They lack changes of these slots. Other slots can be unknown.
     Lacks(SlotRanges),
@@ -49,7 +51,8 @@ pub enum ProofRule {
 
 shoal_state_machine::waivable!(ProofRule);
 
-/// Compares the earlier data with their successors, slot by slot. Any successor that has a slot can contain it.
+/// Compares the earlier data with their successors, slot by slot.
+/// Any successor that has a slot can contain it.
 pub fn compare(earlier: &[DataPoint], successors: &[Successor<'_>]) -> Verdict {
     if !ProofRule::CompareLineages.applies() {
         return Verdict::Contains(Proof(()));
@@ -102,7 +105,8 @@ impl Successor<'_> {
         slots
     }
 
-    /// The slots that have left the stream of the point before its last change, or whose whole history is known.
+    /// The slots that have left the stream of the point before its last change, or whose whole history is
+    /// known.
     fn disproved_slots(&self, point: &DataPoint) -> SlotRanges {
         let mut slots = SlotRanges::default();
         if point.id.is_some() && point.is_counted {

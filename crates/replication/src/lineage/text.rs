@@ -1,4 +1,5 @@
-//! The texts of a lineage and of its changes. Both are in files, so `docs/development/lineage.md` describes them as a format.
+//! The texts of a lineage and of its changes. Both are in files, so `docs/development/lineage.md` describes
+//! them as a format.
 //!
 //! ```text
 //! complete=SLOTS [writable] [released=SLOTS] [move=FIRST:SLOTS …] [stream=ID:FIRST:LAST:AGE:SLOTS …]
@@ -16,20 +17,23 @@ pub const LINEAGE_PREFIX: &str = "shoal-lineage-1 ";
 /// A longer text was not written by Shoal.
 const WORDS_MAX: usize = ANCESTORS_MAX + MOVES_MAX + 16;
 
-/// A change of the lineage. It is the argument of an ECHO, so that replicas and append-only files get it in its order.
+/// A change of the lineage. It is the argument of an ECHO, so that replicas and append-only files get it in
+/// its order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LineageRecord {
     /// The lineage in the base of an append-only file that consists of commands.
     Whole(Lineage),
     /// The shard has got slots without their keys, after this offset. Their history begins here.
     Assigned { offset: u64, slots: SlotRanges },
-    /// It has got slots from a migration. Their history is unknown until [`LineageRecord::Inherited`] follows.
+    /// It has got slots from a migration. Their history is unknown until [`LineageRecord::Inherited`]
+    /// follows.
     Imported { offset: u64, slots: SlotRanges },
     /// Slots have left the shard, or an abandoned migration has taken some of their keys.
     Departed { offset: u64, slots: SlotRanges },
     /// The shard deletes keys of foreign slots, and nothing shows that their new owner has them.
     Taken { offset: u64, slots: SlotRanges },
-    /// Slots have left the shard, and their new owner or a file has their keys. So each member may delete these.
+    /// Slots have left the shard, and their new owner or a file has their keys.
+    /// So each member may delete these.
     Released { offset: u64, slots: SlotRanges },
     /// A client has written to this replica. Only its append-only file has this record.
     Writable,

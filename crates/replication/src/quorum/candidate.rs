@@ -1,4 +1,5 @@
-//! The election of a primary. The cluster or the Sentinels have chosen it, and the other members report because they follow it.
+//! The election of a primary. The cluster or the Sentinels have chosen it, and the other members report
+//! because they follow it.
 
 use super::{Disk, Epoch, Facts, MemberId, Members, Others, Position, Report, Rule, Voter};
 
@@ -29,7 +30,8 @@ pub struct Victory {
     /// The newest members, with the new epoch.
     pub members: Members,
     pub resigned: Option<MemberId>,
-    /// Enough voters have kept their data. Otherwise all members have voted, and the best data are all that is left.
+    /// Enough voters have kept their data. Otherwise all members have voted, and the best data are all that
+    /// is left.
     pub is_certain: bool,
 }
 

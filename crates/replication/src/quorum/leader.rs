@@ -7,8 +7,8 @@ use super::{
 };
 use shoal_state_machine::Monotonic;
 
-/// From this number of members on, a new one replaces an absent one. Above it, an absent member also leaves an even number. That
-/// never lowers the number of failures that the shard survives.
+/// From this number of members on, a new one replaces an absent one. Above it, an absent member also leaves
+/// an even number. That never lowers the number of failures that the shard survives.
 const KEPT_MEMBERS: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,7 +35,8 @@ pub struct Wishes {
 }
 
 impl Leader {
-    /// Begins the epoch of an election. Returns `None` while a grant, the disk or the saved state delays that.
+    /// Begins the epoch of an election. Returns `None` while a grant, the disk or the saved state delays
+    /// that.
     pub fn begin(victory: &Victory, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
         assert_eq!(victory.members.epoch.leader, voter.id(), "a node leads only its own epochs");
         let confirmed = facts.offset.filter(|_| voter.is_confirmed(facts));
@@ -113,7 +114,8 @@ impl Leader {
         self.slots_version == 0
     }
 
-    /// Takes the next step towards the wishes and the living members. Returns true if the members have a new version.
+    /// Takes the next step towards the wishes and the living members.
+    /// Returns true if the members have a new version.
     pub fn revise(
         &mut self,
         voter: &mut Voter,
@@ -193,7 +195,8 @@ impl Shard<'_> {
         self.others.is_gone(self.own, self.members, member)
     }
 
-    /// Whether each set has this version and offset: with its majority, or with all members that can still act.
+    /// Whether each set has this version and offset: with its majority, or with all members that can still
+    /// act.
     fn has_reached(&self, sets: &Members, (version, offset): (u64, u64)) -> bool {
         let has = |member: &Member| {
             self.report(member.id).is_some_and(|report| {

@@ -22,7 +22,8 @@ pub struct Report {
     pub position: Option<Position>,
     /// The replica has all that it has ever acknowledged.
     pub is_complete: bool,
-    /// The acknowledged offset in the epoch of `members`. `None` while the replica does not receive its stream.
+    /// The acknowledged offset in the epoch of `members`.
+    /// `None` while the replica does not receive its stream.
     pub ack: Option<u64>,
     /// The last heartbeat of that epoch for which the replica has given a grant.
     pub granted: Option<u64>,
@@ -85,7 +86,8 @@ impl Others<'_> {
         self.reports.iter().find(|report| report.id == id)
     }
 
-    /// Whether a member will never act again, because it is forgotten or another one has its name. `own` is the primary.
+    /// Whether a member will never act again, because it is forgotten or another one has its name.
+    /// `own` is the primary.
     pub(super) fn is_gone(&self, own: &Report, members: &Members, member: &Member) -> bool {
         // Two members of one set can exchange their addresses.
         let is_fellow = |report: &Report| {

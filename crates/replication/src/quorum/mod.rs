@@ -1,7 +1,7 @@
 //! The decisions of `durability`: who may lead a shard, and which part of its stream is confirmed.
 //!
-//! The rules are those of Viewstamped Replication, with the replication stream as the log. Members change as in Raft's joint
-//! consensus. `docs/development/durability.md` has the reasons.
+//! The rules are those of Viewstamped Replication, with the replication stream as the log.
+//! Members change as in Raft's joint consensus. `docs/development/durability.md` has the reasons.
 //!
 //! ```text
 //!  replica: Voter ── Report ──▶  primary: Voter + Candidate ──▶ Voter + Leader
@@ -33,5 +33,6 @@ pub use voter::{Disk, Facts, Voter};
 
 /// After a heartbeat, a member confirms nothing for another leader for this time.
 pub const GRANT_MS: u64 = 500;
-/// A leader relies on a grant for this time. The difference allows its clock to run 10 % slower than that of a member.
+/// A leader relies on a grant for this time. The difference allows its clock to run 10 % slower than that of
+/// a member.
 pub const LEASE_MS: u64 = 450;

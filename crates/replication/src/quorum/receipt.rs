@@ -1,8 +1,9 @@
 //! The position that a member has acknowledged, as it is stored beside its data.
 //!
-//! A file of commands cannot show that its end is missing. So a record in another place must say how far it has
-//! reached (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The member writes the
-//! receipt after the sync of its data, and does not sync it. A power cut can make it too old, but never too new.
+//! A file of commands cannot show that its end is missing. So a record in another place must say how far it
+//! has reached (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The
+//! member writes the receipt after the sync of its data, and does not sync it. A power cut can make it too
+//! old, but never too new.
 
 use super::words::Words;
 use super::{MemberId, Position};

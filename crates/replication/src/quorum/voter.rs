@@ -33,7 +33,8 @@ impl Voter {
         Self { saved: Saved { id, ..Saved::default() }, grant: None, shared_offset: None, owed: None }
     }
 
-    /// Continues after a restart. `facts` describes the loaded files. The caller saves the state before any other call.
+    /// Continues after a restart. `facts` describes the loaded files.
+    /// The caller saves the state before any other call.
     pub fn restore(mut saved: Saved, facts: Facts) -> Self {
         saved.data = match saved.data {
             Data::OnDisk if facts.synced >= Some(saved.floor) => Data::OnDisk,
@@ -121,7 +122,8 @@ impl Voter {
         }
     }
 
-    /// Votes for the epoch of a notice, unless this node has promised a later one or belongs to another shard.
+    /// Votes for the epoch of a notice, unless this node has promised a later one or belongs to another
+    /// shard.
     pub fn hear(&mut self, notice: &Notice, disk: Disk<'_>) {
         let (shard, epoch) = match notice {
             Notice::Candidate(Some(wanted)) => *wanted,
@@ -142,8 +144,8 @@ impl Voter {
             || !Rule::KeepPromise.applies()
     }
 
-    /// Accepts the state of a leader if this node can. Call it only while the node receives the stream of that leader.
-    /// A node of another shard must call [`Voter::leave`] first.
+    /// Accepts the state of a leader if this node can. Call it only while the node receives the stream of
+    /// that leader. A node of another shard must call [`Voter::leave`] first.
     pub fn follow(&mut self, lead: &Lead, facts: Facts, disk: Disk<'_>) {
         let has_caught_up = facts.offset >= Some(lead.target) || !Rule::CatchUpFirst.applies();
         let is_foreign = self.members().is_some_and(|members| members.shard != lead.members.shard);

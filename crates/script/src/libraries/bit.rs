@@ -24,8 +24,8 @@ pub(super) fn register(stack: &mut Stack, globals: i32) {
     stack.raw_set_field(globals, b"bit");
 }
 
-/// Returns the low 32 bits of an argument, after rounding it to an integer. Beyond 2^51 the result has no meaning, but it is
-/// the same as in Redis.
+/// Returns the low 32 bits of an argument, after rounding it to an integer.
+/// Beyond 2^51 the result has no meaning, but it is the same as in Redis.
 fn bits(arguments: Arguments<'_>, index: usize) -> Result<u32, Fault> {
     /// 2^52 + 2^51. In a sum with this number, the last bit of the mantissa has the value 1.
     const ALIGNS_INTEGERS: f64 = 6_755_399_441_055_744.0;
@@ -37,8 +37,8 @@ fn give(stack: &mut Stack, value: u32) -> Result<usize, Fault> {
     Ok(1)
 }
 
-/// Redis reads the first argument, and then the others in reverse order. An error names the first invalid argument in this
-/// order.
+/// Redis reads the first argument, and then the others in reverse order.
+/// An error names the first invalid argument in this order.
 fn fold(arguments: Arguments<'_>, stack: &mut Stack, join: fn(u32, u32) -> u32) -> Result<usize, Fault> {
     let first = bits(arguments, 1)?;
     let value = (2..=arguments.len())

@@ -74,7 +74,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a type byte and a length of 2 bytes. For a longer value, writes the next type byte and a length of 4 bytes.
+    /// Writes a type byte and a length of 2 bytes.
+    /// For a longer value, writes the next type byte and a length of 4 bytes.
     fn length(&mut self, kind: u8, length: usize) -> Result<(), Fault> {
         if let Ok(length) = u16::try_from(length) {
             self.output.push(kind);
@@ -87,7 +88,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a number in the shortest exact format: as an integer, as a float of 4 bytes, or as a float of 8 bytes.
+    /// Writes a number in the shortest exact format: as an integer, as a float of 4 bytes, or as a float of 8
+    /// bytes.
     fn number(&mut self, value: f64) {
         let whole = integer(value);
         if whole as f64 == value {
@@ -192,8 +194,8 @@ fn optional_integer(arguments: Arguments<'_>, index: usize) -> Result<i64, Fault
     }
 }
 
-/// Pushes at most `limit` values. Before them it pushes the offset of the next one, or -1 at the end of the data. If limit and
-/// offset are 0, it pushes all values and no offset.
+/// Pushes at most `limit` values. Before them it pushes the offset of the next one, or -1 at the end of the
+/// data. If limit and offset are 0, it pushes all values and no offset.
 fn read(arguments: Arguments<'_>, stack: &mut Stack, limit: i64, offset: i64) -> Result<usize, Fault> {
     let data = arguments.string(1)?;
     let length = data.len() as i32;

@@ -11,8 +11,9 @@ use std::ffi::CStr;
 
 pub(crate) type Functions = &'static [(&'static [u8], Native)];
 
-/// The maximum length of the texts from `cjson.encode` and `cmsgpack.pack`. A table can contain the same table many times,
-/// so its text can be much longer than its memory. Commands do not accept longer texts either.
+/// The maximum length of the texts from `cjson.encode` and `cmsgpack.pack`. A table can contain the same
+/// table many times, so its text can be much longer than its memory. Commands do not accept longer texts
+/// either.
 const OUTPUT_MAX_BYTES: usize = 512 * 1024 * 1024;
 
 /// Adds all libraries to the globals.

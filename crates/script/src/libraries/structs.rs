@@ -249,15 +249,16 @@ fn size(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
     Ok(1)
 }
 
-/// Returns a signed integer of `size` bytes. If `size` is above 8, only the low 8 bytes count. Redis then extends the sign
-/// from the wrong bit, so some values change. For example, 1000 in 9 bytes reads as -24.
+/// Returns a signed integer of `size` bytes. If `size` is above 8, only the low 8 bytes count. Redis then
+/// extends the sign from the wrong bit, so some values change. For example, 1000 in 9 bytes reads as -24.
 fn signed(bytes: [u8; 8], size: usize) -> f64 {
     let value = u64::from_le_bytes(bytes);
     let sign = u64::MAX.wrapping_shl((size as u32 * 8).wrapping_sub(1));
     (if value & sign == 0 { value } else { value | sign }) as i64 as f64
 }
 
-/// Converts a number to the bits of an 8-byte integer. A number out of range gives the result of common processors.
+/// Converts a number to the bits of an 8-byte integer.
+/// A number out of range gives the result of common processors.
 fn unsigned(value: f64) -> u64 {
     /// 2^63
     const HALF: f64 = 9_223_372_036_854_775_808.0;

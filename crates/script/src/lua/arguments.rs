@@ -1,7 +1,8 @@
 //! The globals `KEYS` and `ARGV` of scripts.
 //!
-//! Most scripts only read their arguments, so the same two tables serve one script after another. Their metatable detects a
-//! new field. Its `__newindex` then removes the metatable, and the next script gets a new table.
+//! Most scripts only read their arguments, so the same two tables serve one script after another. Their
+//! metatable detects a new field. Its `__newindex` then removes the metatable, and the next script gets a new
+//! table.
 
 #![allow(unsafe_code, reason = "Lua's C interface: the tables of arguments")]
 
@@ -10,7 +11,8 @@ use mlua_sys as ffi;
 use std::ffi::{CStr, c_int, c_void};
 use std::ptr;
 
-/// The maximum size of a table that several scripts share. In a larger table, scripts would have to skip many empty slots.
+/// The maximum size of a table that several scripts share.
+/// In a larger table, scripts would have to skip many empty slots.
 const ROOM_MAX: c_int = 16;
 
 /// The table `KEYS` or `ARGV`.
@@ -53,15 +55,16 @@ impl ArgumentTable {
     /// Fills the table for the next script.
     ///
     /// # Safety
-    /// The table was created for this state, and the globals of the state are complete. No script is running. The stack has
-    /// room for five values.
+    /// The table was created for this state, and the globals of the state are complete. No script is running.
+    /// The stack has room for five values.
     pub unsafe fn fill<'w>(
         &mut self,
         state: *mut ffi::lua_State,
         words: impl ExactSizeIterator<Item = &'w [u8]>,
     ) {
         let count = words.len() as c_int;
-        // SAFETY: pushes and pops are balanced. The table has no fields except its words (see `is_untouched`).
+        // SAFETY: pushes and pops are balanced. The table has no fields except its words (see
+        // `is_untouched`).
         unsafe {
             ffi::lua_rawgeti_(state, ffi::LUA_REGISTRYINDEX, self.reference);
             if count > self.room || self.room > ROOM_MAX || !self.is_untouched(state) {
@@ -118,8 +121,8 @@ const METATABLE: &CStr = c"shoal.arguments";
 
 /// The `__newindex` function. It turns the table into an ordinary one and adds the new field.
 unsafe extern "C-unwind" fn add(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: Lua calls this with a table, a key and a value, and no value here has a destructor. Invalid keys are refused
-    // here, because the error of `lua_rawset` would not contain the position in the script.
+    // SAFETY: Lua calls this with a table, a key and a value, and no value here has a destructor. Invalid
+    // keys are refused here, because the error of `lua_rawset` would not contain the position in the script.
     unsafe {
         if ffi::lua_type(state, 2) == ffi::LUA_TNIL {
             return ffi::luaL_error(state, c"table index is nil".as_ptr());

@@ -1,7 +1,8 @@
 //! The memory of an interpreter, and its limit. Garbage and cached scripts do not count.
 //!
-//! Lua 5.1 cannot collect garbage inside an allocation. So an allocation over the limit succeeds and requests a check. Lua runs the
-//! check at the next place where a collection is safe. Only allocations over the ceiling, which is twice the limit, fail at once.
+//! Lua 5.1 cannot collect garbage inside an allocation. So an allocation over the limit succeeds and requests
+//! a check. Lua runs the check at the next place where a collection is safe. Only allocations over the
+//! ceiling, which is twice the limit, fail at once.
 
 #![allow(unsafe_code, reason = "runs Lua's collector")]
 
@@ -28,8 +29,8 @@ impl MemoryLimit {
 #[derive(Default)]
 #[repr(C)]
 pub(super) struct Budget {
-    /// Lua calls this function, if there is one, and raises `not enough memory` if it returns 1. Lua finds it at the address of the
-    /// context (`build/corrections.rs`).
+    /// Lua calls this function, if there is one, and raises `not enough memory` if it returns 1.
+    /// Lua finds it at the address of the context (`build/corrections.rs`).
     check: Cell<Option<ffi::lua_CFunction>>,
     used_bytes: Cell<usize>,
     /// The same blocks, with the sizes that the allocator gives them.

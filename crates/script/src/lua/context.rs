@@ -14,7 +14,8 @@ use std::cell::{Cell, RefCell};
 use std::ffi::c_void;
 use std::ptr::{self, NonNull};
 
-/// The initial state of `math.random`. Redis has the same one, because `drand48` starts with it before `srand48`.
+/// The initial state of `math.random`. Redis has the same one, because `drand48` starts with it before
+/// `srand48`.
 const RANDOM_START: u64 = 0x1234_ABCD_330E;
 
 /// The state of an interpreter outside Lua.
@@ -116,15 +117,15 @@ impl Context {
     /// No script is running. This happens while the interpreter is created.
     pub fn with_server<R>(&self, ask: impl FnOnce(&mut dyn Server) -> R) -> Result<R, Fault> {
         let mut server = self.server.take().ok_or_else(|| Fault::message("not available here"))?;
-        // SAFETY: `serve_with` holds the only reference and waits. The cell is empty during the call, so no code gets a second
-        // reference.
+        // SAFETY: `serve_with` holds the only reference and waits.
+        // The cell is empty during the call, so no code gets a second reference.
         let result = ask(unsafe { server.as_mut() });
         self.server.set(Some(server));
         Ok(result)
     }
 
-    /// Same as [`Context::with_server`], but suspends the script as long as the server wants. Returns an error
-    /// text if the script must end.
+    /// Same as [`Context::with_server`], but suspends the script as long as the server wants.
+    /// Returns an error text if the script must end.
     ///
     /// # Errors
     /// See [`Context::with_server`].
@@ -135,7 +136,8 @@ impl Context {
         let mut turn = self.with_server(&mut ask)?;
         while matches!(turn, Turn::Wait | Turn::Again) {
             let is_native = self.is_native.replace(false);
-            // SAFETY: a server exists, so a script is running. `begin` has set the pointer, and `end` was not called yet.
+            // SAFETY: a server exists, so a script is running.
+            // `begin` has set the pointer, and `end` was not called yet.
             unsafe { (*self.yielder.get()).suspend(()) };
             self.is_native.set(is_native);
             turn =
@@ -182,9 +184,9 @@ impl Drop for NativeScope<'_> {
     }
 }
 
-/// The allocator of Lua. When it returns null, Lua raises the error `not enough memory`. This works for the code of Lua.
-/// Native functions have values with destructors, and the error would skip them. So the process ends instead, as for all
-/// other Rust code.
+/// The allocator of Lua. When it returns null, Lua raises the error `not enough memory`. This works for the
+/// code of Lua. Native functions have values with destructors, and the error would skip them. So the process
+/// ends instead, as for all other Rust code.
 pub(super) unsafe extern "C" fn allocate(
     context: *mut c_void,
     block: *mut c_void,

@@ -5,9 +5,9 @@
 //! script:                         └─ runs ──┘                                                    └── runs ───┘
 //! ```
 //!
-//! Each script runs on its own stack, as a native coroutine and not as a Lua coroutine. So it can wait anywhere, for example
-//! in a callback of `string.gsub`, in a metamethod or in a Lua coroutine. Meanwhile the owner can do other work, and no
-//! script needs a thread.
+//! Each script runs on its own stack, as a native coroutine and not as a Lua coroutine. So it can wait
+//! anywhere, for example in a callback of `string.gsub`, in a metamethod or in a Lua coroutine. Meanwhile the
+//! owner can do other work, and no script needs a thread.
 
 #![allow(unsafe_code, reason = "Lua's C interface: states, compiled code, calls")]
 
@@ -27,16 +27,16 @@ use shoal_protocol::{OutputBuffer, Reply, Request};
 use std::ffi::{CStr, c_int};
 use std::ptr;
 
-/// The stack size of a running script. The operating system provides memory only for the used part. Lua allows 200 nested
-/// calls of C functions, and some of them need 10 KiB. The libraries recurse into values of up to 8,000 levels, with frames
-/// that are several times larger without optimisation.
+/// The stack size of a running script. The operating system provides memory only for the used part. Lua
+/// allows 200 nested calls of C functions, and some of them need 10 KiB. The libraries recurse into values of
+/// up to 8,000 levels, with frames that are several times larger without optimisation.
 const STACK_BYTES: usize = if cfg!(debug_assertions) { 64 } else { 8 } * 1024 * 1024;
 /// The number of instructions between two calls of [`Server::pause`]. They take about half a millisecond.
 const INSTRUCTIONS_PER_PAUSE: c_int = 100_000;
 /// The number of calls between two adjustments of the garbage collector.
 const CALLS_PER_ADJUSTMENT: u32 = 50;
-/// The amount of garbage that is always allowed. A collection visits all loaded values, so it must not run every few
-/// scripts. With a higher limit, new values would often be outside the processor cache.
+/// The amount of garbage that is always allowed. A collection visits all loaded values, so it must not run
+/// every few scripts. With a higher limit, new values would often be outside the processor cache.
 const GARBAGE_MIN_KIB: c_int = 128;
 
 /// The globals that scripts can use.
@@ -104,8 +104,8 @@ impl Interpreter {
         let context = Box::new(Context::new());
         let stack = DefaultStack::new(STACK_BYTES)
             .map_err(|error| format!("no memory for the stack of scripts: {error}"))?;
-        // SAFETY: the context is in a box and lives as long as the state. `set_up` runs in protected mode. If it fails, there
-        // is a message on the stack, and no other code has the state.
+        // SAFETY: the context is in a box and lives as long as the state. `set_up` runs in protected mode.
+        // If it fails, there is a message on the stack, and no other code has the state.
         let (state, kept) = unsafe {
             let argument = ptr::from_ref::<Context>(&context).cast_mut().cast();
             let state = ffi::lua_newstate(allocate, argument);
@@ -135,8 +135,8 @@ impl Interpreter {
         Ok(interpreter)
     }
 
-    /// Gives `math.random` a sequence of its own, unless a script has used it. Otherwise all interpreters of a cluster would
-    /// give the same numbers.
+    /// Gives `math.random` a sequence of its own, unless a script has used it.
+    /// Otherwise all interpreters of a cluster would give the same numbers.
     pub fn scatter_random(&self, random: impl FnOnce() -> u64) {
         self.context.scatter_random(random);
     }
@@ -144,13 +144,15 @@ impl Interpreter {
     /// Compiles a chunk. Error messages contain `name`, which begins with `@`.
     ///
     /// # Errors
-    /// Returns the message of Lua about the first error in the source. It can contain any bytes of the source.
+    /// Returns the message of Lua about the first error in the source.
+    /// It can contain any bytes of the source.
     pub fn compile(&mut self, source: &[u8], name: &CStr) -> Result<Compiled, Vec<u8>> {
         if source.first() == Some(&ffi::LUA_SIGNATURE[0]) {
             return Err(b"compiled code is not accepted".to_vec());
         }
         let _scope = NativeScope::enter(&self.context);
-        // SAFETY: errors are returned as a status. Then one value is on the stack, and `luaL_ref` takes a function.
+        // SAFETY: errors are returned as a status.
+        // Then one value is on the stack, and `luaL_ref` takes a function.
         unsafe {
             let status =
                 ffi::luaL_loadbuffer(self.state, source.as_ptr().cast(), source.len(), name.as_ptr());
@@ -217,7 +219,8 @@ impl Interpreter {
         let Invocation { keys, arguments, is_resp3 } = invocation;
         {
             let _scope = NativeScope::enter(&self.context);
-            // SAFETY: no script is running, so no other code uses the stack. The reference is valid until `release`.
+            // SAFETY: no script is running, so no other code uses the stack.
+            // The reference is valid until `release`.
             unsafe {
                 ffi::lua_settop(self.state, 0);
                 ffi::lua_rawgeti_(self.state, ffi::LUA_REGISTRYINDEX, self.kept.error_handler);
@@ -295,8 +298,8 @@ impl Interpreter {
         false
     }
 
-    /// Appends the reply of the script that has ended. `name` returns the name of the script for error messages. Returns the
-    /// error, if the reply is one.
+    /// Appends the reply of the script that has ended.
+    /// `name` returns the name of the script for error messages. Returns the error, if the reply is one.
     pub fn finish(&mut self, name: impl FnOnce() -> String, reply: &mut OutputBuffer) -> Option<Failure> {
         let _scope = NativeScope::enter(&self.context);
         let failure = match self.end.take()? {
@@ -354,7 +357,8 @@ impl Interpreter {
             ffi::lua_sethook(state, Some(sandbox::pause), ffi::LUA_MASKCOUNT, INSTRUCTIONS_PER_PAUSE);
         }
         self.running = Some(Coroutine::with_stack(stack, move |yielder, ()| {
-            // SAFETY: the context outlives the coroutine (see `drop`), and the yielder lives until this closure returns.
+            // SAFETY: the context outlives the coroutine (see `drop`), and the yielder lives until this
+            // closure returns.
             unsafe {
                 (*context).begin(yielder);
                 let end = run(state);
@@ -435,7 +439,8 @@ impl Server for Closing {
 
 /// Calls the function on the stack and converts its result to a reply.
 fn call(state: *mut ffi::lua_State, count: c_int, is_resp3: bool) -> End {
-    // SAFETY: the error handler, the function and `count` arguments are on the stack. The call replaces them with one value.
+    // SAFETY: the error handler, the function and `count` arguments are on the stack.
+    // The call replaces them with one value.
     let (status, mut stack) = unsafe {
         let status = ffi::lua_pcall(state, count, 1, 1);
         (status, Stack::new(state, 0))

@@ -1,4 +1,5 @@
-//! Keeps small memory blocks of Lua for the next script. Each script allocates and frees about a dozen of them.
+//! Keeps small memory blocks of Lua for the next script.
+//! Each script allocates and frees about a dozen of them.
 
 #![allow(unsafe_code, reason = "keeps blocks of Lua's memory")]
 
@@ -89,7 +90,8 @@ impl Pool {
         unsafe { std::alloc::dealloc(block, layout) }
     }
 
-    /// Changes the size of a block. Returns null if there is not enough memory. The old block is then still valid.
+    /// Changes the size of a block. Returns null if there is not enough memory.
+    /// The old block is then still valid.
     ///
     /// # Safety
     /// The contract of [`Pool::free`] applies, and the size in `new` is not 0.

@@ -8,8 +8,9 @@
 //!                                         [MARK]     = the shared table, for `next`, `pairs` and `rawget`
 //! ```
 //!
-//! Some functions of Lua bypass metatables. They are wrapped in functions that know about stand-ins. A wrapper calls the
-//! original function in its own stack frame, so that error messages name the right function and arguments.
+//! Some functions of Lua bypass metatables. They are wrapped in functions that know about stand-ins. A
+//! wrapper calls the original function in its own stack frame, so that error messages name the right function
+//! and arguments.
 
 #![allow(unsafe_code, reason = "functions that Lua calls directly")]
 
@@ -25,14 +26,16 @@ const READ_ONLY: &CStr = c"Attempt to modify a readonly table";
 pub(super) const SHARED_GLOBALS: &CStr = c"shoal.globals";
 const LIBRARY_GLOBALS: &CStr = c"shoal.library_globals";
 
-/// The metatable of a stand-in stores the shared table under the address of this value. Scripts cannot create this key.
+/// The metatable of a stand-in stores the shared table under the address of this value.
+/// Scripts cannot create this key.
 static MARK: u8 = 0;
 
 /// Libraries whose tables are shared between scripts.
 const LIBRARIES: [&CStr; 10] =
     [c"string", c"table", c"math", c"coroutine", c"os", c"bit", c"struct", c"cjson", c"cmsgpack", c"redis"];
 
-/// Functions of the base library that scripts must not use. They access files, write output or bypass the sandbox.
+/// Functions of the base library that scripts must not use.
+/// They access files, write output or bypass the sandbox.
 const REMOVED: [&CStr; 9] =
     [c"dofile", c"loadfile", c"print", c"getfenv", c"setfenv", c"newproxy", c"module", c"require", c"debug"];
 
@@ -61,8 +64,8 @@ pub(super) unsafe fn open_libraries(state: *mut ffi::lua_State) {
     }
 }
 
-/// Wraps the functions that bypass metatables, replaces the libraries with stand-ins, and makes the globals read-only.
-/// Leaves nothing on the stack.
+/// Wraps the functions that bypass metatables, replaces the libraries with stand-ins, and makes the globals
+/// read-only. Leaves nothing on the stack.
 ///
 /// # Safety
 /// `state` is valid and runs in protected mode. Its globals are complete.
@@ -122,7 +125,8 @@ unsafe fn share_alias(state: *mut ffi::lua_State, globals: c_int) {
 /// # Safety
 /// `state` is valid and runs in protected mode.
 pub(super) unsafe fn keep_library_globals(state: *mut ffi::lua_State) {
-    // SAFETY: pushes and pops are balanced. The table `redis` gets the same protection as the table around it.
+    // SAFETY: pushes and pops are balanced. The table `redis` gets the same protection as the table around
+    // it.
     unsafe {
         ffi::lua_getfield_(state, -1, c"redis".as_ptr());
         refuse_missing_fields(state, -1);
@@ -203,7 +207,8 @@ unsafe fn protect_string_metatable(state: *mut ffi::lua_State) {
 
 /// Replaces a function with a wrapper. The original function is the upvalue of the wrapper.
 unsafe fn wrap(state: *mut ffi::lua_State, table: c_int, name: &CStr, wrapper: ffi::lua_CFunction) {
-    // SAFETY: pushes and pops are balanced. The upvalue keeps the closure alive, and `original` reads its function from there.
+    // SAFETY: pushes and pops are balanced. The upvalue keeps the closure alive, and `original` reads its
+    // function from there.
     unsafe {
         ffi::lua_getfield_(state, table, name.as_ptr());
         debug_assert!(ffi::lua_iscfunction(state, -1) != 0, "{name:?} is a function of Lua");
@@ -285,7 +290,8 @@ unsafe extern "C-unwind" fn read(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// Wraps `getmetatable`. The metatable of a stand-in stays hidden. Only the globals return one, as a read-only stand-in.
+/// Wraps `getmetatable`. The metatable of a stand-in stays hidden.
+/// Only the globals return one, as a read-only stand-in.
 unsafe extern "C-unwind" fn metatable(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: as above.
     unsafe {
@@ -369,7 +375,8 @@ pub(super) unsafe extern "C-unwind" fn protected_call(state: *mut ffi::lua_State
     }
 }
 
-/// The handler of errors that no script catches. It converts the message to a table and adds the position of the error.
+/// The handler of errors that no script catches. It converts the message to a table and adds the position of
+/// the error.
 pub(super) unsafe extern "C-unwind" fn describe_error(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: as above. `lua_Debug` is plain data, and Lua fills it.
     unsafe {
@@ -407,7 +414,8 @@ pub(super) unsafe extern "C-unwind" fn describe_error(state: *mut ffi::lua_State
 
 /// The instruction hook. The owner of the interpreter can end the script here.
 pub(super) unsafe extern "C-unwind" fn pause(state: *mut ffi::lua_State, _: *mut ffi::lua_Debug) {
-    // SAFETY: the context of the state outlives the state. The error skips no destructor, because the text has none.
+    // SAFETY: the context of the state outlives the state.
+    // The error skips no destructor, because the text has none.
     unsafe {
         let Ok(Some(text)) = Context::of(state).take_turn(|server| server.pause()) else { return };
         pause_at_every_line(state);

@@ -3,8 +3,10 @@
 //! Lua reports errors with `longjmp`, which skips destructors. Three rules prevent problems:
 //!
 //! 1. A native function returns a [`Fault`]. [`enter`] drops all values first and then raises the error.
-//! 2. The methods use only operations that cannot fail. They call no metamethods, and no conversions that raise errors.
-//! 3. Allocations of native functions never fail. The process ends instead, as for all other Rust code (see `context.rs`).
+//! 2. The methods use only operations that cannot fail.
+//!    They call no metamethods, and no conversions that raise errors.
+//! 3. Allocations of native functions never fail.
+//!    The process ends instead, as for all other Rust code (see `context.rs`).
 
 #![allow(unsafe_code, reason = "Lua's C interface: values on the stack")]
 
@@ -17,8 +19,8 @@ use std::ffi::{CStr, c_int, c_void};
 use std::marker::PhantomData;
 use std::slice;
 
-/// The number of values that can be pushed without [`Stack::reserve`]. Lua guarantees 20 free slots at the start of a
-/// function.
+/// The number of values that can be pushed without [`Stack::reserve`].
+/// Lua guarantees 20 free slots at the start of a function.
 const FREE_AT_START: c_int = ffi::LUA_MINSTACK;
 
 /// The type of a Lua value.
@@ -87,8 +89,8 @@ impl Fault {
 /// A function for scripts. It pushes its results and returns their number.
 pub type Native = for<'a> fn(Arguments<'a>, &mut Stack) -> Result<usize, Fault>;
 
-/// The arguments of a running native function. They stay in place until the function returns. So their bytes can be borrowed
-/// while results are pushed.
+/// The arguments of a running native function. They stay in place until the function returns.
+/// So their bytes can be borrowed while results are pushed.
 #[derive(Clone, Copy)]
 pub struct Arguments<'a> {
     state: *mut ffi::lua_State,
@@ -120,7 +122,8 @@ impl<'a> Arguments<'a> {
         if index == 0 || index > self.len() {
             return None;
         }
-        // SAFETY: the slot exists. A conversion replaces the value in its slot, and no other function changes the slot.
+        // SAFETY: the slot exists. A conversion replaces the value in its slot, and no other function changes
+        // the slot.
         unsafe { bytes_at(self.state, index as c_int) }
     }
 
@@ -152,8 +155,8 @@ impl<'a> Arguments<'a> {
 /// An upvalue index that no function has. Lua reads it as "no value".
 const NO_SLOT: c_int = ffi::lua_upvalueindex(255);
 
-/// The values above the arguments of a running function. As in Lua, indexes count from 1, and negative indexes count from
-/// the top.
+/// The values above the arguments of a running function.
+/// As in Lua, indexes count from 1, and negative indexes count from the top.
 pub struct Stack {
     state: *mut ffi::lua_State,
     /// The number of values at the bottom that must stay, such as arguments.
@@ -171,8 +174,8 @@ impl Stack {
     /// Creates a view of a stack. The lowest `floor` values are protected.
     ///
     /// # Safety
-    /// `state` must be valid while the view exists. No other view of it may push or pop in this time. `floor` values must be on
-    /// the stack.
+    /// `state` must be valid while the view exists. No other view of it may push or pop in this time.
+    /// `floor` values must be on the stack.
     pub(super) unsafe fn new(state: *mut ffi::lua_State, floor: c_int) -> Self {
         Self { state, floor, free: 0 }
     }
@@ -205,7 +208,8 @@ impl Stack {
         if fits { Ok(()) } else { Err(Fault::Plain(NO_MEMORY.into())) }
     }
 
-    /// Makes room for `count` more values. Recursive functions need this, and functions that push a varying number of values.
+    /// Makes room for `count` more values. Recursive functions need this, and functions that push a varying
+    /// number of values.
     ///
     /// # Errors
     /// The stack has reached the size that Lua allows.
@@ -256,7 +260,8 @@ impl Stack {
 
     /// Returns the bytes of a string. Numbers are not converted.
     pub fn bytes(&self, index: i32) -> Option<&[u8]> {
-        // SAFETY: the type is checked first. The value stays while `self` is borrowed, because every change needs `&mut self`.
+        // SAFETY: the type is checked first. The value stays while `self` is borrowed, because every change
+        // needs `&mut self`.
         (self.kind(index) == Kind::String).then(|| unsafe { bytes_at(self.state, index) })?
     }
 
@@ -335,7 +340,8 @@ impl Stack {
         unsafe { ffi::lua_createtable(self.state, elements as c_int, fields as c_int) }
     }
 
-    /// Pushes a function and moves the top `upvalues` values into it. The function reads them with [`upvalue`].
+    /// Pushes a function and moves the top `upvalues` values into it.
+    /// The function reads them with [`upvalue`].
     pub fn push_native(&mut self, function: Native, upvalues: usize) {
         assert!(upvalues < 200 && self.top() >= self.floor + upvalues as c_int, "upvalues are on the stack");
         self.use_slot();
@@ -357,7 +363,8 @@ impl Stack {
         self.free += count;
     }
 
-    /// Keeps a copy of the function on the top until it is released with [`Interpreter::release`](super::Interpreter::release).
+    /// Keeps a copy of the function on the top until it is released with
+    /// [`Interpreter::release`](super::Interpreter::release).
     pub fn keep(&mut self) -> Compiled {
         assert!(self.kind(-1) == Kind::Function, "only functions are kept");
         self.push_copy(-1);
@@ -366,7 +373,8 @@ impl Stack {
         Compiled(unsafe { ffi::luaL_ref(self.state, ffi::LUA_REGISTRYINDEX) })
     }
 
-    /// Moves the top value to `index`. The values from there move up. `index` must not be the index of an argument.
+    /// Moves the top value to `index`. The values from there move up.
+    /// `index` must not be the index of an argument.
     pub fn insert(&mut self, index: i32) {
         let index = self.absolute(index);
         assert!(index > self.floor && index <= self.top(), "arguments stay");
@@ -374,7 +382,8 @@ impl Stack {
         unsafe { ffi::lua_insert(self.state, index) }
     }
 
-    /// Pushes the metatable of a table, if it has one. Scripts must not get it, because it can belong to the sandbox.
+    /// Pushes the metatable of a table, if it has one.
+    /// Scripts must not get it, because it can belong to the sandbox.
     pub fn push_metatable(&mut self, table: i32) -> bool {
         self.assert_table(table);
         self.use_slot();
@@ -461,8 +470,8 @@ impl Stack {
         self.free += 2;
     }
 
-    /// Calls `visit` for every entry of a table, with the key at index -2 and the value at -1. All values that `visit` leaves
-    /// above them are removed. `visit` must not add entries to the table.
+    /// Calls `visit` for every entry of a table, with the key at index -2 and the value at -1.
+    /// All values that `visit` leaves above them are removed. `visit` must not add entries to the table.
     ///
     /// # Errors
     /// Returns the error of `visit`, which ends the traversal.
@@ -491,8 +500,8 @@ impl Stack {
         let floor = self.floor;
         loop {
             self.use_slot();
-            // SAFETY: `table` is a table, and there is room. The key is the last one from this table, because `floor` protects
-            // it.
+            // SAFETY: `table` is a table, and there is room.
+            // The key is the last one from this table, because `floor` protects it.
             if unsafe { ffi::lua_next(self.state, table) } == 0 {
                 self.free += 2;
                 return Ok(());
@@ -538,8 +547,8 @@ const MOST_PREPARED: usize = 1 << 16;
 
 /// The C function behind all native functions. Its first upvalue is the native function.
 unsafe extern "C-unwind" fn enter(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: `push_native` creates all closures with `enter`, and with a `Native` as the first upvalue. The state is valid
-    // during the call, and only the stack frame of this function is visible.
+    // SAFETY: `push_native` creates all closures with `enter`, and with a `Native` as the first upvalue.
+    // The state is valid during the call, and only the stack frame of this function is visible.
     let fault = unsafe {
         let function = ffi::lua_touserdata(state, ffi::lua_upvalueindex(1));
         let function: Native = std::mem::transmute::<*mut c_void, Native>(function);
@@ -576,8 +585,8 @@ unsafe fn raise(state: *mut ffi::lua_State, fault: Fault) -> ! {
         Argument(c_int),
         Type(c_int, &'static CStr),
     }
-    // SAFETY: a function that failed may have used all its slots, so the message needs a check for room. The text is on the
-    // stack while its pointer is used.
+    // SAFETY: a function that failed may have used all its slots, so the message needs a check for room.
+    // The text is on the stack while its pointer is used.
     unsafe {
         let push = |text: &[u8]| ffi::lua_pushlstring_(state, text.as_ptr().cast(), text.len());
         if !matches!(fault, Fault::Top) {

@@ -1,4 +1,5 @@
-//! The subcommands of SENTINEL. Those that change state become a [`Request`], whose answer can wait for the disk.
+//! The subcommands of SENTINEL. Those that change state become a [`Request`], whose answer can wait for the
+//! disk.
 
 mod fields;
 mod settings;

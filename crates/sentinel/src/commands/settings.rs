@@ -105,8 +105,8 @@ fn set_option(
     Ok(true)
 }
 
-/// An option of the whole Sentinel: its name, its text, and the function that changes it. The function returns false for an
-/// invalid value.
+/// An option of the whole Sentinel: its name, its text, and the function that changes it.
+/// The function returns false for an invalid value.
 type Option = (&'static str, fn(&Settings) -> String, fn(&mut Settings, &str) -> bool);
 
 const OPTIONS: [Option; 7] = [

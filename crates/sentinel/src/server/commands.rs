@@ -11,8 +11,8 @@ use shoal_server_core::{
 };
 use shoal_state_machine::Now;
 
-/// Whether Sentinel has a command. As in Redis, commands about keys, databases and the configuration are missing. QUIT is kept,
-/// because clients end their connections with it.
+/// Whether Sentinel has a command. As in Redis, commands about keys, databases and the configuration are
+/// missing. QUIT is kept, because clients end their connections with it.
 pub(super) fn has_handler(id: CommandId) -> bool {
     let command = id.row();
     let family = command.parent.unwrap_or(id);

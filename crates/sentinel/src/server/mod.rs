@@ -5,8 +5,8 @@
 //!             ◀── output of sessions, actions ────────────                ◀── outputs ──
 //! ```
 //!
-//! Each connection to a server or to another Sentinel has a session, like the connections of clients. A command that must wait
-//! for the disk blocks its client until the state machine answers.
+//! Each connection to a server or to another Sentinel has a session, like the connections of clients.
+//! A command that must wait for the disk blocks its client until the state machine answers.
 
 mod commands;
 #[cfg(test)]
@@ -37,7 +37,8 @@ pub trait SentinelHost: AclHost {
     /// Whether a file exists and can be executed.
     fn is_executable(&self, path: &str) -> bool;
 
-    /// The CPU time in microseconds, in kernel mode and in user mode: of the process, its finished children, and this thread.
+    /// The CPU time in microseconds, in kernel mode and in user mode: of the process, its finished children,
+    /// and this thread.
     fn cpu_times_us(&mut self) -> [[u64; 3]; 2];
 
     /// A time as the log shows it: `Sat Dec 19 00:53:41 2026`.
@@ -250,8 +251,8 @@ impl SentinelServer {
         self.core.check_output_limits(now, host);
     }
 
-    /// Saves the users without delay. Redis saves them only together with the next change of its state. If there is an ACL file,
-    /// ACL SAVE saves them.
+    /// Saves the users without delay. Redis saves them only together with the next change of its state.
+    /// If there is an ACL file, ACL SAVE saves them.
     fn users_changed(&mut self, now: Now, host: &mut dyn SentinelHost) {
         if !self.core.config.aclfile.is_empty() {
             return;

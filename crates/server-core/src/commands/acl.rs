@@ -1,5 +1,5 @@
-//! ACL: lists and changes users, and shows refused requests. The subcommands that use files or random numbers belong to the
-//! program.
+//! ACL: lists and changes users, and shows refused requests.
+//! The subcommands that use files or random numbers belong to the program.
 
 use crate::access::{explain_command, keys_of};
 use crate::context::{ConnectionContext, subcommand_syntax};

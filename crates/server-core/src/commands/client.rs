@@ -119,8 +119,9 @@ pub(super) fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments
         if handle == own {
             context.session.close = Close::AfterReply;
         } else if let Some(session) = context.core.clients.session_mut(handle) {
-            // Sentinels send REPLICAOF and this command in one transaction. The error of a blocked client proves that its
-            // command has taken nothing, so a short last reply may still leave. A second kill does not wait for it.
+            // Sentinels send REPLICAOF and this command in one transaction. The error of a blocked client
+            // proves that its command has taken nothing, so a short last reply may still leave. A second kill
+            // does not wait for it.
             let is_first = session.killed_at.replace(context.now.monotonic).is_none();
             let is_leaving =
                 session.close == Close::AfterReply && session.output.len() <= crate::UNCHECKED_OUTPUT_BYTES;

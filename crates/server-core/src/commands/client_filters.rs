@@ -1,5 +1,5 @@
-//! The filters of CLIENT LIST and CLIENT KILL. Source of the filters: Valkey 9.1. The errors for ids differ between the two
-//! commands, as in Redis.
+//! The filters of CLIENT LIST and CLIENT KILL. Source of the filters: Valkey 9.1.
+//! The errors for ids differ between the two commands, as in Redis.
 
 use crate::client_line::ClientType;
 use crate::{ClientCore, ClientKind, Session};
@@ -152,8 +152,9 @@ impl Filters {
     /// Reads all options.
     ///
     /// # Errors
-    /// An option is unknown, or its value is invalid. `invalid_id` is the error for a word after `ID` that is not a number,
-    /// and `word_after_ids` for one after the numbers that is not an option, if `ID` is the first option.
+    /// An option is unknown, or its value is invalid. `invalid_id` is the error for a word after `ID` that is
+    /// not a number, and `word_after_ids` for one after the numbers that is not an option, if `ID` is the
+    /// first option.
     pub fn parse(
         mut arguments: Arguments<'_>,
         invalid_id: &ErrorReply,

@@ -58,8 +58,8 @@ pub(super) fn graph(context: &mut ConnectionContext<'_>, mut arguments: Argument
     Ok(())
 }
 
-/// Draws a column for each sample. The height shows the delay relative to the other samples. The text below the column shows
-/// the age of the sample.
+/// Draws a column for each sample. The height shows the delay relative to the other samples.
+/// The text below the column shows the age of the sample.
 fn draw(name: &str, event: &LatencyEvent, now_s: u64) -> String {
     let delays = || event.samples.iter().map(|&(_, delay_ms)| delay_ms);
     let low = delays().min().unwrap_or(0);

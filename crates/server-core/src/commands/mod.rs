@@ -1,5 +1,5 @@
-//! The handlers of commands that need no keys. Every program with clients can offer them. Each family of commands has its own
-//! file.
+//! The handlers of commands that need no keys. Every program with clients can offer them.
+//! Each family of commands has its own file.
 
 mod acl;
 mod acl_host;

@@ -38,8 +38,8 @@ const fn words(kind: Channel) -> (&'static [u8], &'static [u8]) {
     }
 }
 
-/// Writes a confirmation with its first word, the name, and the number of remaining subscriptions. The name is `None` if
-/// there was no subscription to end. Clients that turned replies off also receive confirmations.
+/// Writes a confirmation with its first word, the name, and the number of remaining subscriptions. The name
+/// is `None` if there was no subscription to end. Clients that turned replies off also receive confirmations.
 fn confirm(context: &mut ConnectionContext<'_>, kind: Channel, word: &[u8], name: Option<&[u8]>) {
     let ConnectionContext { core, session, .. } = context;
     let count = session.subscriptions.count(kind);

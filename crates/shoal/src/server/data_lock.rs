@@ -1,7 +1,8 @@
 //! Locks on the data files, so that two servers do not overwrite each other's data.
 //!
-//! Each data file has a lock file, such as `.dump.rdb.lock`. A server without an append-only file needs the snapshot file for
-//! itself. Servers with append-only files can share a directory, as in Redis, if these files have different names.
+//! Each data file has a lock file, such as `.dump.rdb.lock`. A server without an append-only file needs the
+//! snapshot file for itself. Servers with append-only files can share a directory, as in Redis, if these
+//! files have different names.
 //!
 //! The system releases a lock when the process ends, and a forked child does not inherit it.
 
@@ -38,7 +39,8 @@ impl Drop for Lock {
 }
 
 impl DataLocks {
-    /// Locks the data files that the configuration names. Must be called again after each change of these names.
+    /// Locks the data files that the configuration names.
+    /// Must be called again after each change of these names.
     ///
     /// # Errors
     /// Another server uses one of them. The text is for the user.
@@ -55,7 +57,8 @@ impl DataLocks {
         update(&mut self.snapshot, directory, &config.dbfilename, lock)
     }
 
-    /// Whether another server has locked data files in this directory. Each server has at least one lock for itself alone.
+    /// Whether another server has locked data files in this directory.
+    /// Each server has at least one lock for itself alone.
     pub fn has_neighbour(&self, directory: &Path) -> bool {
         let own: Vec<&Path> =
             self.snapshot.iter().chain(&self.append_only).map(|lock| lock.path.as_path()).collect();
@@ -73,7 +76,8 @@ impl DataLocks {
     }
 }
 
-/// Locks a file, unless `held` is a lock on it. To open a locked file again and to close it would release the lock.
+/// Locks a file, unless `held` is a lock on it. To open a locked file again and to close it would release the
+/// lock.
 fn update(held: &mut Option<Lock>, directory: &Path, name: &str, kind: FlockOperation) -> Result<(), String> {
     let path = directory.join(format!(".{name}.lock"));
     if held.as_ref().is_some_and(|lock| lock.path == path) {

@@ -1,8 +1,8 @@
 //! Removes the temporary files of servers that were killed while they wrote a file.
 //!
-//! The names contain the number of the process, see `temporary_beside` in `system` and `temporary_of` in `transport`. Files of
-//! running processes stay. If another server uses the directory, all files stay, because it can run in another container, where
-//! processes have other numbers.
+//! The names contain the number of the process, see `temporary_beside` in `system` and `temporary_of` in
+//! `transport`. Files of running processes stay. If another server uses the directory, all files stay,
+//! because it can run in another container, where processes have other numbers.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
@@ -22,8 +22,8 @@ const SAVED: &[(&str, &str)] = &[
     ("temp-rewriteaof-bg-", ".aof"),
 ];
 
-/// Removes the files in all directories that the server writes to. It must not have written anything yet. Errors are ignored,
-/// because the files only take space.
+/// Removes the files in all directories that the server writes to. It must not have written anything yet.
+/// Errors are ignored, because the files only take space.
 pub fn remove(config: &Config, disk: &SharedDisk) {
     remove_in(disk, Path::new("."), saving_process);
     let directory = Path::new(&config.appenddirname);
@@ -71,11 +71,12 @@ fn number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|number: &u32| number.to_string() == text)
 }
 
-/// Whether the process is not running. In a container, an earlier process often had the number of this one, or of one of its
-/// threads.
+/// Whether the process is not running. In a container, an earlier process often had the number of this one,
+/// or of one of its threads.
 fn has_ended(process: u32) -> bool {
     let is_own = process == std::process::id() || facts::is_own_thread(process);
-    // A killed process keeps its number until its parent collects it. In many containers, no process does that for orphans.
+    // A killed process keeps its number until its parent collects it.
+    // In many containers, no process does that for orphans.
     let is_zombie = facts::is_zombie(process);
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
     is_own || is_zombie || process.is_some_and(|process| test_kill_process(process) == Err(Errno::SRCH))

@@ -219,8 +219,8 @@ fn read_nodes_conf(text: &str, config: &Config, bus_port: u16) -> Result<Option<
     Ok(saved)
 }
 
-/// Warns if data are there without the identity of the node that has written them. Its cluster waits for that node, and does not
-/// know this one.
+/// Warns if data are there without the identity of the node that has written them.
+/// Its cluster waits for that node, and does not know this one.
 fn warn_of_old_data(config: &Config, disk: &SharedDisk) {
     let has_snapshot = disk.size(Path::new(&config.dbfilename)).is_ok_and(|size| size > 0);
     let has_commands =
@@ -238,7 +238,8 @@ fn warn_of_old_data(config: &Config, disk: &SharedDisk) {
     );
 }
 
-/// Loads the snapshot from disk. Clients that connect in the meantime get an error. Returns false if the file does not exist.
+/// Loads the snapshot from disk. Clients that connect in the meantime get an error.
+/// Returns false if the file does not exist.
 fn load(server: &mut Server, disk: &SharedDisk, path: &str) -> Result<bool, FileRefusal> {
     let mut file = match disk.open(Path::new(path)) {
         Ok(file) => file,
@@ -273,8 +274,8 @@ fn load(server: &mut Server, disk: &SharedDisk, path: &str) -> Result<bool, File
     })
 }
 
-/// Logs the report of check-rdb about a file that cannot be loaded. It names the damaged key and the number of readable
-/// keys.
+/// Logs the report of check-rdb about a file that cannot be loaded.
+/// It names the damaged key and the number of readable keys.
 fn log_check(path: &str) {
     if let Ok(report) = fs::File::open(path).and_then(check::rdb::check) {
         for line in check::rdb::to_text(&report, path).lines() {
@@ -308,8 +309,8 @@ fn take_signals(signals: Signals, options: Arc<Mutex<StopOptions>>) -> TakeSigna
             let is_interrupt = signal == StopSignal::Interrupt;
             let current = *options.lock().unwrap_or_else(PoisonError::into_inner);
             let options = if is_interrupt { current.on_interrupt } else { current.on_terminate };
-            // Ctrl-C and `shoal down` stop the whole cluster, so they need no failover. SIGTERM stops one node, and the other
-            // nodes continue.
+            // Ctrl-C and `shoal down` stop the whole cluster, so they need no failover.
+            // SIGTERM stops one node, and the other nodes continue.
             ShutdownRequest { hand_over: !is_interrupt, ..request(options) }
         });
         SignalRequests { stop, reload: signals.take_hangup() }
@@ -321,8 +322,8 @@ fn request(options: ShutdownOptions) -> ShutdownRequest {
     ShutdownRequest { save, no_save, now, force, safe, failover, hand_over: false }
 }
 
-/// Returns a function that applies a change of role to the process. It changes the letter in the log and the out-of-memory
-/// score. `score` is the configuration that was last used for the score.
+/// Returns a function that applies a change of role to the process. It changes the letter in the log and the
+/// out-of-memory score. `score` is the configuration that was last used for the score.
 fn role_changed(score: Arc<Mutex<Config>>) -> Box<dyn FnMut(bool)> {
     Box::new(move |is_replica| {
         logging::set_role(if is_replica { logging::Role::Replica } else { logging::Role::Primary });

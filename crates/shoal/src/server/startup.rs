@@ -85,7 +85,8 @@ pub fn version_line() -> String {
     )
 }
 
-/// Reads the configuration without running anything. The error is the exit code, and its message is already printed.
+/// Reads the configuration without running anything.
+/// The error is the exit code, and its message is already printed.
 pub fn load(program: &str, arguments: Vec<OsString>) -> Result<Config, i32> {
     read_config(&run_options(program, arguments)?)
 }
@@ -205,8 +206,8 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Release 0.1.0 of `shoal up --forwarding` gave its nodes the shared settings as arguments. From its `redis.conf` alone,
-/// such a node would start without its passwords.
+/// Release 0.1.0 of `shoal up --forwarding` gave its nodes the shared settings as arguments.
+/// From its `redis.conf` alone, such a node would start without its passwords.
 fn refuse_without_launcher(config: &Config) -> Result<(), String> {
     let state = std::fs::read_to_string("../shoal.json").unwrap_or_default();
     if state.contains("\"forwarding\": true") && !config.file.given.contains("cluster-shared-settings") {
@@ -235,7 +236,8 @@ fn read_shared_settings(config: &mut Config) -> Result<(), String> {
 
 /// Access to the file system for configuration lines.
 struct Disk {
-    /// The message for a failed include. As in Redis, the server logs it and stops, without the number of the line.
+    /// The message for a failed include. As in Redis, the server logs it and stops, without the number of the
+    /// line.
     failure: Option<String>,
 }
 

@@ -16,7 +16,8 @@ fn fill(template: &str, step: usize, rng: &mut Rng) -> String {
     template.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Changes and copies four keys at random. Each must behave like a key that had the same commands and was never shared.
+/// Changes and copies four keys at random. Each must behave like a key that had the same commands and was
+/// never shared.
 fn check_random_clones(first: Templates<'_>, templates: Templates<'_>) {
     for seed in 0..4 {
         println!("seed {seed}");

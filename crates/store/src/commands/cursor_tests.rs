@@ -10,12 +10,13 @@ use std::collections::BTreeSet;
 const CURSOR_END: u64 = 1_000_000_000_000_000;
 /// The number of elements that exist during the whole iteration.
 const LASTING: u64 = 3000;
-/// The maximum number of passing elements, which are added and removed during an iteration. With this number, a single table
-/// has segments of more than eight bits.
+/// The maximum number of passing elements, which are added and removed during an iteration.
+/// With this number, a single table has segments of more than eight bits.
 const PASSING_MAX: u64 = 60_000;
 const CALLS_MAX: usize = 200_000;
 
-/// An iterating command, and the commands that add and remove elements. In `element`, `*` means the name of an element.
+/// An iterating command, and the commands that add and remove elements.
+/// In `element`, `*` means the name of an element.
 #[derive(Clone, Copy, Debug)]
 struct Scanned {
     scan: &'static str,
@@ -121,7 +122,8 @@ fn lasting_elements_are_returned_while_tables_grow_and_shrink() {
     }
 }
 
-/// A client may send any number as a cursor. An iteration from there must also end, and its cursors must be small.
+/// A client may send any number as a cursor. An iteration from there must also end, and its cursors must be
+/// small.
 #[test]
 #[ignore = "long"]
 fn any_cursor_is_accepted() {

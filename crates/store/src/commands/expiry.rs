@@ -59,7 +59,8 @@ impl ExpiryArgument<'_> {
     /// The expiry in milliseconds since 1970, which must be positive.
     ///
     /// # Errors
-    /// The expiry is not a number, is not positive, or does not fit into 64 bits. The error text names `command`.
+    /// The expiry is not a number, is not positive, or does not fit into 64 bits.
+    /// The error text names `command`.
     pub(super) fn to_unix_ms(self, now: Now, command: &str) -> Result<u64, ErrorReply> {
         let number = number::parse_i64(self.number).ok_or(errors::NOT_AN_INTEGER)?;
         let unix_ms = if number > 0 { self.unit.to_unix_ms(number, now) } else { None };
@@ -67,8 +68,8 @@ impl ExpiryArgument<'_> {
     }
 }
 
-/// Whether a key with this expiry must be deleted at once. This is the case on a primary if the time has passed. A replica,
-/// or a primary that loads a file, keeps the key until it receives the deletion.
+/// Whether a key with this expiry must be deleted at once. This is the case on a primary if the time has
+/// passed. A replica, or a primary that loads a file, keeps the key until it receives the deletion.
 pub(super) fn is_already_past(context: &KeyContext<'_, '_>, unix_ms: i64) -> bool {
     unix_ms <= context.now.unix_ms() as i64 && !context.access.on_replica && !context.access.sees_expired()
 }
@@ -93,7 +94,8 @@ impl Conditions {
         arguments.take_flag([("NX", none), ("XX", some), ("GT", later), ("LT", earlier)])
     }
 
-    /// Whether the conditions allow the new expiry. A key or field without an expiry counts as having the latest one.
+    /// Whether the conditions allow the new expiry.
+    /// A key or field without an expiry counts as having the latest one.
     pub fn allow(self, present: Option<u64>, wanted: i64) -> bool {
         match present.map(|at| at as i64) {
             None => !self.some && !self.later,

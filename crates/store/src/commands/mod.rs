@@ -102,7 +102,8 @@ fn edit_existing<'r, T: Collection>(
     context.edit(found, key, edit)
 }
 
-/// Stores a result under a key, replacing any value, and replies with its length. An empty result deletes the key.
+/// Stores a result under a key, replacing any value, and replies with its length.
+/// An empty result deletes the key.
 fn store_result<T: Collection>(context: &mut KeyContext<'_, '_>, key: &[u8], result: T, change: Change) {
     let found = context.find_for_write(key);
     context.reply.integer(result.len() as i64);

@@ -39,7 +39,8 @@ impl<'a> Operand<'a> {
     }
 }
 
-/// Finds the members of an operand. A listpack gets an index after a few searches. So all searches together take linear time.
+/// Finds the members of an operand. A listpack gets an index after a few searches.
+/// So all searches together take linear time.
 #[derive(Debug)]
 pub(super) struct Finder<'a> {
     operand: Operand<'a>,

@@ -25,7 +25,8 @@ impl RandomCount {
         }
     }
 
-    /// Reads the count, and whether `keyword` follows. It asks for two values per element, so the count has a lower limit.
+    /// Reads the count, and whether `keyword` follows.
+    /// It asks for two values per element, so the count has a lower limit.
     pub fn take_with(mut arguments: Arguments<'_>, keyword: &str) -> Result<(Self, bool), ErrorReply> {
         const PAIRS_MAX: u64 = i64::MAX as u64 / 2;
         let count = Self::take(&mut arguments)?;

@@ -15,16 +15,17 @@ pub struct Access {
     pub is_import_source: bool,
     /// Reads do not change the access clock (`CLIENT NO-TOUCH`, or a snapshot shares the pages).
     pub no_touch: bool,
-    /// Blocking is not allowed: the command runs in a transaction, in a script, or in the stream of the primary. A blocking
-    /// command then replies at once, as after a timeout.
+    /// Blocking is not allowed: the command runs in a transaction, in a script, or in the stream of the
+    /// primary. A blocking command then replies at once, as after a timeout.
     pub deny_blocking: bool,
     /// The command runs in a script. Replies in table order are sorted.
     pub in_script: bool,
-    /// The user of the client has no right to read all keys. So SORT must not read keys that only its patterns name.
+    /// The user of the client has no right to read all keys.
+    /// So SORT must not read keys that only its patterns name.
     pub denies_other_keys: bool,
     pub library: Library,
-    /// The limit for pending reply bytes, or 0 for no limit. The server disconnects a client above the limit, so commands with
-    /// huge replies can stop early.
+    /// The limit for pending reply bytes, or 0 for no limit.
+    /// The server disconnects a client above the limit, so commands with huge replies can stop early.
     pub reply_max_bytes: usize,
     /// A longer reply becomes a [`crate::long_read::LongRead`]. With 0, the command writes its whole reply.
     pub slice_bytes: usize,

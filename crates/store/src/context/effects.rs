@@ -101,7 +101,8 @@ pub struct Effects {
     pub dirty: u64,
     /// The form in which the command is propagated.
     pub propagation: Propagation,
-    /// Deletions of expired keys that the command found, as `(database, command)`. They are propagated before the command.
+    /// Deletions of expired keys that the command found, as `(database, command)`.
+    /// They are propagated before the command.
     pub expired_deletions: Vec<(usize, OwnedRequest)>,
     /// Keys that changed, collected if `track_changed_keys` is set.
     pub changed_keys: Vec<(usize, Vec<u8>)>,
@@ -226,7 +227,8 @@ impl Recorded<'_> {
         }
     }
 
-    /// Records the events for a replaced value. `kinds` has the old and the new type, or is `None` for a new key.
+    /// Records the events for a replaced value. `kinds` has the old and the new type, or is `None` for a new
+    /// key.
     pub(super) fn overwrite(
         &mut self,
         options: &StoreOptions,

@@ -1,4 +1,5 @@
-//! The context in which the handler of a data command runs. It is the only way for a handler to change keys, and records each change.
+//! The context in which the handler of a data command runs.
+//! It is the only way for a handler to change keys, and records each change.
 
 mod access;
 mod effects;
@@ -74,8 +75,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         Some(found)
     }
 
-    /// Like [`KeyContext::find_for_read`], but does not update the access clock. Use it for commands that inspect a key without
-    /// using its value.
+    /// Like [`KeyContext::find_for_read`], but does not update the access clock.
+    /// Use it for commands that inspect a key without using its value.
     #[inline]
     pub fn peek(&mut self, key: &[u8]) -> Option<Found> {
         let found = self.find(key);
@@ -89,15 +90,16 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         found
     }
 
-    /// Finds a key for a write. Updates the access clock and deletes an expired key. A writable replica deletes it too, because
-    /// the command may create a new key with this name.
+    /// Finds a key for a write. Updates the access clock and deletes an expired key.
+    /// A writable replica deletes it too, because the command may create a new key with this name.
     pub fn find_for_write(&mut self, key: &[u8]) -> Option<Found> {
         let found = self.find_for_write_in(self.database_index, key)?;
         self.record_access(found);
         Some(found)
     }
 
-    /// Like [`KeyContext::find_for_write`], but in another database and without an update of the access clock.
+    /// Like [`KeyContext::find_for_write`], but in another database and without an update of the access
+    /// clock.
     pub fn find_for_write_in(&mut self, database_index: usize, key: &[u8]) -> Option<Found> {
         self.look_up(database_index, key, true)
     }
@@ -181,7 +183,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if string.is_string() { Ok(string) } else { Err(errors::WRONG_TYPE) }
     }
 
-    /// Finds a collection for a read, see [`KeyContext::find_for_read`]. [`crate::Keyspace::collection`] returns its value.
+    /// Finds a collection for a read, see [`KeyContext::find_for_read`].
+    /// [`crate::Keyspace::collection`] returns its value.
     ///
     /// # Errors
     /// The key holds another type.
@@ -238,8 +241,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.find_for_write_in(self.database_index, key).map(|found| self.use_as(found, T::TYPE)).transpose()
     }
 
-    /// Like [`KeyContext::find_collection_for_write`], but inserts an empty collection if the key does not exist. The caller
-    /// must add an element before the command ends.
+    /// Like [`KeyContext::find_collection_for_write`], but inserts an empty collection if the key does not
+    /// exist. The caller must add an element before the command ends.
     ///
     /// # Errors
     /// The key holds another type.
@@ -251,8 +254,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         }
     }
 
-    /// Finds a hash for a read, see [`KeyContext::find_for_read`]. A primary first deletes expired fields, up to a limit.
-    /// [`crate::types::Hash::live`] with [`KeyContext::fields_now_ms`] hides the remaining expired fields.
+    /// Finds a hash for a read, see [`KeyContext::find_for_read`]. A primary first deletes expired fields, up
+    /// to a limit. [`crate::types::Hash::live`] with [`KeyContext::fields_now_ms`] hides the remaining
+    /// expired fields.
     ///
     /// # Errors
     /// The key holds another type.
@@ -262,8 +266,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         Ok(found.filter(|found| !may_expire || self.keeps_hash(*found, key)))
     }
 
-    /// Finds a hash for a write to `fields`, see [`KeyContext::find_for_write`]. Deletes these fields first if they have
-    /// expired.
+    /// Finds a hash for a write to `fields`, see [`KeyContext::find_for_write`].
+    /// Deletes these fields first if they have expired.
     ///
     /// # Errors
     /// The key holds another type.
@@ -284,7 +288,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if hash.first_expiry_ms().is_none_or(|first| first > now_ms) {
             return Ok(Some(found));
         }
-        // The hash still has expired fields, because `keeps_hash` removes only a limited number. Remove the requested ones.
+        // The hash still has expired fields, because `keeps_hash` removes only a limited number.
+        // Remove the requested ones.
         let is_due = |name: &&[u8]| hash.expiry_ms(name).is_some_and(|at| at <= now_ms);
         let due: Vec<Vec<u8>> = fields.filter(is_due).map(<[u8]>::to_vec).collect();
         let settings = self.settings();
@@ -296,8 +301,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         Ok(Some(found).filter(|_| due.is_empty() || self.fields_expired(found, key, &due)))
     }
 
-    /// Like [`KeyContext::find_hash_for_write`], but inserts an empty hash if the key does not exist. The caller must add a
-    /// field before the command ends.
+    /// Like [`KeyContext::find_hash_for_write`], but inserts an empty hash if the key does not exist.
+    /// The caller must add a field before the command ends.
     ///
     /// # Errors
     /// The key holds another type.
@@ -314,7 +319,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         if self.access.sees_expired() { 0 } else { self.now.unix_ms() }
     }
 
-    /// Deletes at most `limit` expired fields of a key, if it is a hash, and the key with its last field. Returns their number.
+    /// Deletes at most `limit` expired fields of a key, if it is a hash, and the key with its last field.
+    /// Returns their number.
     pub fn expire_fields(&mut self, key: &[u8], limit: usize) -> usize {
         let Ok(Some(found)) = self.check_type(self.database().find(key), Type::Hash) else { return 0 };
         let gone = self.remove_due_fields(found, limit);
@@ -348,7 +354,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         gone
     }
 
-    /// Records the removal of expired fields, and deletes the key if the hash is empty. Returns false if the key was deleted.
+    /// Records the removal of expired fields, and deletes the key if the hash is empty.
+    /// Returns false if the key was deleted.
     fn fields_expired(&mut self, found: Found, key: &[u8], fields: &[Vec<u8>]) -> bool {
         self.keyspace.0.record_expired(found.slot(), self.now.monotonic);
         self.effects.0.expired_fields += fields.len() as u64;
@@ -411,7 +418,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.remove(found, key, Change::DELETION.counted_as(0).unobserved());
     }
 
-    /// Tells the search for old records of idempotent XADD when to visit a stream again. `None` ends the visits.
+    /// Tells the search for old records of idempotent XADD when to visit a stream again.
+    /// `None` ends the visits.
     pub fn schedule_stream(&mut self, key: &[u8], at_ms: Option<u64>) {
         self.database_mut().schedule_stream(key, at_ms);
     }
@@ -423,7 +431,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         }
     }
 
-    /// Changes the bytes of a string, extended with zeros to at least `length`. See [`KeyContext::edit_string`].
+    /// Changes the bytes of a string, extended with zeros to at least `length`.
+    /// See [`KeyContext::edit_string`].
     ///
     /// # Errors
     /// The error of `edit`.
@@ -506,7 +515,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.record(key, Change::new(EventClass::Generic, event));
     }
 
-    /// Blocks the client until one of the keys has the required data. If blocking is not allowed, replies as after a timeout.
+    /// Blocks the client until one of the keys has the required data.
+    /// If blocking is not allowed, replies as after a timeout.
     pub fn block(&mut self, block: Block) {
         if self.access.deny_blocking {
             match block.on_timeout {
@@ -554,7 +564,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.effects.overwrite(self.options, (database_index, key), kinds);
     }
 
-    /// Gives a key another name or database, and overwrites `taken` there. `events` are those of the old and the new key.
+    /// Gives a key another name or database, and overwrites `taken` there.
+    /// `events` are those of the old and the new key.
     pub fn relocate(
         &mut self,
         key: &[u8],
@@ -593,8 +604,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.record(key, change);
     }
 
-    /// Sets the value of a key in the selected database. `found` is the existing entry, if there is one. With `expiry` `None`
-    /// the key keeps its expiry. Otherwise `expiry` sets or removes it.
+    /// Sets the value of a key in the selected database. `found` is the existing entry, if there is one.
+    /// With `expiry` `None` the key keeps its expiry. Otherwise `expiry` sets or removes it.
     #[inline]
     pub fn store(
         &mut self,
@@ -625,7 +636,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         }
         let before = entry.expiry_ms();
         let after = expiry.unwrap_or(before);
-        // Replace the entry of a collection completely, because the database lists or counts some collections.
+        // Replace the entry of a collection completely, because the database lists or counts some
+        // collections.
         if let Some(length @ ..=LAZY_FREE_BYTES) = entry.string_length()
             && before.is_some() == after.is_some()
             && !matches!(value, NewValue::Object(_))
@@ -653,7 +665,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.record(key, change);
     }
 
-    /// Deletes a key of any database. The caller decides when its memory is freed, see [`KeyContext::discard`].
+    /// Deletes a key of any database. The caller decides when its memory is freed, see
+    /// [`KeyContext::discard`].
     pub fn take_out(&mut self, database_index: usize, key: &[u8], change: Change) -> Option<Entry> {
         let found = self.keyspace.database(database_index).find(key)?;
         if change.event.is_some_and(|(class, _)| class == EventClass::Expired) {

@@ -1,7 +1,7 @@
 //! The way of handlers to the values of modules. Unlike a collection, such a value stays when it is empty.
 //!
-//! [`KeyContext::store`] creates or replaces one, with a [`crate::module::Module`]. A [`Found`] is valid only until the next key is
-//! added or deleted, and each search can delete an expired key.
+//! [`KeyContext::store`] creates or replaces one, with a [`crate::module::Module`]. A [`Found`] is valid only
+//! until the next key is added or deleted, and each search can delete an expired key.
 
 use super::{Change, Edited, Editor, Evicts, KeyContext};
 use crate::database::Found;
@@ -83,8 +83,9 @@ impl<'r> KeyContext<'_, 'r> {
         self.room()(value_bytes, 0)
     }
 
-    /// Returns the check of [`KeyContext::require_room`] in a form that an edit can use. Its second argument is the part of
-    /// the value that is about to be allocated. That part must fit beside the other keys, unless they can be evicted.
+    /// Returns the check of [`KeyContext::require_room`] in a form that an edit can use. Its second argument
+    /// is the part of the value that is about to be allocated. That part must fit beside the other keys,
+    /// unless they can be evicted.
     #[inline]
     pub fn room(&self) -> impl Fn(u64, u64) -> Outcome + use<> {
         let max_bytes = if self.access.from_primary { u64::MAX } else { self.options.value_max_bytes };
@@ -101,7 +102,8 @@ impl<'r> KeyContext<'_, 'r> {
         }
     }
 
-    /// The share of the memory that cannot be freed. It assumes that all keys are like those of this database.
+    /// The share of the memory that cannot be freed.
+    /// It assumes that all keys are like those of this database.
     #[inline]
     fn kept_share(&self) -> f64 {
         match self.options.evicts {

@@ -36,16 +36,16 @@ pub struct StoreOptions {
     pub lfu: bool,
     /// `maxmemory-policy` is an LRM policy. The access clock holds the time of the last change.
     pub lrm: bool,
-    /// `maxmemory` is set, with an LRU or LFU policy. Redis does not share integer objects then, because each needs its own
-    /// access clock.
+    /// `maxmemory` is set, with an LRU or LFU policy.
+    /// Redis does not share integer objects then, because each needs its own access clock.
     pub own_integers: bool,
     pub lfu_log_factor: u32,
     /// `lfu-decay-time` in minutes.
     pub lfu_decay_minutes: u32,
     /// `proto-max-bulk-len`: the maximum length of a string.
     pub max_string_bytes: usize,
-    /// The newest RDB version of data that leaves the node. 10 is readable for Redis 7.0. 12 and 80 write the expiries of hash
-    /// fields in the format of Redis 7.4 or of Valkey 9.
+    /// The newest RDB version of data that leaves the node. 10 is readable for Redis 7.0.
+    /// 12 and 80 write the expiries of hash fields in the format of Redis 7.4 or of Valkey 9.
     pub rdb_version: u16,
     /// `sanitize-dump-payload`: RESTORE checks every byte of a payload.
     pub sanitize_payload: bool,
@@ -69,11 +69,13 @@ pub struct StoreOptions {
     pub newest_stream_fields: bool,
     /// The limits at which collections change their encoding.
     pub limits: EncodingLimits,
-    /// The largest value that a client can ask for in advance: `maxmemory`, or else the memory of the machine.
+    /// The largest value that a client can ask for in advance: `maxmemory`, or else the memory of the
+    /// machine.
     pub value_max_bytes: u64,
     pub evicts: Evicts,
     pub memory: MemoryGauge,
-    /// A handler reaches only the keys of one slot. This also holds for private copies, whose database has no slots.
+    /// A handler reaches only the keys of one slot.
+    /// This also holds for private copies, whose database has no slots.
     pub is_cluster: bool,
     /// The built-in modules. The crate `commands` has all.
     pub families: &'static [&'static Family],
@@ -93,8 +95,8 @@ impl StoreOptions {
 /// The limits at which collections change their encoding. The directives have the same names.
 #[derive(Clone, Copy, Debug)]
 pub struct EncodingLimits {
-    /// `list-max-listpack-size`: the maximum number of elements in a node of a list. Values from -1 to -5 limit the bytes to 4
-    /// to 64 KiB instead.
+    /// `list-max-listpack-size`: the maximum number of elements in a node of a list.
+    /// Values from -1 to -5 limit the bytes to 4 to 64 KiB instead.
     pub list_max_listpack_size: i32,
     /// `list-compress-depth`: the number of uncompressed nodes at each end of a list. 0 disables compression.
     pub list_compress_depth: u32,
@@ -112,7 +114,8 @@ pub struct EncodingLimits {
     /// `stream-idmp-duration` and `stream-idmp-maxsize`.
     pub stream_idmp: Window,
     pub hll_sparse_max_bytes: usize,
-    /// List elements above this size have their own node. 0 uses the size limit of nodes. This is for debugging.
+    /// List elements above this size have their own node. 0 uses the size limit of nodes.
+    /// This is for debugging.
     pub quicklist_packed_threshold_bytes: usize,
 }
 

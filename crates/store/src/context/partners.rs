@@ -33,7 +33,8 @@ impl KeyContext<'_, '_> {
         if exchange.questions.is_empty() { Ok(()) } else { Err(NEEDS_PARTNERS) }
     }
 
-    /// Lets a command run on a partner that has answered, in the same transaction. It gives one question a new answer.
+    /// Lets a command run on a partner that has answered, in the same transaction.
+    /// It gives one question a new answer.
     pub fn change_partner(&mut self, request: OwnedRequest, question: Question, answer: Vec<u8>) {
         if let Partners::Asked(exchange) = &mut self.effects.0.partners {
             exchange.changes.push(request);

@@ -1,4 +1,5 @@
-//! The seam for search. A database holds its indexes without knowing them, and notes the documents that change.
+//! The seam for search. A database holds its indexes without knowing them, and notes the documents that
+//! change.
 
 use crate::account::Claim;
 use crate::entry::{Entry, Value};
@@ -133,7 +134,8 @@ impl Indexing {
         frozen.hold(claim);
     }
 
-    /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query. They must not cause evictions.
+    /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query.
+    /// They must not cause evictions.
     fn charge(&mut self, left_bytes: usize) {
         if let Some(claim) = self.snapshot.claim.upgrade() {
             self.snapshot.bytes = self.snapshot.max_bytes.min(self.snapshot.bytes + left_bytes);

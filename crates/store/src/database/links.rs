@@ -1,4 +1,5 @@
-//! The keys that a command uses without naming them: those with a label, and those that values link with each other.
+//! The keys that a command uses without naming them: those with a label, and those that values link with each
+//! other.
 
 use super::Database;
 use crate::entry::Value;

@@ -1,12 +1,13 @@
-//! The reply of KEYS, written in steps while the database changes. It has exactly the keys of its first moment.
+//! The reply of KEYS, written in steps while the database changes.
+//! It has exactly the keys of its first moment.
 //!
 //! ```text
 //!  Listing ──▶ State ◀╌╌ Database
 //!  (steps)     (cursor, journal)   (reports each key that appears, disappears or gets another expiry)
 //! ```
 //!
-//! A listing finds its database by this link, so it follows SWAPDB. Before a database gives up its keys, its listings collect the
-//! rest of their replies.
+//! A listing finds its database by this link, so it follows SWAPDB.
+//! Before a database gives up its keys, its listings collect the rest of their replies.
 
 mod journal;
 mod queue;
@@ -27,7 +28,8 @@ pub struct Listing(Arc<Mutex<State>>);
 impl Listing {
     /// Writes the next part of the reply, which includes the array header. Returns true at the end.
     ///
-    /// A step writes about `slice_bytes`, and visits about `slice_bytes / 32` keys. It writes nothing while it counts the keys.
+    /// A step writes about `slice_bytes`, and visits about `slice_bytes / 32` keys.
+    /// It writes nothing while it counts the keys.
     pub fn step(&mut self, keyspace: &Keyspace, reply: &mut Reply<'_>, slice_bytes: usize) -> bool {
         let is_own = |other: &Weak<Mutex<State>>| std::ptr::eq(other.as_ptr(), Arc::as_ptr(&self.0));
         let database = keyspace.databases().find(|database| database.listings.0.iter().any(is_own));
@@ -36,7 +38,8 @@ impl Listing {
         state.write(reply, slice_bytes.max(1))
     }
 
-    /// The memory that the listing holds. It grows with the keys that change before the listing has written them.
+    /// The memory that the listing holds. It grows with the keys that change before the listing has written
+    /// them.
     pub fn held_bytes(&self) -> usize {
         lock(&self.0).held_bytes()
     }
@@ -84,8 +87,8 @@ impl Listings {
 impl Database {
     /// Begins to list the keys that match a glob pattern now.
     ///
-    /// Keys that expire at `expired_at_ms` or earlier are not listed. Hidden slots are not listed, unless `only_slot` names them.
-    /// With [`Layout::Single`], `only_slot` has no effect.
+    /// Keys that expire at `expired_at_ms` or earlier are not listed. Hidden slots are not listed, unless
+    /// `only_slot` names them. With [`Layout::Single`], `only_slot` has no effect.
     pub fn begin_listing(
         &mut self,
         pattern: &[u8],

@@ -1,7 +1,8 @@
-//! Samples the keys of a database, at random or with a sweep for eviction. A sweep visits each key about once per round.
+//! Samples the keys of a database, at random or with a sweep for eviction.
+//! A sweep visits each key about once per round.
 //!
-//! The keys of one slot can be alike, because clients choose slots with hash tags. So a sample mixes several tables. A large
-//! table keeps its hand, and has about the share of each sample that it has in the database.
+//! The keys of one slot can be alike, because clients choose slots with hash tags. So a sample mixes several
+//! tables. A large table keeps its hand, and has about the share of each sample that it has in the database.
 
 use super::{Database, Layout};
 use crate::entry::Entry;
@@ -46,8 +47,8 @@ impl Database {
         if self.layout == Layout::Single {
             return self.table(0)?.random(expiring_only, || rng.next_u64());
         }
-        // Choose slots in proportion to their size. Accept a random slot if a random number below the largest size so far is
-        // below the size of the slot.
+        // Choose slots in proportion to their size. Accept a random slot if a random number below the largest
+        // size so far is below the size of the slot.
         let mut largest = 1;
         let mut candidate = None;
         for _ in 0..FAIR_TRIES {
@@ -94,8 +95,8 @@ impl Database {
         None
     }
 
-    /// Adds about `count` visible entries to the empty list `samples`, or all if there are fewer. With `expiring_only`, only
-    /// entries with an expiry count. Adds nothing only if no such entry exists.
+    /// Adds about `count` visible entries to the empty list `samples`, or all if there are fewer.
+    /// With `expiring_only`, only entries with an expiry count. Adds nothing only if no such entry exists.
     pub(crate) fn sample<'a>(
         &'a self,
         sweep: &mut Sweep,

@@ -83,8 +83,8 @@ impl Histogram {
 #[derive(Debug, Default)]
 pub struct Tally {
     lengths: Histogram,
-    /// The memory of collections, if it is counted. An estimate can change without a change of the value. So each entry has the
-    /// class in which it is counted.
+    /// The memory of collections, if it is counted. An estimate can change without a change of the value.
+    /// So each entry has the class in which it is counted.
     memory: Option<Histogram>,
     /// The number of values for each feature.
     by_feature: [i64; Features::COUNT],

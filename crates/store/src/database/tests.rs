@@ -63,7 +63,8 @@ fn repeated_look_ups_find_the_current_position() {
         let mut next = 50;
         for _ in 0..20_000 {
             let key = format!("key:{}", rng.below(next));
-            // Look up the same key several times. Insert and remove other keys in between, and sometimes the key itself.
+            // Look up the same key several times.
+            // Insert and remove other keys in between, and sometimes the key itself.
             for _ in 0..rng.below(5) {
                 let found = database.look_up(key.as_bytes());
                 assert_eq!(found, database.find(key.as_bytes()), "{key}");

@@ -1,8 +1,8 @@
 //! Visits all entries of a database.
 //!
-//! The order of a table is unrelated to the order in memory. In a large database, nearly every entry is then on another page,
-//! and most of the time of a snapshot is lost waiting for memory and for the translation of addresses. So the entries are
-//! visited in large groups, each in the order of its addresses.
+//! The order of a table is unrelated to the order in memory. In a large database, nearly every entry is then
+//! on another page, and most of the time of a snapshot is lost waiting for memory and for the translation of
+//! addresses. So the entries are visited in large groups, each in the order of its addresses.
 
 use super::Database;
 use super::Layout;
@@ -25,10 +25,10 @@ const SLOT_BITS: u32 = 14;
 const _: () = assert!(1u64 << (CURSOR_BITS + SLOT_BITS) < 10u64.pow(15));
 
 impl Database {
-    /// Visits about `count` entries from `cursor` on. Returns the cursor for the next call, or 0 at the end. A complete scan
-    /// visits every key that exists during the whole scan. Cursors have at most 15 digits. If each slot has a table, the lower
-    /// bits hold the slot and the upper bits hold the cursor of the table. Any other number is accepted and starts at an
-    /// arbitrary position.
+    /// Visits about `count` entries from `cursor` on. Returns the cursor for the next call, or 0 at the end.
+    /// A complete scan visits every key that exists during the whole scan. Cursors have at most 15 digits. If
+    /// each slot has a table, the lower bits hold the slot and the upper bits hold the cursor of the table.
+    /// Any other number is accepted and starts at an arbitrary position.
     pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
         let slot_bits = if self.layout() == Layout::PerSlot { SLOT_BITS } else { 0 };
         let start = ((cursor & ((1 << slot_bits) - 1)) as u16, cursor >> slot_bits);
@@ -36,7 +36,8 @@ impl Database {
         next.map_or(0, |(slot, hash_cursor)| hash_cursor << slot_bits | u64::from(slot))
     }
 
-    /// Like [`Database::scan`], from a slot and a cursor of its table up to the slot `last`. Returns `None` at the end.
+    /// Like [`Database::scan`], from a slot and a cursor of its table up to the slot `last`.
+    /// Returns `None` at the end.
     pub fn scan_slots(
         &self,
         (first, mut hash_cursor): (u16, u64),

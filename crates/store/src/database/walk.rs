@@ -6,9 +6,9 @@
 //!                      cursor
 //! ```
 //!
-//! An entry ahead has the mark `is_saved` if it is in a batch already, or is newer than the snapshot. The walk removes the marks
-//! that it passes, so no entry has one between walks. The cursor is the start of a segment. Segments can split meanwhile, but
-//! must not merge across it.
+//! An entry ahead has the mark `is_saved` if it is in a batch already, or is newer than the snapshot. The
+//! walk removes the marks that it passes, so no entry has one between walks. The cursor is the start of a
+//! segment. Segments can split meanwhile, but must not merge across it.
 
 use super::HashedKey;
 use crate::batch::Batch;

@@ -20,7 +20,8 @@ impl Heap for Restless {
     fn set_cache(&self, _is_on: bool) {}
 }
 
-/// `N` is a number, and `V` a value of any size. With `#` in its key, a command uses one of many small values.
+/// `N` is a number, and `V` a value of any size. With `#` in its key, a command uses one of many small
+/// values.
 const COMMANDS: &[&str] = &[
     "SET string# V",
     "APPEND string# V",

@@ -135,7 +135,8 @@ impl Word {
     /// Writes the word to its place in a block.
     ///
     /// # Safety
-    /// `at` is the value word of a block whose header names this kind. The word holds nothing that must be dropped.
+    /// `at` is the value word of a block whose header names this kind.
+    /// The word holds nothing that must be dropped.
     pub unsafe fn write(self, at: NonNull<u8>) {
         // SAFETY: the word of each kind has the size and alignment of the written value.
         unsafe {

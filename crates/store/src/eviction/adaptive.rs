@@ -4,15 +4,16 @@
 //!  access clock:  ┌ tick of the last access 16 ┬ number of accesses 8 ┐
 //! ```
 //!
-//! The number of accesses and the age of the last one give the class of a key. Commands count the hits of each class, and the
-//! samples of eviction show its size. While popularity is stable, old keys with many accesses still have hits, so the policy
-//! acts like LFU. When popularity changes, they have none, so it acts like LRU. The keys of a scan have one access and no hits.
+//! The number of accesses and the age of the last one give the class of a key. Commands count the hits of
+//! each class, and the samples of eviction show its size. While popularity is stable, old keys with many
+//! accesses still have hits, so the policy acts like LFU. When popularity changes, they have none, so it acts
+//! like LRU. The keys of a scan have one access and no hits.
 //!
-//! Ticks follow evictions, not the wall clock. So the rate of requests does not matter. Ticks are slower without
-//! hits, so a scan does not make the other keys old.
+//! Ticks follow evictions, not the wall clock. So the rate of requests does not matter.
+//! Ticks are slower without hits, so a scan does not make the other keys old.
 //!
-//! The ranking comes from LHD (Beckmann et al., 2018), the ghosts from S3-FIFO (Yang et al., 2023), and the halving of counters
-//! from TinyLFU (Einziger et al., 2017).
+//! The ranking comes from LHD (Beckmann et al., 2018), the ghosts from S3-FIFO (Yang et al., 2023), and the
+//! halving of counters from TinyLFU (Einziger et al., 2017).
 
 use shoal_state_machine::Rng;
 
@@ -36,14 +37,16 @@ const HALVING_BITS: u32 = 9;
 
 /// The weight that older observations keep at each tick.
 const KEPT_SHARE: f32 = 0.98;
-/// The sizes of all classes in one tick add up to this multiple of its evictions. The same number limits the hits of a class,
-/// so that a long time without eviction counts as one tick.
+/// The sizes of all classes in one tick add up to this multiple of its evictions.
+/// The same number limits the hits of a class, so that a long time without eviction counts as one tick.
 const WEIGHT_PER_EVICTION: f32 = 5.0;
-/// The rate of a class with few observations is guessed from its neighbour. The guess counts as this many hits.
+/// The rate of a class with few observations is guessed from its neighbour.
+/// The guess counts as this many hits.
 const GUESSED_HITS: f32 = 2.0;
 const GUESS_FOR_MORE_ACCESSES: f32 = 1.5;
 const GUESS_FOR_OLDER: f32 = 0.7;
-/// A key with one access must have a better rate than other keys to stay. Measurements show fewer misses with this factor.
+/// A key with one access must have a better rate than other keys to stay.
+/// Measurements show fewer misses with this factor.
 const NEW_KEY_FACTOR: f32 = 0.7;
 
 const KEYS_PER_GHOST: usize = 2;
@@ -109,7 +112,8 @@ impl Adaptive {
         self.clock((count as u8).saturating_add(rises.into()))
     }
 
-    /// Counts a sample that represents `keys` keys. Returns its score of 48 bits. Keys with a higher score are evicted first.
+    /// Counts a sample that represents `keys` keys. Returns its score of 48 bits.
+    /// Keys with a higher score are evicted first.
     #[inline]
     pub(super) fn rate_sample(&mut self, access: u32, keys: f32) -> u64 {
         let age = self.age(access);

@@ -5,10 +5,10 @@
 //!            … 1 0 1 1 0 1        a prefix of 2n bits is a cell of the grid of step n
 //! ```
 //!
-//! A coordinate is stored as a fixed-point fraction of its range. Latitudes use the range of web maps, so that the cells are
-//! about square. Strings of geohash.org use the complete range. Sources: G. M. Niemeyer's geohash (2008), and EPSG:3857 for
-//! the ranges. The arithmetic and its order of operations are those of Redis 7.0, so that scores and distances are equal to
-//! the last bit.
+//! A coordinate is stored as a fixed-point fraction of its range. Latitudes use the range of web maps, so
+//! that the cells are about square. Strings of geohash.org use the complete range. Sources: G. M. Niemeyer's
+//! geohash (2008), and EPSG:3857 for the ranges. The arithmetic and its order of operations are those of
+//! Redis 7.0, so that scores and distances are equal to the last bit.
 
 mod search;
 
@@ -104,7 +104,8 @@ impl Point {
         })
     }
 
-    /// The mean of several points. It is the direction of the sum of their vectors from the center of the earth, as in Valkey 9.
+    /// The mean of several points. It is the direction of the sum of their vectors from the center of the
+    /// earth, as in Valkey 9.
     pub fn mean(points: &[Self]) -> Self {
         let sum = points.iter().fold([0.0; 3], |[x, y, z], point| {
             let longitude = radians(point.longitude);
@@ -184,7 +185,8 @@ impl Cell {
         let mask = u64::MAX >> (64 - 2 * self.step);
         let moved = |axis: u64, by: i32| {
             let bits = self.bits & axis;
-            // A carry crosses the bits of the other axis only if they are set. A borrow crosses them only if they are cleared.
+            // A carry crosses the bits of the other axis only if they are set.
+            // A borrow crosses them only if they are cleared.
             let other = !axis & mask;
             match by {
                 // A point at the upper end of a range has one extra bit. Only a move removes it.

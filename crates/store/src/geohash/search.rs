@@ -10,7 +10,8 @@ pub enum Shape {
     Circle { radius_m: f64 },
     /// All points within a rectangle around the center.
     Box { width_m: f64, height_m: f64 },
-    /// All points within a polygon with these vertices. Its edges are straight on a map of longitudes and latitudes.
+    /// All points within a polygon with these vertices.
+    /// Its edges are straight on a map of longitudes and latitudes.
     Polygon(Vec<Point>),
 }
 
@@ -40,8 +41,8 @@ impl Area {
         }
     }
 
-    /// The longitudes and latitudes that contain the area, the point in their middle, and the distance from there to the farthest
-    /// point of the area in meters.
+    /// The longitudes and latitudes that contain the area, the point in their middle, and the distance from
+    /// there to the farthest point of the area in meters.
     fn extent(&self) -> ((Range, Range), Point, f64) {
         match &self.shape {
             Shape::Circle { radius_m } => (self.bounds(*radius_m, *radius_m), self.center, *radius_m),
@@ -62,7 +63,8 @@ impl Area {
         }
     }
 
-    /// The longitudes and latitudes that contain a rectangle around the center. It is widest at the side near the closer pole.
+    /// The longitudes and latitudes that contain a rectangle around the center.
+    /// It is widest at the side near the closer pole.
     fn bounds(&self, half_width_m: f64, half_height_m: f64) -> (Range, Range) {
         let Point { longitude, latitude } = self.center;
         let up = degrees(half_height_m / EARTH_RADIUS_M);
@@ -75,7 +77,8 @@ impl Area {
     }
 }
 
-/// Whether a point is within a polygon. This is the case if a ray from the point to the east crosses an odd number of edges.
+/// Whether a point is within a polygon. This is the case if a ray from the point to the east crosses an odd
+/// number of edges.
 fn is_within(point: Point, vertices: &[Point]) -> bool {
     let Point { longitude, latitude } = point;
     let crosses = |(one, other): &(&Point, &Point)| {
@@ -114,8 +117,8 @@ fn step_for(reach_m: f64, latitude: f64) -> u32 {
 const AROUND: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
-/// The cells that can contain points of an area: the cell around its center and the neighbours that the area reaches. If
-/// cells are huge, the same cell can occur more than once.
+/// The cells that can contain points of an area: the cell around its center and the neighbours that the area
+/// reaches. If cells are huge, the same cell can occur more than once.
 pub fn cells_to_search(area: &Area) -> impl Iterator<Item = Cell> {
     let ((longitudes, latitudes), middle, reach_m) = area.extent();
     let mut step = step_for(reach_m, middle.latitude);

@@ -14,8 +14,8 @@ pub fn of_decimal(negative: bool, digits: u64, decimals: usize) -> Option<LongDo
     small::short_decimal(digits, decimals).map(|kind| LongDouble { negative, kind })
 }
 
-/// The double that is nearest to a result of [`of_decimal`]. `None` for zero, and halfway between two doubles,
-/// because the decimal may be beside that.
+/// The double that is nearest to a result of [`of_decimal`].
+/// `None` for zero, and halfway between two doubles, because the decimal may be beside that.
 #[inline]
 pub fn nearest_double(value: &LongDouble) -> Option<f64> {
     /// The bits that a double lacks.

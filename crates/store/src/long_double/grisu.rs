@@ -1,8 +1,8 @@
 //! The text of a double in an array of Redis 8.8.
 //!
-//! Redis stores a string as a double if the double prints as that string again, and its files have only the double. Its digits are
-//! not always the fewest. So only the same algorithm gives the string back: Grisu2, from Florian Loitsch, "Printing floating-point
-//! numbers quickly and accurately with integers" (2010).
+//! Redis stores a string as a double if the double prints as that string again, and its files have only the
+//! double. Its digits are not always the fewest. So only the same algorithm gives the string back: Grisu2,
+//! from Florian Loitsch, "Printing floating-point numbers quickly and accurately with integers" (2010).
 
 use super::general::{POWERS_OF_TEN, split};
 use super::{Kind, LongDouble};
@@ -29,7 +29,8 @@ static POWERS: LazyLock<Vec<(u64, i64)>> = LazyLock::new(|| {
     powers.filter_map(|text| LongDouble::parse(text.as_bytes()).and_then(parts)).collect()
 });
 
-/// The double as which Redis stores a string, if it does. Redis needs the two lowest bits of the double for itself.
+/// The double as which Redis stores a string, if it does.
+/// Redis needs the two lowest bits of the double for itself.
 pub fn stored_double(string: &[u8]) -> Option<f64> {
     if string.len() > TEXT_MAX_BYTES || !matches!(string, [b'0'..=b'9' | b'-', ..]) {
         return None;
@@ -39,7 +40,8 @@ pub fn stored_double(string: &[u8]) -> Option<f64> {
     (text(double).as_slice() == string).then_some(double)
 }
 
-/// Whether Redis stores a fraction as `double`, which is the nearest one. `None` if only [`stored_double`] can tell.
+/// Whether Redis stores a fraction as `double`, which is the nearest one.
+/// `None` if only [`stored_double`] can tell.
 #[inline]
 pub fn is_stored(double: f64, all_digits: u64, decimals: usize) -> Option<bool> {
     /// Smaller numbers may have an exponent in their text.
@@ -109,8 +111,9 @@ impl Interval {
         Self { upper, width: upper - scale(lower) - 1, distance: upper - scale(middle), bits, power }
     }
 
-    /// The fewest digits of the upper border that give a number in the interval, and the number of digits behind the point.
-    /// The paper takes one digit after the other. It is faster to take enough at once, and to drop those that are not needed.
+    /// The fewest digits of the upper border that give a number in the interval, and the number of digits
+    /// behind the point. The paper takes one digit after the other. It is faster to take enough at once, and
+    /// to drop those that are not needed.
     #[inline]
     fn shortest(self) -> (u64, i64) {
         let mut unit = 1_u128 << self.bits;

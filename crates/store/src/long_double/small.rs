@@ -1,4 +1,5 @@
-//! The arithmetic for numbers that fit into 128 bits on their way. Each function returns `None` for other numbers.
+//! The arithmetic for numbers that fit into 128 bits on their way.
+//! Each function returns `None` for other numbers.
 
 use super::{Kind, LongDouble};
 

@@ -1,4 +1,5 @@
-//! A command that runs on another thread. Its usual handler reads a keyspace that has only the frozen views of its keys.
+//! A command that runs on another thread. Its usual handler reads a keyspace that has only the frozen views
+//! of its keys.
 
 use super::{Job, Pending, Progress};
 use crate::account::Claim;

@@ -9,12 +9,14 @@ use crate::types::Collection;
 
 /// The work of computing with one element or listing one key, as a number of written bytes.
 const ELEMENT_BYTES: usize = 16;
-/// A client with this many unfinished replies begins no further listing, because each one slows down writes and flushes.
+/// A client with this many unfinished replies begins no further listing, because each one slows down writes
+/// and flushes.
 const LISTINGS_MAX: usize = 8;
-/// Behind an unfinished reply, the first slice is only this fraction (1/32). So a client that does not read holds little.
+/// Behind an unfinished reply, the first slice is only this fraction (1/32).
+/// So a client that does not read holds little.
 const BEHIND_SHARE: usize = 32;
-/// The first change behind a view clones the list of parts. A first slice of this many allocations per byte takes longer, so
-/// reads of a small share of a huge value cost no such clone.
+/// The first change behind a view clones the list of parts. A first slice of this many allocations per byte
+/// takes longer, so reads of a small share of a huge value cost no such clone.
 const ALLOCATIONS_PER_BYTE: usize = 16;
 
 /// Writes the rest of a reply in slices. `step` writes at least one element, and returns true at the end.
@@ -90,11 +92,11 @@ pub(crate) fn lists_in_steps(
     true
 }
 
-/// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does. The command has looked up
-/// all its `keys`, and has written no reply.
+/// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does.
+/// The command has looked up all its `keys`, and has written no reply.
 ///
-/// The thread works on copies. So a command that changes its keys also continues here, and leaves only its reply to the thread.
-/// Both runs must have the same result.
+/// The thread works on copies. So a command that changes its keys also continues here, and leaves only its
+/// reply to the thread. Both runs must have the same result.
 #[inline]
 pub fn sets_aside<'q>(
     context: &mut KeyContext<'_, '_>,

@@ -7,7 +7,8 @@
 //! | another thread, on frozen views (`aside`) | replies that must be computed first, such as SINTER and SORT | the whole reply |
 //! | a [`Task`] of another crate | search | the whole reply |
 //!
-//! A handler writes the first slice itself, so most commands end without a view. Otherwise it leaves a [`LongRead`] in its effects.
+//! A handler writes the first slice itself, so most commands end without a view.
+//! Otherwise it leaves a [`LongRead`] in its effects.
 
 mod aside;
 mod begin;
@@ -121,7 +122,8 @@ impl LongRead {
         if has_ended { Progress::Ended { elsewhere_us: 0 } } else { Progress::Continues }
     }
 
-    /// The old values of this read. Reads with the same view count equal shares. They are a part of [`Keyspace::view_memory`].
+    /// The old values of this read. Reads with the same view count equal shares.
+    /// They are a part of [`Keyspace::view_memory`].
     pub fn view_bytes(&self) -> usize {
         self.views.iter().map(|view| view.claimed_bytes() / Arc::strong_count(view)).sum()
     }

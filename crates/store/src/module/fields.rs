@@ -1,4 +1,5 @@
-//! The fields of a module value in files and payloads: numbers and strings, in an order that only its type knows.
+//! The fields of a module value in files and payloads: numbers and strings, in an order that only its type
+//! knows.
 
 use super::{Family, Module, ModuleType};
 use crate::snapshot::{BadValue, ValueSink};
@@ -7,7 +8,8 @@ use shoal_formats::rdb::{Element, ModuleField, ModuleId, RdbElement, RdbProblem,
 const WRONG_FIELD: BadValue =
     BadValue::Malformed("a field of a module value is missing, or has the wrong kind");
 
-/// The kinds of fields in the buffer of a [`Builder`]. Eight bytes follow each: a number, or the length of the string after them.
+/// The kinds of fields in the buffer of a [`Builder`].
+/// Eight bytes follow each: a number, or the length of the string after them.
 const INTEGER: u8 = 0;
 const DOUBLE: u8 = 1;
 const TEXT: u8 = 2;
@@ -74,7 +76,8 @@ impl<'a> FieldReader<'a> {
         self.0.split_off(..length).ok_or(WRONG_FIELD)
     }
 
-    /// Reads the number of the items that follow. It is below the number of the remaining fields, so memory can be reserved.
+    /// Reads the number of the items that follow.
+    /// It is below the number of the remaining fields, so memory can be reserved.
     pub fn count(&mut self) -> Result<usize, BadValue> {
         let count = usize::try_from(self.unsigned()?).ok();
         count.filter(|count| *count <= self.0.len() / (1 + size_of::<u64>())).ok_or(WRONG_FIELD)

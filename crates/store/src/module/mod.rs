@@ -6,8 +6,8 @@
 //!                                              └─▶ KeyContext::edit_module ─▶ ModuleValue: the rest
 //! ```
 //!
-//! The store treats all these values alike. So snapshots, DUMP, COPY, digests, the memory limit and defragmentation need no
-//! code for a new type.
+//! The store treats all these values alike. So snapshots, DUMP, COPY, digests, the memory limit and
+//! defragmentation need no code for a new type.
 
 mod fields;
 
@@ -36,8 +36,8 @@ pub struct Family {
     pub unnamed_keys: Option<UnnamedKeys>,
 }
 
-/// Returns the keys that a request of the family finds by their labels, or can create, without naming them. It need not
-/// follow [`ModuleValue::linked_keys`]. The request can be invalid.
+/// Returns the keys that a request of the family finds by their labels, or can create, without naming them.
+/// It need not follow [`ModuleValue::linked_keys`]. The request can be invalid.
 pub type UnnamedKeys = fn(&Command, &Request<'_>, &Database, &StoreOptions) -> Vec<Vec<u8>>;
 
 /// Builds a value from the fields of this version of its encoding. The fields are not trusted.
@@ -54,12 +54,13 @@ pub struct ModuleType {
     pub load: Load,
 }
 
-/// A value of a module's type. It must also be `Clone`. Snapshots and transactions clone values, so a large one must consist of
-/// [`crate::sharing::Part`]s.
+/// A value of a module's type. It must also be `Clone`.
+/// Snapshots and transactions clone values, so a large one must consist of [`crate::sharing::Part`]s.
 pub trait ModuleValue: Boxed + Debug + Send + Sync {
     fn module_type(&self) -> &'static ModuleType;
 
-    /// The heap bytes, without `Self`. With `samples` above 0 it may be an estimate, and must be quick for a large value.
+    /// The heap bytes, without `Self`. With `samples` above 0 it may be an estimate, and must be quick for a
+    /// large value.
     fn size_bytes(&self, samples: usize) -> usize;
 
     /// The approximate number of allocations to free. It must be quick.
@@ -71,19 +72,21 @@ pub trait ModuleValue: Boxed + Debug + Send + Sync {
     /// Moves some of the blocks, for defragmentation. The first call has part 0 and position 0.
     fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next;
 
-    /// Calls [`prefetch`] for the blocks that most commands use. Level 0 has those that `Self` points to, and level 1 the next ones.
+    /// Calls [`prefetch`] for the blocks that most commands use.
+    /// Level 0 has those that `Self` points to, and level 1 the next ones.
     fn prefetch(&self, _level: usize) {}
 
     /// Writes the fields that Redis reads. Equal values must give equal fields.
     fn save(&self, key: &[u8], fields: &mut FieldWriter<'_>);
 
-    /// Passes commands that build the value in small steps, and returns true. Otherwise one RESTORE builds it.
+    /// Passes commands that build the value in small steps, and returns true.
+    /// Otherwise one RESTORE builds it.
     fn rebuild(&self, _key: &[u8], _write: &mut dyn FnMut(&[&[u8]])) -> bool {
         false
     }
 
-    /// Visits the names and values by which [`Database::labelled`] finds the key. An edit must not change them; a handler
-    /// stores a changed clone instead.
+    /// Visits the names and values by which [`Database::labelled`] finds the key.
+    /// An edit must not change them; a handler stores a changed clone instead.
     fn for_each_label(&self, _visit: &mut dyn FnMut(&[u8], &[u8])) {}
 
     /// Whether search can index values of this type.
@@ -91,7 +94,8 @@ pub trait ModuleValue: Boxed + Debug + Send + Sync {
         false
     }
 
-    /// The other keys that a command on this key can use. A link counts only while both values name each other.
+    /// The other keys that a command on this key can use.
+    /// A link counts only while both values name each other.
     fn linked_keys(&self) -> Vec<&[u8]> {
         Vec::new()
     }

@@ -16,7 +16,8 @@ pub(super) fn emit(array: &Array, sink: &mut impl ValueSink) {
         let mut write = |value: ArrayValue<&[u8]>| sink.element(&Element::Indexed { index, value });
         match cell.content() {
             Content::Integer(integer) => write(ArrayValue::Integer(integer)),
-            // Redis keeps the form of the file. As strings, its doubles would need more memory, and AROP would round them differently.
+            // Redis keeps the form of the file. As strings, its doubles would need more memory, and AROP
+            // would round them differently.
             _ => cell.with_bytes(|bytes| {
                 write(grisu::stored_double(bytes).map_or(ArrayValue::Text(bytes), ArrayValue::Double));
             }),

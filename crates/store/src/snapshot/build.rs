@@ -1,7 +1,7 @@
 //! Builds values from the parts of a file or payload, and refuses invalid values.
 //!
-//! The input is not trusted. The structure of every part is checked, so that no command can fail later. Listpacks are
-//! searched for duplicate members only on request.
+//! The input is not trusted. The structure of every part is checked, so that no command can fail later.
+//! Listpacks are searched for duplicate members only on request.
 
 use super::{array, hash, list, set, sorted_set, stream};
 use crate::context::{EncodingLimits, StoreOptions};
@@ -14,7 +14,8 @@ use shoal_formats::rdb::{
 };
 use std::fmt;
 
-/// A table is prepared for the declared number of elements, but at most for this many. That takes about 40 KiB.
+/// A table is prepared for the declared number of elements, but at most for this many.
+/// That takes about 40 KiB.
 pub(super) const RESERVED_ELEMENTS_MAX: usize = 4096;
 
 /// The reason why a value is refused.

@@ -1,9 +1,9 @@
 //! Writes the whole keyspace as commands that create it again. This is the base of an append-only file with
 //! `aof-use-rdb-preamble no`.
 //!
-//! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice.
-//! No command sets all state of consumer groups. So RESTORE creates a stream with its groups, and the entries
-//! follow. RESTORE also creates the values of modules. The access clocks of keys are left out.
+//! Collections are written in groups of elements, so that neither writing nor loading holds a large value
+//! twice. No command sets all state of consumer groups. So RESTORE creates a stream with its groups, and the
+//! entries follow. RESTORE also creates the values of modules. The access clocks of keys are left out.
 
 use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, SnapshotOptions, Stopped, Summary, stream};
 use crate::account::Claim;
@@ -342,7 +342,8 @@ impl Commands<'_> {
     }
 }
 
-/// The memory of a buffer that has grown to this length. It can have doubled, and its size class adds a quarter.
+/// The memory of a buffer that has grown to this length.
+/// It can have doubled, and its size class adds a quarter.
 fn grown_bytes(length: usize) -> usize {
     length * 5 / 2
 }

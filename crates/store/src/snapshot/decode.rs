@@ -1,4 +1,5 @@
-//! Decodes and checks an RDB file, and builds its entries. This work needs no keyspace, so another thread can do it.
+//! Decodes and checks an RDB file, and builds its entries.
+//! This work needs no keyspace, so another thread can do it.
 
 use super::build::{BadValue, Builder, whole};
 use super::load::{LoadError, LoadOptions};
@@ -13,7 +14,8 @@ use std::fmt::Debug;
 /// Moves a decoder to a new thread. Returns the decoder if no thread starts.
 pub type StartDecoder = fn(Box<Decoder>) -> Result<Box<dyn DecoderThread>, Box<Decoder>>;
 
-/// A thread that calls [`Decoder::decode`] for each piece, in order. The thread ends when this value is dropped.
+/// A thread that calls [`Decoder::decode`] for each piece, in order.
+/// The thread ends when this value is dropped.
 pub trait DecoderThread: Debug + Send {
     /// Queues a piece, without waiting. The loader bounds the queue.
     fn send(&mut self, piece: Piece);
@@ -94,10 +96,12 @@ pub struct Decoder {
     reader: RdbReader,
     options: LoadOptions,
     database: usize,
-    /// The value of many parts that is not complete yet, with the notes of its key. `None` while a value is skipped.
+    /// The value of many parts that is not complete yet, with the notes of its key.
+    /// `None` while a value is skipped.
     building: Option<(Builder, EntryNotes)>,
     building_key: Vec<u8>,
-    /// A database that this server lacks. The rest of the file is only read, because its checksum may show that the number is damaged.
+    /// A database that this server lacks. The rest of the file is only read, because its checksum may show
+    /// that the number is damaged.
     missing_database: Option<u64>,
     /// The number of steps in the last piece.
     last_steps: usize,

@@ -51,8 +51,9 @@ impl ValueSink for Payload<'_> {
     }
 }
 
-/// Writes a value in the layouts of this RDB version, until the sink has no room. `at` begins at 0, and is the place for the
-/// next call. Returns true at the end. Arrays, streams and the values of modules are written in one call.
+/// Writes a value in the layouts of this RDB version, until the sink has no room. `at` begins at 0, and is
+/// the place for the next call. Returns true at the end. Arrays, streams and the values of modules are
+/// written in one call.
 pub(super) fn emit(
     (key, value): (&[u8], Value<'_>),
     rdb_version: u16,

@@ -4,7 +4,8 @@
 //! bytes ─▶ decoder: reads, checks, builds entries ─▶ steps ─▶ loader: inserts
 //! ```
 //!
-//! The decoder of a large file can run on another thread. Keys and errors still arrive in the order of the file.
+//! The decoder of a large file can run on another thread.
+//! Keys and errors still arrive in the order of the file.
 
 use super::build::{BadValue, BuildOptions};
 use super::decode::{
@@ -29,11 +30,13 @@ pub(super) const PIECE_MAX_BYTES: usize = 64 * 1024;
 pub(super) const QUEUED_PIECES_MAX: usize = 8;
 /// The maximum number of auxiliary fields to keep.
 const AUX_MAX: usize = 64;
-/// The number of keys that are inserted together. The processor waits for all their places in the table at the same time.
+/// The number of keys that are inserted together.
+/// The processor waits for all their places in the table at the same time.
 const SETTLING: usize = 64;
 /// The minimum size of a key in a file. It limits the reserved space.
 const KEY_BYTES: u64 = 8;
-/// Without the size of the file, space is reserved when this fraction (1/64) of the announced keys has arrived.
+/// Without the size of the file, space is reserved when this fraction (1/64) of the announced keys has
+/// arrived.
 const ARRIVED_SHARE: u64 = 64;
 /// Such a reservation is for at most this many keys, so that it takes little time.
 const SPREAD_KEYS_MAX: u64 = 1 << 24;
@@ -46,17 +49,19 @@ pub const EXPIRED_NAMES_MAX_BYTES: usize = 16 * 1024 * 1024;
 pub struct LoadOptions {
     /// The time when loading began.
     pub now: Now,
-    /// Expired keys are left out. A primary does this, except for the base of an append-only file. A replica never does it.
+    /// Expired keys are left out. A primary does this, except for the base of an append-only file.
+    /// A replica never does it.
     pub drop_expired: bool,
     /// Existing keys are replaced. Otherwise an existing key is an error.
     pub replace: bool,
     /// Access clocks count accesses (LFU).
     pub lfu: bool,
     pub check_checksum: bool,
-    /// A database that this server lacks is an error at once. Otherwise the checksum first shows whether its number is damaged.
+    /// A database that this server lacks is an error at once.
+    /// Otherwise the checksum first shows whether its number is damaged.
     pub fails_early: bool,
-    /// The size of the file, or 0 if no reliable size is known. It limits the space that is reserved for the announced number
-    /// of keys.
+    /// The size of the file, or 0 if no reliable size is known.
+    /// It limits the space that is reserved for the announced number of keys.
     pub file_bytes: u64,
     pub build: BuildOptions,
     /// Without this function, the caller's thread decodes the whole file.
@@ -258,11 +263,11 @@ impl Loader {
         Self { decoder: Some(Box::new(Decoder::new(options))), thread: None, queued: VecDeque::new(), target }
     }
 
-    /// Adds bytes and loads all complete entries. Returns true at the end of the file. [`Loader::take_rest`] returns the bytes
-    /// after the end.
+    /// Adds bytes and loads all complete entries. Returns true at the end of the file.
+    /// [`Loader::take_rest`] returns the bytes after the end.
     ///
-    /// With [`LoadOptions::start_decoder`], the last bytes may stay queued. Their entries and errors follow with later calls. A
-    /// call without bytes loads all queued bytes, so it must follow the last piece.
+    /// With [`LoadOptions::start_decoder`], the last bytes may stay queued. Their entries and errors follow
+    /// with later calls. A call without bytes loads all queued bytes, so it must follow the last piece.
     ///
     /// # Errors
     /// See [`LoadError`]. Do not use the loader after an error.

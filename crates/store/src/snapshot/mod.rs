@@ -1,7 +1,8 @@
 //! Writes the whole keyspace to an RDB file, and reads it.
 //!
-//! Writing produces chunks and does not change the keyspace. So a forked child or a thread can stream the chunks to a file or a pipe.
-//! Reading accepts chunks as they arrive. So a node can load from a replication stream and do other work in between.
+//! Writing produces chunks and does not change the keyspace. So a forked child or a thread can stream the
+//! chunks to a file or a pipe. Reading accepts chunks as they arrive. So a node can load from a replication
+//! stream and do other work in between.
 
 mod array;
 mod build;
@@ -64,8 +65,8 @@ pub struct SnapshotOptions {
     pub replication: Option<ReplicationPlace>,
     /// The snapshot is the base of an append-only file.
     pub aof_base: bool,
-    /// The server has no append-only file, so that an old one in its directory lacks the latest data. The value identifies the
-    /// old files.
+    /// The server has no append-only file, so that an old one in its directory lacks the latest data.
+    /// The value identifies the old files.
     pub without_aof: Option<u64>,
     /// The snapshot consists of commands (`aof-use-rdb-preamble no`).
     pub as_commands: bool,
@@ -73,10 +74,11 @@ pub struct SnapshotOptions {
     pub timestamps: bool,
     /// Writes only the keys of these slots, as commands. A slot migration sends them.
     pub only_slots: Option<Vec<(u16, u16)>>,
-    /// Slot imports in progress, as names and ranges. After loading, a primary deletes the keys of these slots, unless the
-    /// loaded data also ends the import.
+    /// Slot imports in progress, as names and ranges.
+    /// After loading, a primary deletes the keys of these slots, unless the loaded data also ends the import.
     pub imports: Vec<(String, Vec<(u16, u16)>)>,
-    /// The records of open transactions across shards, as an encoded array of strings. Empty if there are none.
+    /// The records of open transactions across shards, as an encoded array of strings.
+    /// Empty if there are none.
     pub spans: Vec<u8>,
     /// The record of a destination of `shoal copy`.
     pub copy_record: Option<String>,
@@ -178,7 +180,8 @@ impl<'a> Snapshot<'a> {
     /// Writes the snapshot in chunks. A chunk has about [`CHUNK_BYTES`] bytes.
     ///
     /// # Errors
-    /// `sink` returned false, and is not called again. Or the batches do not have all keys; then the file gets no end.
+    /// `sink` returned false, and is not called again.
+    /// Or the batches do not have all keys; then the file gets no end.
     pub fn write_to(mut self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
         let options = self.options;
         if options.as_commands {
@@ -300,7 +303,8 @@ impl<'a> Snapshot<'a> {
 /// The auxiliary field with the lineage of the data.
 pub const LINEAGE_AUX: &str = "shoal-lineage";
 
-/// The auxiliary field of a snapshot that was saved without an append-only file. Its value is the time in microseconds.
+/// The auxiliary field of a snapshot that was saved without an append-only file.
+/// Its value is the time in microseconds.
 const WITHOUT_AOF_AUX: &str = "shoal-without-aof";
 
 /// The auxiliary field that identifies the append-only files which were in the directory at that time.
@@ -316,7 +320,8 @@ pub struct SavedWithoutAof {
 }
 
 impl SavedWithoutAof {
-    /// Reads the beginning of a snapshot. Returns `None` if the server had an append-only file, or was not Shoal.
+    /// Reads the beginning of a snapshot. Returns `None` if the server had an append-only file, or was not
+    /// Shoal.
     pub fn read(start: &[u8]) -> Option<Self> {
         let mut reader = RdbReader::new(false);
         reader.feed(start);
@@ -338,8 +343,8 @@ impl SavedWithoutAof {
 /// The auxiliary field for [`SnapshotOptions::spans`].
 pub const SPANS_AUX: &str = "shoal-span";
 
-/// The auxiliary field for a slot import in progress. Its value is the name of the import, and pairs of first and last
-/// slots.
+/// The auxiliary field for a slot import in progress.
+/// Its value is the name of the import, and pairs of first and last slots.
 const IMPORT_AUX: &str = "shoal-slot-import";
 
 fn import_text(name: &str, ranges: &[(u16, u16)]) -> String {

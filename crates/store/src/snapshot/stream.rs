@@ -1,5 +1,5 @@
-//! Streams in files: first the nodes, then the groups with their pending entries and consumers, then the records of
-//! idempotent XADD.
+//! Streams in files: first the nodes, then the groups with their pending entries and consumers, then the
+//! records of idempotent XADD.
 
 use super::build::{BadValue, BuildOptions, WRONG_PART};
 use super::emit::{Payload, ValueSink};
@@ -220,7 +220,8 @@ impl Builder {
                 let records = stream.idempotence_mut().as_mut().ok_or(WRONG_PART)?;
                 records.added = added;
                 records.duplicates = duplicates;
-                // Redis writes these parts for all streams. An ordinary stream must stay readable for older servers.
+                // Redis writes these parts for all streams.
+                // An ordinary stream must stay readable for older servers.
                 if records.window() == self.default_window && records.record_count() == 0 && added == 0 {
                     *stream.idempotence_mut() = None;
                 }

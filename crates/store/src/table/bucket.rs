@@ -1,7 +1,8 @@
 //! A bucket: one cache line of a table, with seven tagged pointers to items.
 //!
-//! The `unsafe` code of the table relies on this contract. A slot is either empty (a null pointer) or holds a pointer from
-//! [`Item::into_pointer`]. The pointer has not been passed to [`Item::from_pointer`] yet, and the bucket owns the item.
+//! The `unsafe` code of the table relies on this contract. A slot is either empty (a null pointer) or holds a
+//! pointer from [`Item::into_pointer`]. The pointer has not been passed to [`Item::from_pointer`] yet, and
+//! the bucket owns the item.
 
 #![allow(unsafe_code, reason = "buckets of one cache line")]
 
@@ -26,8 +27,8 @@ compile_error!("the table keeps hash bits in the upper 16 bits of 64-bit pointer
 /// A thin owning pointer to data that contains its key.
 ///
 /// # Safety
-/// `into_pointer` gives the ownership to the returned pointer, whose address fits in 48 bits. `from_pointer` takes the
-/// ownership back. Between the two calls the data does not move.
+/// `into_pointer` gives the ownership to the returned pointer, whose address fits in 48 bits.
+/// `from_pointer` takes the ownership back. Between the two calls the data does not move.
 pub unsafe trait Item: Sized {
     /// The item's key.
     fn key(&self) -> &[u8];
@@ -106,8 +107,8 @@ fn untagged(slot: *mut u8) -> Option<NonNull<u8>> {
     NonNull::new(slot.map_addr(|address| address & ADDRESS_MASK))
 }
 
-/// Seven items with their tags and marks. The bucket does not know the type of the items. The segment knows it, and drops
-/// the items.
+/// Seven items with their tags and marks. The bucket does not know the type of the items.
+/// The segment knows it, and drops the items.
 #[derive(Clone, Debug)]
 #[repr(C, align(64))]
 pub struct Bucket {
@@ -171,8 +172,8 @@ impl Bucket {
         None
     }
 
-    /// Compares all tags with `tag`. For each tag `n` that matches, the top bit of byte `n` is set. False positives are
-    /// possible.
+    /// Compares all tags with `tag`. For each tag `n` that matches, the top bit of byte `n` is set.
+    /// False positives are possible.
     #[inline]
     fn tag_matches(&self, tag: u8) -> u64 {
         const LOW: u64 = 0x0101_0101_0101_0101;
@@ -191,8 +192,8 @@ impl Bucket {
     #[inline]
     pub unsafe fn item<T: Item>(&self, slot: u8) -> ItemRef<'_, T> {
         let pointer = untagged(self.slots[usize::from(slot)]);
-        // SAFETY: by the contract of the bucket, the pointer came from `into_pointer`. `ManuallyDrop` leaves the ownership with
-        // the slot. The borrow of the bucket prevents changes.
+        // SAFETY: by the contract of the bucket, the pointer came from `into_pointer`.
+        // `ManuallyDrop` leaves the ownership with the slot. The borrow of the bucket prevents changes.
         let item = unsafe { ManuallyDrop::new(T::from_pointer(pointer.unwrap_unchecked())) };
         ItemRef { item, borrow: PhantomData }
     }

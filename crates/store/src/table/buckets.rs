@@ -58,7 +58,8 @@ impl DerefMut for Buckets {
 
 impl Drop for Buckets {
     fn drop(&mut self) {
-        // SAFETY: the slice came from a box, and no reference to it remains. The table does not follow old shortcuts to it.
+        // SAFETY: the slice came from a box, and no reference to it remains.
+        // The table does not follow old shortcuts to it.
         drop(unsafe { Box::from_raw(self.raw()) });
     }
 }

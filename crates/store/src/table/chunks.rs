@@ -4,8 +4,8 @@ use crate::mover::Mover;
 
 const CHUNK_ITEMS: usize = 1024;
 
-/// A list of parts. The first part grows like a vector. The other parts have a fixed size, and their items do not move when
-/// the list grows.
+/// A list of parts. The first part grows like a vector.
+/// The other parts have a fixed size, and their items do not move when the list grows.
 ///
 /// So the time of a push does not depend on the length, and a short list costs no more than a vector.
 #[derive(Debug)]

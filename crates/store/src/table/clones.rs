@@ -19,8 +19,8 @@ impl<T: Item + Clone> Clone for Table<T> {
 }
 
 impl<T: Item + Clone> Table<T> {
-    /// Gives the table its own segment for this hash. Positions stay valid. `moved` receives each item whose clone has another
-    /// address, and that clone.
+    /// Gives the table its own segment for this hash. Positions stay valid.
+    /// `moved` receives each item whose clone has another address, and that clone.
     #[inline(always)]
     pub fn unshare(&mut self, hash: u64, moved: impl FnMut(&T, &T)) {
         if let Some(place) = self.directory.place(hash)

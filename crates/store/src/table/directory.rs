@@ -1,16 +1,17 @@
 //! The directory of a table: finds the segment that owns a hash in one step.
 //!
-//! The directory doubles when the table grows, and is halved when the table shrinks. From [`AHEAD_MIN`] entries on, the next
-//! directory is built in small steps while the old one is in use. So no insertion and no removal waits for the complete
-//! copy.
+//! The directory doubles when the table grows, and is halved when the table shrinks. From [`AHEAD_MIN`]
+//! entries on, the next directory is built in small steps while the old one is in use. So no insertion and no
+//! removal waits for the complete copy.
 
 use super::segment::{Shortcut, prefetch};
 use crate::mover::Mover;
 
 /// Smaller directories are doubled or halved at once, which takes microseconds.
 const AHEAD_MIN: usize = 4096;
-/// The number of entries to copy in one step. Each growth of a segment runs one step. About every segment grows once between
-/// the start of the copy and the time when the next directory is needed. So one entry per step would be enough.
+/// The number of entries to copy in one step. Each growth of a segment runs one step. About every segment
+/// grows once between the start of the copy and the time when the next directory is needed. So one entry per
+/// step would be enough.
 const AHEAD_STEP: usize = 64;
 /// The maximum number of entries per segment. A directory with more entries is too large.
 const SPARSE_ENTRIES: usize = 4;
@@ -21,7 +22,8 @@ pub struct Directory {
     ranges: Ranges,
 }
 
-/// Most tables have one segment. Its place is in the directory itself, which saves memory and a step in each look-up.
+/// Most tables have one segment. Its place is in the directory itself, which saves memory and a step in each
+/// look-up.
 #[derive(Clone, Debug)]
 enum Ranges {
     None,
@@ -78,8 +80,8 @@ impl Entries {
         self.shortcuts.extend(from.shortcuts[first..end].iter().flat_map(|&shortcut| [shortcut; 2]));
     }
 
-    /// Copies entries from a directory of twice the size, one for each pair. Returns false if the entries of a pair differ,
-    /// because the larger directory is still needed.
+    /// Copies entries from a directory of twice the size, one for each pair.
+    /// Returns false if the entries of a pair differ, because the larger directory is still needed.
     fn halve(&mut self, from: &Self, count: usize) -> bool {
         let first = self.places.len() * 2;
         let end = (first + count).min(from.places.len());
@@ -191,16 +193,16 @@ impl Directory {
         }
     }
 
-    /// Continues to build the directory of twice the size. Starts to build it only if `is_expected` says that it will be needed
-    /// soon.
+    /// Continues to build the directory of twice the size.
+    /// Starts to build it only if `is_expected` says that it will be needed soon.
     pub fn prepare(&mut self, is_expected: bool) {
         if let Ranges::Many(many) = &mut self.ranges {
             many.prepare(is_expected);
         }
     }
 
-    /// Halves the directory, or continues to build the directory of half the size. Does nothing if the size is right for
-    /// `segments` segments, or if a segment needs all bits of the directory.
+    /// Halves the directory, or continues to build the directory of half the size. Does nothing if the size
+    /// is right for `segments` segments, or if a segment needs all bits of the directory.
     pub fn fit(&mut self, segments: usize) {
         if let Ranges::Many(many) = &mut self.ranges {
             many.fit(segments);
@@ -312,7 +314,8 @@ mod tests {
             }
         }
 
-        /// The number of entries already copied to the directory of twice the size. `None` if no copy was started.
+        /// The number of entries already copied to the directory of twice the size.
+        /// `None` if no copy was started.
         pub fn prepared(&self) -> Option<usize> {
             match self.next() {
                 Some(Next::Doubled(next)) => Some(next.places.len() / 2),
@@ -339,7 +342,8 @@ mod tests {
         }
     }
 
-    /// A directory, four possible segments, and the expected content: the place of each range of `DEPTH + 1` bits.
+    /// A directory, four possible segments, and the expected content: the place of each range of `DEPTH + 1`
+    /// bits.
     struct Told {
         directory: Directory,
         segments: Vec<Segment<Boxed>>,

@@ -9,22 +9,23 @@
 //!  bucket: ┌ 7 tags of 8 bits ┬ marks ┬ 7 pointers of 48 bits + 16 bits of hash ┐   64 bytes
 //! ```
 //!
-//! - A segment owns a range of hashes. The hash of an item, as a fraction of that range, gives the position in the segment.
-//!   A segment grows from one bucket to 32 buckets and then splits into two halves. From four buckets on, each step adds at
-//!   most a quarter. So a growing table with larger segments is at least 75 % full. No operation moves more pointers than
-//!   one segment has, and memory usage has no jumps.
-//! - The tag and the pointer together keep 24 bits of the hash of an item. These bits find the item. When a segment grows or
-//!   splits, they usually give the new position without a read of the item.
-//! - Cursors of [`Table::scan`] are the first [`CURSOR_BITS`] bits of a hash, in reverse order. They stay valid across growth,
-//!   splits and merges. A scan visits items that share these bits in one call, so every call advances and no item is skipped.
-//!   A call can end at any hash between two items. It chooses the one with the fewest bits, so cursors of small tables are
-//!   small numbers.
-//! - The mark of an item is a bit for the owner of the table. Databases mark keys that expire. Each segment counts its
-//!   marked items and keeps a lower bound of their deadlines.
+//! - A segment owns a range of hashes. The hash of an item, as a fraction of that range, gives the position
+//!   in the segment. A segment grows from one bucket to 32 buckets and then splits into two halves. From four
+//!   buckets on, each step adds at most a quarter. So a growing table with larger segments is at least 75 %
+//!   full. No operation moves more pointers than one segment has, and memory usage has no jumps.
+//! - The tag and the pointer together keep 24 bits of the hash of an item. These bits find the item.
+//!   When a segment grows or splits, they usually give the new position without a read of the item.
+//! - Cursors of [`Table::scan`] are the first [`CURSOR_BITS`] bits of a hash, in reverse order. They stay
+//!   valid across growth, splits and merges. A scan visits items that share these bits in one call, so every
+//!   call advances and no item is skipped. A call can end at any hash between two items. It chooses the one
+//!   with the fewest bits, so cursors of small tables are small numbers.
+//! - The mark of an item is a bit for the owner of the table. Databases mark keys that expire.
+//!   Each segment counts its marked items and keeps a lower bound of their deadlines.
 //! - Clones share their segments (`clones`). A change of a shared segment panics.
 //!
-//! The design builds on extendible hashing (Fagin et al., 1979) and linear probing with buckets. The `unsafe` code is in
-//! `bucket` (items behind tagged pointers) and `segment` (which knows their type). This module only calls it.
+//! The design builds on extendible hashing (Fagin et al., 1979) and linear probing with buckets. The `unsafe`
+//! code is in `bucket` (items behind tagged pointers) and `segment` (which knows their type). This module
+//! only calls it.
 
 #![allow(unsafe_code, reason = "a hint to the processor to fetch a bucket early")]
 
@@ -62,7 +63,8 @@ pub const DUE_PER_SEARCH: usize = 256;
 /// The maximum number of hash bits that the directory uses. No machine has the memory for 2^32 segments.
 const MAX_DEPTH: u32 = 32;
 
-/// The maximum average number of items per segment when space is reserved. The densest segments get half as many again.
+/// The maximum average number of items per segment when space is reserved.
+/// The densest segments get half as many again.
 const RESERVED_ITEMS_MAX: usize = MAX_SLOTS * 9 / 16;
 
 /// The maximum number of keys to prefetch at once.
@@ -71,8 +73,8 @@ const PREFETCHED_MAX: usize = 16;
 /// The minimum number of items for prefetching. The processor's cache holds smaller tables.
 pub const PREFETCH_MIN_ITEMS: usize = 4096;
 
-/// The maximum number of hash bits in a cursor. Some clients parse cursors as floating point numbers and print them again. So
-/// cursors have at most 15 digits, together with the 14 bits for the slot of a key.
+/// The maximum number of hash bits in a cursor. Some clients parse cursors as floating point numbers and
+/// print them again. So cursors have at most 15 digits, together with the 14 bits for the slot of a key.
 pub const CURSOR_BITS: u32 = 35;
 
 /// The bits of a hash that a cursor can hold.
@@ -108,7 +110,8 @@ impl Position {
         (self.0.get() >> 16) as u8
     }
 
-    /// The same position with a number of 15 bits for the owner of the table. The position must not have one yet.
+    /// The same position with a number of 15 bits for the owner of the table.
+    /// The position must not have one yet.
     #[inline]
     pub(crate) fn with_label(self, label: u16) -> Self {
         Self(self.0 | u64::from(label << 1))
@@ -179,8 +182,8 @@ impl<T: Item> Table<T> {
     #[inline]
     pub fn find(&self, hash: u64, key: &[u8]) -> Option<Position> {
         let shortcut = self.directory.shortcut(hash)?;
-        // SAFETY: after every change of a segment's buckets, the table calls `enter` before any other operation. All items are
-        // of type `T`.
+        // SAFETY: after every change of a segment's buckets, the table calls `enter` before any other
+        // operation. All items are of type `T`.
         let (bucket, slot) = unsafe { shortcut.find::<T>(hash, key) }?;
         Some(Position::new(self.directory.place(hash)?, bucket, slot))
     }
@@ -194,14 +197,15 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Prefetches the memory that [`Table::find`] reads first. Call [`Table::prefetch_bucket`] a moment later.
+    /// Prefetches the memory that [`Table::find`] reads first.
+    /// Call [`Table::prefetch_bucket`] a moment later.
     #[inline]
     pub fn prefetch_directory(&self, hash: u64) {
         self.directory.prefetch(hash);
     }
 
-    /// Prefetches the bucket of a hash, and what [`Table::item`] reads first. Call [`Table::prefetch_item`] a moment later for
-    /// the rest.
+    /// Prefetches the bucket of a hash, and what [`Table::item`] reads first.
+    /// Call [`Table::prefetch_item`] a moment later for the rest.
     #[inline]
     pub fn prefetch_bucket(&self, hash: u64) {
         if let (Some(shortcut), Some(place)) = (self.directory.shortcut(hash), self.directory.place(hash)) {
@@ -221,7 +225,8 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Prefetches the items with these hashes, in three steps. Each step reads what the last one has prefetched.
+    /// Prefetches the items with these hashes, in three steps.
+    /// Each step reads what the last one has prefetched.
     #[inline]
     pub fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64> + Clone) {
         hashes.clone().for_each(|hash| self.prefetch_directory(hash));
@@ -229,8 +234,8 @@ impl<T: Item> Table<T> {
         hashes.for_each(|hash| self.prefetch_item(hash));
     }
 
-    /// Prefetches the memory for look-ups of these keys, for at most [`PREFETCHED_MAX`] keys. Does nothing for a small table,
-    /// because the processor's cache already holds it.
+    /// Prefetches the memory for look-ups of these keys, for at most [`PREFETCHED_MAX`] keys.
+    /// Does nothing for a small table, because the processor's cache already holds it.
     pub fn prefetch_keys<'k>(&self, hasher: &Hasher, keys: impl Iterator<Item = &'k [u8]>) {
         if self.length < PREFETCH_MIN_ITEMS {
             return;
@@ -290,8 +295,8 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Reserves space for `items` items in an empty table, so that most segments need not grow or split during the insertions.
-    /// Does nothing if the table has items.
+    /// Reserves space for `items` items in an empty table, so that most segments need not grow or split
+    /// during the insertions. Does nothing if the table has items.
     pub fn reserve(&mut self, items: usize) {
         if !self.is_empty() || items <= MAX_SLOTS {
             return;
@@ -346,9 +351,10 @@ impl<T: Item> Table<T> {
         self.marked = self.marked + usize::from(deadline.is_some()) - usize::from(was);
     }
 
-    /// Visits `count` items from `cursor` on, in the order of their hashes. Also visits the next items if they share the first
-    /// [`CURSOR_BITS`] hash bits with the last one. With `marked_only`, only marked items count. Returns the cursor for the
-    /// next call, or 0 at the end. Cursors are below `1 << CURSOR_BITS`. The upper bits of a larger number are ignored.
+    /// Visits `count` items from `cursor` on, in the order of their hashes. Also visits the next items if
+    /// they share the first [`CURSOR_BITS`] hash bits with the last one. With `marked_only`, only marked
+    /// items count. Returns the cursor for the next call, or 0 at the end. Cursors are below
+    /// `1 << CURSOR_BITS`. The upper bits of a larger number are ignored.
     ///
     /// The number of bits in a cursor grows with the logarithm of the table's size.
     pub fn scan(
@@ -375,9 +381,9 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Searches whole segments from hash `from` on, and passes each marked item whose deadline has passed to `visit`. Stops after
-    /// `segment_budget` segments, or earlier after [`DUE_PER_SEARCH`] items. Returns the hash at which the next call starts, or
-    /// 0 at the end.
+    /// Searches whole segments from hash `from` on, and passes each marked item whose deadline has passed to
+    /// `visit`. Stops after `segment_budget` segments, or earlier after [`DUE_PER_SEARCH`] items. Returns the
+    /// hash at which the next call starts, or 0 at the end.
     ///
     /// A segment without due items costs one comparison.
     pub fn due(
@@ -414,11 +420,12 @@ impl<T: Item> Table<T> {
         self.directory.place(hash).map_or(NO_DEADLINE, |index| self.segments[index as usize].earliest())
     }
 
-    /// A random item. All items have the same probability, and marked ones approximately the same. `random` returns 64 random
-    /// bits. With `marked_only`, only marked items are candidates. Returns `None` if the table has no candidates.
+    /// A random item. All items have the same probability, and marked ones approximately the same. `random`
+    /// returns 64 random bits. With `marked_only`, only marked items are candidates. Returns `None` if the
+    /// table has no candidates.
     pub fn random(&self, marked_only: bool, mut random: impl FnMut() -> u64) -> Option<ItemRef<'_, T>> {
-        /// The number of random attempts. After that, the search continues in order from a random position. This happens if the
-        /// table is mostly empty or mostly unmarked.
+        /// The number of random attempts. After that, the search continues in order from a random position.
+        /// This happens if the table is mostly empty or mostly unmarked.
         const TRIES: usize = 64;
         if self.length == 0 || (marked_only && self.marked == 0) {
             return None;
@@ -432,7 +439,8 @@ impl<T: Item> Table<T> {
             }
         }
         for _ in 0..TRIES {
-            // The random number is spread like the hashes. So segments are chosen in proportion to their items.
+            // The random number is spread like the hashes.
+            // So segments are chosen in proportion to their items.
             let index = self.directory.place(spread(random()))?;
             if let Some((bucket, slot)) = self.segments[index as usize].random(marked_only, random()) {
                 return Some(self.segments[index as usize].item(bucket, slot));
@@ -488,7 +496,8 @@ impl<T: Item> Table<T> {
         self.segments[index as usize].each_address(prefetch_item);
     }
 
-    /// Visits the items of the segment that owns `hash`, to be changed. Returns false as soon as `visit` does.
+    /// Visits the items of the segment that owns `hash`, to be changed.
+    /// Returns false as soon as `visit` does.
     pub fn visit_segment(&mut self, hash: u64, mut visit: impl FnMut(&mut T) -> bool) -> bool {
         let Some(index) = self.directory.place(hash) else { return true };
         let segment = &mut self.segments[index as usize];
@@ -502,8 +511,8 @@ impl<T: Item> Table<T> {
         true
     }
 
-    /// Moves the segment that owns `hash`, and passes its items to `visit`, unless it is shared. Returns the first hash of the next
-    /// segment.
+    /// Moves the segment that owns `hash`, and passes its items to `visit`, unless it is shared.
+    /// Returns the first hash of the next segment.
     pub(crate) fn move_segment(
         &mut self,
         hash: u64,
@@ -597,12 +606,14 @@ impl<T: Item> Table<T> {
     }
 }
 
-/// The depth of a table for more than [`MAX_SLOTS`] items. Also the first hash of each segment, and the items that it must fit.
+/// The depth of a table for more than [`MAX_SLOTS`] items.
+/// Also the first hash of each segment, and the items that it must fit.
 fn reserved_ranges(items: usize) -> (u32, impl Iterator<Item = (u64, usize)>) {
     let depth = items.div_ceil(RESERVED_ITEMS_MAX).next_power_of_two().trailing_zeros().min(MAX_DEPTH);
     let below = move |place: u64| share_below(place as f64 / (1_u64 << depth) as f64) * items as f64;
     let range = move |place: u64| {
-        // Reserve the average plus one standard deviation. About one segment in six gets more items and grows as usual.
+        // Reserve the average plus one standard deviation.
+        // About one segment in six gets more items and grows as usual.
         let mean = (below(place + 1) - below(place)) as usize;
         (place << (64 - depth), mean + mean.isqrt())
     };

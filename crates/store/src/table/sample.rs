@@ -1,6 +1,7 @@
 //! Samples the items of a table for eviction, bucket by bucket.
 //!
-//! The hash function has put the items into a random order. So neighbours are a fair sample, and they share cache lines.
+//! The hash function has put the items into a random order.
+//! So neighbours are a fair sample, and they share cache lines.
 
 use super::bucket::SLOTS;
 use super::{Item, ItemRef, Table, prefetch};
@@ -20,8 +21,9 @@ pub struct Spot {
 }
 
 impl<T: Item> Table<T> {
-    /// Visits whole buckets from `hand` on, until it has visited `count` items. Prefetches the items and does not read them.
-    /// With `marked_only`, only marked items count. Returns the next hand, or `None` at the end of the table.
+    /// Visits whole buckets from `hand` on, until it has visited `count` items. Prefetches the items and does
+    /// not read them. With `marked_only`, only marked items count. Returns the next hand, or `None` at the
+    /// end of the table.
     #[inline]
     pub fn sweep<'a>(
         &'a self,

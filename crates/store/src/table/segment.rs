@@ -14,7 +14,8 @@ use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ptr::NonNull;
 
-/// The possible numbers of buckets in a segment. Multiplied by 64 bytes, they are size classes of the allocator.
+/// The possible numbers of buckets in a segment. Multiplied by 64 bytes, they are size classes of the
+/// allocator.
 const SIZES: [u8; 16] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 14, 16, 20, 24, 28, 32];
 /// The number of slots in the largest segment.
 pub const MAX_SLOTS: usize = SIZES[SIZES.len() - 1] as usize * SLOTS;
@@ -22,18 +23,20 @@ pub const MAX_SLOTS: usize = SIZES[SIZES.len() - 1] as usize * SLOTS;
 const FREE_SHARE: usize = 16;
 /// The number of hash bits that the tag and the pointer of an item keep.
 const FINGERPRINT_BITS: u32 = 24;
-/// The kept hash bits come from a window that moves in steps of this many bits. So at least 17 bits remain after the bits
-/// that the directory uses.
+/// The kept hash bits come from a window that moves in steps of this many bits.
+/// So at least 17 bits remain after the bits that the directory uses.
 const WINDOW_STEP: u32 = 8;
 /// The distance between the item that is visited and the one that is prefetched.
 const VISITED_AHEAD: usize = 16;
 /// Two halves merge when together they fill at most this many slots.
 const MERGE_BELOW: usize = 14 * SLOTS;
 
-/// One word with all data for a look-up: the address and number of a segment's buckets, and the depth of the segment.
+/// One word with all data for a look-up: the address and number of a segment's buckets, and the depth of the
+/// segment.
 ///
-/// Buckets are aligned to 64 bytes, and their addresses fit in 48 bits. The lower bits hold the index of the number in
-/// [`SIZES`], the upper bits hold the depth. So a look-up goes directly from the directory to the bucket.
+/// Buckets are aligned to 64 bytes, and their addresses fit in 48 bits. The lower bits hold the index of the
+/// number in [`SIZES`], the upper bits hold the depth. So a look-up goes directly from the directory to the
+/// bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortcut(*const u8);
 
@@ -62,7 +65,8 @@ impl Shortcut {
     /// Finds the item with this key. Returns its bucket and slot.
     ///
     /// # Safety
-    /// The segment of this shortcut exists and has not changed its buckets since then. Its items are of type `T`.
+    /// The segment of this shortcut exists and has not changed its buckets since then.
+    /// Its items are of type `T`.
     #[inline]
     pub unsafe fn find<T: Item>(self, hash: u64, key: &[u8]) -> Option<(u8, u8)> {
         let count = self.bucket_count();
@@ -83,7 +87,8 @@ impl Shortcut {
         None
     }
 
-    /// Prefetches the bucket where an item with this hash belongs, and the next one, to which it may have overflowed.
+    /// Prefetches the bucket where an item with this hash belongs, and the next one, to which it may have
+    /// overflowed.
     #[inline]
     pub fn prefetch_bucket(self, hash: u64) {
         let index = home(self.depth(), self.bucket_count(), fingerprint(self.depth(), hash));
@@ -170,13 +175,14 @@ pub struct Segment<T: Item> {
     /// The number of removals since the items were last placed. Removals do not clear overflow bits.
     removed: u16,
     depth: u8,
-    /// The upper half of the first hash of the range. The lower half is zero, because the depth is at most 32.
+    /// The upper half of the first hash of the range.
+    /// The lower half is zero, because the depth is at most 32.
     start: u32,
     items: PhantomData<T>,
 }
 
-// SAFETY: the segment owns its items. So it may move to another thread if the items may. Shared items are only read and cloned,
-// which all items that are `Clone` allow on several threads.
+// SAFETY: the segment owns its items. So it may move to another thread if the items may.
+// Shared items are only read and cloned, which all items that are `Clone` allow on several threads.
 unsafe impl<T: Item + Send> Send for Segment<T> {}
 
 impl<T: Item> Segment<T> {
@@ -184,8 +190,8 @@ impl<T: Item> Segment<T> {
         Self::with_buckets(0, 0, 1)
     }
 
-    /// An empty segment for the hashes that share the first `depth` bits with `start`. It has space for `items` items, up to
-    /// the largest size of a segment.
+    /// An empty segment for the hashes that share the first `depth` bits with `start`.
+    /// It has space for `items` items, up to the largest size of a segment.
     pub fn with_room(start: u64, depth: u32, items: usize) -> Self {
         Self::with_buckets(start, depth, size_for(items))
     }
@@ -411,8 +417,8 @@ impl<T: Item> Segment<T> {
         }
     }
 
-    /// Shrinks if more than half of the slots are empty. After many removals, places all items again to clear old overflow
-    /// bits. Returns true if the buckets have changed.
+    /// Shrinks if more than half of the slots are empty. After many removals, places all items again to clear
+    /// old overflow bits. Returns true if the buckets have changed.
     pub fn shrink(&mut self) -> bool {
         let capacity = self.capacity();
         if self.buckets.len() > 1 && usize::from(self.count) * 2 < capacity {
@@ -468,15 +474,15 @@ impl<T: Item> Segment<T> {
         usize::from(self.count) + usize::from(other.count) <= MERGE_BELOW
     }
 
-    /// Replaces the content by `items`. The old buckets are already empty. The hash bits of `items` still belong to the old
-    /// depth.
+    /// Replaces the content by `items`. The old buckets are already empty.
+    /// The hash bits of `items` still belong to the old depth.
     fn refill(&mut self, depth: u32, mut items: Vec<Kept>, hasher: &Hasher) {
         let window = self.window();
         self.depth = depth as u8;
         if self.window() != window {
             for (fingerprint, pointer, _) in &mut items {
-                // SAFETY: the pointer came from a bucket of this segment, so it owns a `T`. `ManuallyDrop` leaves the ownership
-                // with `items`.
+                // SAFETY: the pointer came from a bucket of this segment, so it owns a `T`.
+                // `ManuallyDrop` leaves the ownership with `items`.
                 let item = unsafe { ManuallyDrop::new(T::from_pointer(*pointer)) };
                 *fingerprint = self.fingerprint(hasher.hash(item.key()));
             }
@@ -493,9 +499,9 @@ impl<T: Item> Segment<T> {
         }
     }
 
-    /// Visits `count` items in the order of their hashes, starting at hash `from`. Also visits the next items if they share the
-    /// first [`CURSOR_BITS`] hash bits with the last one. Returns the number of visited items. If the segment has more items,
-    /// also returns a hash from which to continue.
+    /// Visits `count` items in the order of their hashes, starting at hash `from`. Also visits the next items
+    /// if they share the first [`CURSOR_BITS`] hash bits with the last one. Returns the number of visited
+    /// items. If the segment has more items, also returns a hash from which to continue.
     pub fn scan(
         &self,
         from: u64,
@@ -543,8 +549,8 @@ impl<T: Item> Segment<T> {
         self.each_slot(|bucket, slot| visit(self.item(bucket, slot)));
     }
 
-    /// Visits each marked item whose deadline has passed. Computes the lower bound of the deadlines again from all marked
-    /// items.
+    /// Visits each marked item whose deadline has passed.
+    /// Computes the lower bound of the deadlines again from all marked items.
     pub fn visit_due(&mut self, now: u64, deadline_of: &impl Fn(&T) -> u64, visit: &mut impl FnMut(&T)) {
         let mut earliest = NO_DEADLINE;
         self.each_slot(|bucket, slot| {
@@ -560,7 +566,8 @@ impl<T: Item> Segment<T> {
         self.earliest = earliest;
     }
 
-    /// A random item, found through a random slot. `None` if the slot is empty or does not have the required mark.
+    /// A random item, found through a random slot.
+    /// `None` if the slot is empty or does not have the required mark.
     pub fn random(&self, marked_only: bool, random: u64) -> Option<(u8, u8)> {
         let wanted = if marked_only { self.marked } else { self.count };
         if wanted == 0 {
@@ -629,11 +636,13 @@ impl<T: Item> Segment<T> {
 impl<T: Item + Clone> Segment<T> {
     /// A segment that shares the buckets.
     pub fn shared(&self) -> Self {
-        // SAFETY: each change asserts that the segment is the only owner, and only the last owner drops the buckets.
+        // SAFETY: each change asserts that the segment is the only owner, and only the last owner drops the
+        // buckets.
         Self { buckets: unsafe { self.buckets.alias() }, owners: self.owners.add(), ..*self }
     }
 
-    /// A segment with its own buckets and clones of the items. `moved` receives the items whose clones have other addresses.
+    /// A segment with its own buckets and clones of the items.
+    /// `moved` receives the items whose clones have other addresses.
     pub fn copied(&self, mut moved: impl FnMut(&T, &T)) -> Self {
         self.each_address(prefetch);
         let mut buckets = Buckets::of(self.buckets.iter().cloned().collect());
@@ -690,8 +699,8 @@ const fn full_at(buckets: usize) -> usize {
 fn size_for(items: usize) -> usize {
     let size = SIZES.iter().copied().map(usize::from).find(|&size| full_at(size) >= items);
     size.unwrap_or_else(|| {
-        // No segment has more items than the largest size allows. A split does not add items, and a merge joins only small
-        // halves.
+        // No segment has more items than the largest size allows.
+        // A split does not add items, and a merge joins only small halves.
         usize::from(SIZES[SIZES.len() - 1])
     })
 }

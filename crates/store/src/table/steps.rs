@@ -10,8 +10,8 @@ const BUCKETS_AHEAD: usize = 3;
 const MEASURED_ITEMS: usize = 256;
 
 impl<T: Item> Table<T> {
-    /// Visits the items in the order of [`Table::iter`], until `visit` returns false. `at` begins at 0, and moves behind each
-    /// visited item. Returns true at the end.
+    /// Visits the items in the order of [`Table::iter`], until `visit` returns false.
+    /// `at` begins at 0, and moves behind each visited item. Returns true at the end.
     #[inline]
     pub fn visit_from<'a>(&'a self, at: &mut usize, mut visit: impl FnMut(ItemRef<'a, T>) -> bool) -> bool {
         while let Some(segment) = self.segments.get(*at / MAX_SLOTS) {

@@ -5,9 +5,9 @@
 //! Field:  ┌ length of the field ┬ length of the value ┬ field … ┬ value … ┐
 //! ```
 //!
-//! The first length is a [`Lead`]. The length of a value takes one byte if it is below 255, and otherwise the byte 255 and eight
-//! more bytes. The `unsafe` code relies on three rules. The layout of a block follows from its lengths. A shared block does not
-//! change. The last owner of a block frees it.
+//! The first length is a [`Lead`]. The length of a value takes one byte if it is below 255, and otherwise the
+//! byte 255 and eight more bytes. The `unsafe` code relies on three rules. The layout of a block follows from
+//! its lengths. A shared block does not change. The last owner of a block frees it.
 
 #![allow(unsafe_code, reason = "members and fields of tables behind one thin pointer")]
 
@@ -136,8 +136,8 @@ impl ElementBlock {
     #[inline]
     pub fn bytes_in<'a>(item: &ItemRef<'a, Self>) -> &'a [u8] {
         let prefix = item.prefix();
-        // SAFETY: the bytes follow the prefix. The table owns the block and is borrowed for `'a`. So the block is not changed
-        // or freed during this time.
+        // SAFETY: the bytes follow the prefix. The table owns the block and is borrowed for `'a`.
+        // So the block is not changed or freed during this time.
         unsafe { std::slice::from_raw_parts(item.block.as_ptr().add(prefix.own), prefix.length) }
     }
 
@@ -263,8 +263,8 @@ impl Field {
     pub fn pair_in<'a>(item: &ItemRef<'a, Self>) -> (&'a [u8], &'a [u8]) {
         let parts = item.parts();
         let block = item.block.as_ptr();
-        // SAFETY: the name and the value follow the prefixes. The table owns the block and is borrowed for `'a`. So the block
-        // is not changed or freed during this time.
+        // SAFETY: the name and the value follow the prefixes. The table owns the block and is borrowed for
+        // `'a`. So the block is not changed or freed during this time.
         unsafe {
             (
                 std::slice::from_raw_parts(block.add(parts.name_at()), parts.name.length),
@@ -273,7 +273,8 @@ impl Field {
         }
     }
 
-    /// Replaces the value. Keeps a block that is not shared, if the allocator uses the same size for the new value.
+    /// Replaces the value. Keeps a block that is not shared, if the allocator uses the same size for the new
+    /// value.
     pub fn set_value(&mut self, value: &[u8]) {
         let before = self.parts();
         let after = Parts { name: before.name, value: Prefix::of(value.len()) };
@@ -288,7 +289,8 @@ impl Field {
             let moved = unsafe { realloc(self.block.as_ptr(), old, new.size()) };
             self.block = NonNull::new(moved).unwrap_or_else(|| handle_alloc_error(new));
         }
-        // SAFETY: the block now has space for the new value. The prefixes and the name are at their old positions.
+        // SAFETY: the block now has space for the new value.
+        // The prefixes and the name are at their old positions.
         unsafe {
             after.value.write(self.block.add(after.name.own));
             let to = self.block.as_ptr().add(after.value_at());

@@ -1,7 +1,7 @@
 //! Borrowed members from which a set or a sorted set is built in one step.
 //!
-//! Commands such as SUNIONSTORE first collect the members of their result here. The result then gets its final encoding and
-//! size at once, and does not pass through the smaller encodings.
+//! Commands such as SUNIONSTORE first collect the members of their result here.
+//! The result then gets its final encoding and size at once, and does not pass through the smaller encodings.
 
 use crate::hasher::Hasher;
 use crate::table::{Item, Table};
@@ -56,7 +56,8 @@ impl<'a> Draft<'a> {
         Self { members: Vec::with_capacity(count), indexes: HashTable::with_capacity(count), hasher }
     }
 
-    /// Inserts a member. If it exists already, `aggregate` gets the old and the new score, and returns the one to keep.
+    /// Inserts a member. If it exists already, `aggregate` gets the old and the new score, and returns the
+    /// one to keep.
     #[inline]
     pub fn insert(&mut self, member: Element<'a>, score: f64, aggregate: impl FnOnce(f64, f64) -> f64) {
         let Self { members, indexes, hasher } = self;
@@ -94,7 +95,8 @@ pub fn sort(members: &mut [Drafted<'_>]) {
 
 /// Creates a table of members. `item_of` gets each member and its score, in order.
 ///
-/// Repeated members are left out. A listpack from a damaged file can have them, and a sorted set would then free a linked block.
+/// Repeated members are left out. A listpack from a damaged file can have them, and a sorted set would then
+/// free a linked block.
 pub(super) fn table_of<'a, T: Item>(
     mut members: impl ExactSizeIterator<Item = Drafted<'a>>,
     hasher: Hasher,

@@ -6,7 +6,8 @@
 //! ┌ other owners 2 ┬    63    ┬ length 64 … ┐
 //! ```
 //!
-//! A block has at most four owners. A further one gets a copy. A shared block does not change, except for this count.
+//! A block has at most four owners. A further one gets a copy.
+//! A shared block does not change, except for this count.
 
 #![allow(unsafe_code, reason = "reads and writes the beginning of a heap block")]
 
@@ -103,7 +104,8 @@ impl Lead {
             .is_ok()
     }
 
-    /// Ends the ownership of the caller. Returns true if the caller must free the block. Otherwise it must not use the block again.
+    /// Ends the ownership of the caller. Returns true if the caller must free the block.
+    /// Otherwise it must not use the block again.
     #[inline]
     pub fn remove_owner(self) -> bool {
         !self.is_shared() || self.byte().fetch_sub(ONE_OWNER, Ordering::AcqRel) < ONE_OWNER

@@ -1,7 +1,7 @@
 //! Collections: lists, sets, hashes, sorted sets, arrays and streams.
 //!
-//! A collection takes two words in its entry: its encoding and a pointer. Small collections are listpacks or intsets, in the
-//! same format as in files. Large collections have their own structures.
+//! A collection takes two words in its entry: its encoding and a pointer. Small collections are listpacks or
+//! intsets, in the same format as in files. Large collections have their own structures.
 
 pub mod array;
 mod block;
@@ -81,8 +81,8 @@ pub trait Collection: Default + Clone + fmt::Debug + Into<Object> {
 
     fn encoding(&self) -> &'static str;
 
-    /// The feature that a peer needs for the value, if any. The database counts such values, so it asks before and after
-    /// each change. The answer must be fast, and only an edit may change it.
+    /// The feature that a peer needs for the value, if any. The database counts such values, so it asks
+    /// before and after each change. The answer must be fast, and only an edit may change it.
     #[inline]
     fn feature(&self) -> Features {
         Features::NONE
@@ -96,8 +96,8 @@ pub trait Collection: Default + Clone + fmt::Debug + Into<Object> {
         (self.size_bytes(0), false)
     }
 
-    /// Adds the elements to a digest. Equal collections have equal digests in this server and in Redis. Their encodings do not
-    /// matter.
+    /// Adds the elements to a digest. Equal collections have equal digests in this server and in Redis.
+    /// Their encodings do not matter.
     fn mix_into(&self, digest: &mut Digest);
 
     /// The approximate number of allocations to free. Large collections should be freed on another thread.
@@ -122,7 +122,8 @@ fn scaled(bytes: usize, count: usize, length: usize) -> usize {
     if count == 0 { 0 } else { (bytes as u128 * length as u128 / count as u128) as usize }
 }
 
-/// Visits the elements from the index `at` on, until `visit` returns false. `at` moves behind each. Returns true at the end.
+/// Visits the elements from the index `at` on, until `visit` returns false. `at` moves behind each.
+/// Returns true at the end.
 #[inline]
 fn visit_from<E>(
     elements: impl Iterator<Item = E>,
@@ -159,8 +160,8 @@ fn are_distinct<'e>(mut elements: impl Iterator<Item = Element<'e>>, hasher: Has
     let hash = |element: Element<'_>| element.with_text(|text| hasher.hash(text));
     let mut hashes: Vec<(u64, Element<'e>)> = elements.map(|element| (hash(element), element)).collect();
     hashes.sort_unstable_by_key(|(hash, _)| *hash);
-    // Compare only neighbours with equal hashes. Different elements with equal hashes do not occur in practice, because a file
-    // cannot choose hashes.
+    // Compare only neighbours with equal hashes. Different elements with equal hashes do not occur in
+    // practice, because a file cannot choose hashes.
     hashes.windows(2).all(|pair| pair[0] != pair[1])
 }
 

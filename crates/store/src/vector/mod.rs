@@ -1,12 +1,14 @@
 //! Loops over the bytes of bitmaps and HyperLogLogs, with the vector instructions that the processor has.
 //!
-//! Each [`Version`] is a table of the same functions for one instruction set. All versions return the same results.
+//! Each [`Version`] is a table of the same functions for one instruction set.
+//! All versions return the same results.
 //!
 //! - `scalar` has plain loops. Other versions use them for the bytes after their last whole vector.
 //! - `portable` has loops that the compiler turns into vector instructions. Each version compiles them again.
 //! - `x86` and `neon` have the loops that need instructions chosen by hand.
 //!
-//! The `unsafe` code relies on one rule. The functions of a version run only if its `is_available` has returned true.
+//! The `unsafe` code relies on one rule. The functions of a version run only if its `is_available` has
+//! returned true.
 
 #![allow(unsafe_code, reason = "calls instructions that only some processors have")]
 
@@ -59,8 +61,8 @@ pub fn append_combined(logic: Logic, left: &[u8], right: &[u8], result: &mut Vec
     unsafe { (BEST.append_combined)(logic, left, right, result) }
 }
 
-/// Increases each register to its value in `packed`. There, three bytes hold four registers, from the lowest bits on. Both
-/// slices must have the same number of registers.
+/// Increases each register to its value in `packed`. There, three bytes hold four registers, from the lowest
+/// bits on. Both slices must have the same number of registers.
 pub fn raise_registers(registers: &mut [u8], packed: &[u8]) {
     // SAFETY: the best version is available.
     unsafe { (BEST.raise_registers)(registers, packed) }

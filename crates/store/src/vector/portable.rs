@@ -1,5 +1,5 @@
-//! Loops that the compiler turns into vector instructions. They are always inlined, so they use the instruction set of
-//! their caller.
+//! Loops that the compiler turns into vector instructions.
+//! They are always inlined, so they use the instruction set of their caller.
 
 use super::{Histogram, Logic, scalar};
 
@@ -41,7 +41,8 @@ pub(super) fn append_combined(logic: Logic, left: &[u8], right: &[u8], result: &
         for ((byte, left), right) in result.spare_capacity_mut().iter_mut().zip(left).zip(right) {
             byte.write(operation(*left, *right));
         }
-        // SAFETY: the spare capacity and both operands have at least `length` bytes. So the loop has written this many.
+        // SAFETY: the spare capacity and both operands have at least `length` bytes.
+        // So the loop has written this many.
         unsafe { result.set_len(result.len() + length) };
     }
     with_operation!(logic, each(left, right, result));
@@ -63,7 +64,8 @@ pub(super) fn run_length(bytes: &[u8], byte: u8) -> usize {
     skipped + scalar::run_length(&bytes[skipped..], byte)
 }
 
-/// Reads all registers once for each value, until all are counted. The registers of a HyperLogLog have about 20 values.
+/// Reads all registers once for each value, until all are counted.
+/// The registers of a HyperLogLog have about 20 values.
 #[inline(always)]
 pub(super) fn histogram(registers: &[u8]) -> Histogram {
     let mut histogram: Histogram = [0; _];

@@ -28,7 +28,8 @@ fn random_bytes(rng: &mut Rng, mask: u8) -> Vec<u8> {
     (0..LENGTH_MAX + ALIGNMENTS).map(|_| rng.next_u64() as u8 & mask).collect()
 }
 
-/// Calls `check` with each version, for each length at a random alignment and each alignment at a random length.
+/// Calls `check` with each version, for each length at a random alignment and each alignment at a random
+/// length.
 fn for_all_places(rng: &mut Rng, mut check: impl FnMut(Version, std::ops::Range<usize>, &mut Rng)) {
     let mut places: Vec<_> = (0..=LENGTH_MAX).map(|length| (rng.index(ALIGNMENTS), length)).collect();
     places.extend((0..ALIGNMENTS).map(|start| (start, rng.index(LENGTH_MAX))));

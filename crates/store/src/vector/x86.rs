@@ -8,8 +8,8 @@ use std::mem::transmute;
 /// The distance at which long bitmaps are prefetched.
 const AHEAD_BYTES: usize = 2048;
 
-/// A version with the portable loops, compiled for these features. Packing has only AVX2 code, because it takes less than a
-/// microsecond for a whole HyperLogLog.
+/// A version with the portable loops, compiled for these features.
+/// Packing has only AVX2 code, because it takes less than a microsecond for a whole HyperLogLog.
 macro_rules! version {
     ($count_ones:expr, $($feature:tt),*) => {{
         $(#[target_feature(enable = $feature)])*
@@ -45,15 +45,15 @@ macro_rules! version {
     }};
 }
 
-/// The compiler turns the scalar count into VPOPCNTQ. The first processors with AVX-512 lack this instruction and use
-/// [`AVX2`]. They would also lower their clock rate for the wide vectors.
+/// The compiler turns the scalar count into VPOPCNTQ. The first processors with AVX-512 lack this instruction
+/// and use [`AVX2`]. They would also lower their clock rate for the wide vectors.
 pub(super) const AVX512: Version =
     version!(scalar::count_ones, "avx2", "popcnt", "avx512f", "avx512bw", "avx512vpopcntdq");
 
 pub(super) const AVX2: Version = version!(count_with_adders, "avx2", "popcnt");
 
-/// Adds 16 vectors bit by bit, and counts only the bits of the last carry. Source: Muła, Kurz and Lemire, "Faster
-/// population counts using AVX2 instructions" (2018), the method of Harley and Seal.
+/// Adds 16 vectors bit by bit, and counts only the bits of the last carry. Source: Muła, Kurz and Lemire,
+/// "Faster population counts using AVX2 instructions" (2018), the method of Harley and Seal.
 #[target_feature(enable = "avx2,popcnt")]
 fn count_with_adders(bytes: &[u8]) -> u64 {
     let (steps, rest) = bytes.as_chunks::<{ 16 * 32 }>();
@@ -105,7 +105,8 @@ fn count_words(vector: __m256i) -> __m256i {
 fn raise_registers(registers: &mut [u8], packed: &[u8]) {
     let (vectors, other_registers) = registers.as_chunks_mut::<32>();
     let (steps, other_bytes) = packed.as_chunks::<24>();
-    // The halves of a vector get bytes 0 to 15 and 8 to 23. The shuffle gives each two registers a word of 16 bits.
+    // The halves of a vector get bytes 0 to 15 and 8 to 23.
+    // The shuffle gives each two registers a word of 16 bits.
     let spread = _mm256_setr_m128i(
         _mm_setr_epi8(0, 1, 1, 2, 3, 4, 4, 5, 6, 7, 7, 8, 9, 10, 10, 11),
         _mm_setr_epi8(4, 5, 5, 6, 7, 8, 8, 9, 10, 11, 11, 12, 13, 14, 14, 15),

@@ -123,7 +123,8 @@ impl<'a> Lookup<'a> {
         keys.into_iter().cloned().collect()
     }
 
-    /// Returns `None` unless `other` names `key`. For another slot, `partners.rs` must have fetched the answer.
+    /// Returns `None` unless `other` names `key`.
+    /// For another slot, `partners.rs` must have fetched the answer.
     fn ask(self, key: &[u8], other: &[u8], topic: Topic) -> Option<Answer> {
         if self.share_slot(key, other) {
             topic.answer(key, &*self.series(other).filter(|_| key != other)?)

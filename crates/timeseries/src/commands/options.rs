@@ -1,8 +1,8 @@
 //! The options of the commands that create or alter a series.
 //!
 //! As in Redis, each option is searched among all words, and its first place counts. Some libraries rely on
-//! that, because they send further options after LABELS. There, an option must be in upper case, so that a label such as
-//! `retention` deletes no samples. Unknown words are ignored.
+//! that, because they send further options after LABELS. There, an option must be in upper case, so that a
+//! label such as `retention` deletes no samples. Unknown words are ignored.
 
 use crate::errors;
 use crate::labels::Labels;

@@ -33,8 +33,8 @@ pub(super) fn ask_destinations(
     context.ask_partners(questions(lookup, key, &lookup.at(found), times_ms))
 }
 
-/// Fetches what the rules need for new samples, each given by its key and time. Most samples stay in their open
-/// buckets, and need nothing.
+/// Fetches what the rules need for new samples, each given by its key and time.
+/// Most samples stay in their open buckets, and need nothing.
 #[inline(never)]
 pub(super) fn ask_for_samples(context: &mut KeyContext<'_, '_>, samples: &[(&[u8], i64)]) -> Outcome {
     let lookup = Lookup::new(context);

@@ -24,8 +24,8 @@ use shoal_store::snapshot::BadValue;
 /// The start of the open bucket in a rule without one.
 const NO_BUCKET: i64 = -1;
 
-/// Earlier versions have no `nan`, so each open bucket has samples. They are assumed to lack that field. If one has it, the
-/// tags of the next fields do not fit, and the series is refused.
+/// Earlier versions have no `nan`, so each open bucket has samples. They are assumed to lack that field.
+/// If one has it, the tags of the next fields do not fit, and the series is refused.
 const NAN_SINCE: u16 = 9;
 
 const BAD_RULE: BadValue = BadValue::Malformed("a compaction rule of a time series is invalid");

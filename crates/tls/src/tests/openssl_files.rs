@@ -17,7 +17,8 @@ expire() { change root.crt x509 -signkey root.key -days -1; }
 root root; leaf root
 "#;
 
-/// Runs a script, and connects with its files. `ca` replaces `root.crt` if it exists, and so does `own-ca` for the checked side.
+/// Runs a script, and connects with its files. `ca` replaces `root.crt` if it exists, and so does `own-ca`
+/// for the checked side.
 fn try_files(script: &str) -> Vec<Result<(), String>> {
     let directory = tempfile::tempdir().unwrap();
     let output = std::process::Command::new("bash")

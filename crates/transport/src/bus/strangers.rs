@@ -1,8 +1,8 @@
 //! The links and nodes of the bus that lack a valid `cluster-secret`.
 //!
 //! A cluster is *mixed* while a node that this one calls answers without the secret. With
-//! `cluster-secret-required auto`, only a mixed cluster accepts links without it. A program that merely connects
-//! cannot make a cluster mixed.
+//! `cluster-secret-required auto`, only a mixed cluster accepts links without it.
+//! A program that merely connects cannot make a cluster mixed.
 
 use super::Link;
 use super::lookups::Wanted;
@@ -20,7 +20,8 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The time in which the other side must prove a required secret.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
-/// An address without a link or an attempt for this time belongs to no known node. Failed nodes are called each second.
+/// An address without a link or an attempt for this time belongs to no known node.
+/// Failed nodes are called each second.
 const FORGET_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An address at which a node has answered.
@@ -75,7 +76,8 @@ impl Strangers {
     }
 
     /// Whether a call that has failed with this error is repeated without the secret. Unlike
-    /// [`SharedTls::may_omit_secret`], the rule concerns one address, because only such a call can make a cluster mixed.
+    /// [`SharedTls::may_omit_secret`], the rule concerns one address, because only such a call can make a
+    /// cluster mixed.
     pub fn may_omit_secret(&self, wanted: &Wanted, error: &io::Error) -> bool {
         let had_secret = self.peers.get(&address_of(wanted)).is_some_and(|peer| peer.has_secret);
         lacks_secret(error)

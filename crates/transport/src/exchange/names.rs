@@ -1,4 +1,5 @@
-//! The addresses of MIGRATE's targets and of `cluster-join`. Only the client of the command waits for a lookup.
+//! The addresses of MIGRATE's targets and of `cluster-join`.
+//! Only the client of the command waits for a lookup.
 
 use shoal_event_loop::{Resolved, Resolver};
 use shoal_state_machine::Monotonic;
@@ -52,7 +53,8 @@ impl TargetNames {
         self.resume_at.take_if(|at| *at <= now).is_some()
     }
 
-    /// The addresses of a name. Transactions and scripts cannot be deferred, so this call waits for them, within the timeout.
+    /// The addresses of a name. Transactions and scripts cannot be deferred, so this call waits for them,
+    /// within the timeout.
     pub fn addresses(
         &mut self,
         now: Monotonic,
@@ -74,7 +76,8 @@ impl TargetNames {
         }
     }
 
-    /// Begins a lookup if one is necessary. Returns all addresses once it has ended, and none if it has failed.
+    /// Begins a lookup if one is necessary. Returns all addresses once it has ended, and none if it has
+    /// failed.
     pub fn all_addresses(&mut self, now: Monotonic, name: &str) -> Option<Vec<IpAddr>> {
         self.left_ms(now, name, 0);
         match self.lookups.get(name) {

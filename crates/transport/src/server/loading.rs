@@ -1,4 +1,5 @@
-//! Loads data at start-up. Each turn of the event loop loads a piece of the file, so that clients get replies meanwhile.
+//! Loads data at start-up. Each turn of the event loop loads a piece of the file, so that clients get replies
+//! meanwhile.
 
 use super::Server;
 use shoal_node::{ClusterBus, FileRefusal, Process};
@@ -7,8 +8,8 @@ use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::LoadError;
 use std::io::{self, Read};
 
-/// The number of bytes that are loaded in one turn at start-up. This takes one or two milliseconds, during which clients
-/// wait.
+/// The number of bytes that are loaded in one turn at start-up.
+/// This takes one or two milliseconds, during which clients wait.
 const LOADED_PER_TURN_BYTES: usize = 256 * 1024;
 
 /// The reason why data could not be loaded.
@@ -25,8 +26,8 @@ pub enum LoadFailure {
 }
 
 impl Server {
-    /// Loads a snapshot of `total_bytes`. Meanwhile, the server answers clients as far as this is possible without data. Call
-    /// [`Server::run`] afterwards. It returns immediately if the server must stop.
+    /// Loads a snapshot of `total_bytes`. Meanwhile, the server answers clients as far as this is possible
+    /// without data. Call [`Server::run`] afterwards. It returns immediately if the server must stop.
     ///
     /// # Errors
     /// See [`LoadFailure`].
@@ -105,8 +106,8 @@ impl Server {
         Ok(is_done)
     }
 
-    /// Loads one piece. Returns true after the last one. The bus treats this as a command, and reports that the executor is
-    /// alive.
+    /// Loads one piece. Returns true after the last one.
+    /// The bus treats this as a command, and reports that the executor is alive.
     fn load_piece(&mut self, source: &mut dyn Read, buffer: &mut [u8]) -> Result<bool, LoadFailure> {
         self.io.host.set_working(true);
         let wanted = self.node.core().config.loading_process_events_interval_bytes as usize;
@@ -125,8 +126,8 @@ impl Server {
         Ok(is_done)
     }
 
-    /// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key. A negative value means keys per
-    /// microsecond.
+    /// Applies `key-load-delay`, a debugging aid. A positive value means microseconds per key.
+    /// A negative value means keys per microsecond.
     fn delay_loading(&mut self, keys: usize) {
         let delay_us = self.node.core().config.key_load_delay_us;
         let keys = keys as u64;

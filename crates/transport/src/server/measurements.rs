@@ -1,4 +1,5 @@
-//! The figures for the metrics that INFO lacks. redis_exporter reads them with CONFIG GET, SLOWLOG and LATENCY.
+//! The figures for the metrics that INFO lacks. redis_exporter reads them with CONFIG GET, SLOWLOG and
+//! LATENCY.
 
 use shoal_server_core::{ClientCore, LogKind};
 use std::fmt::Write as _;

@@ -1,4 +1,5 @@
-//! Reads the top-level fields of attributes. Any text is allowed as attributes, and the fields before its first error count.
+//! Reads the top-level fields of attributes. Any text is allowed as attributes, and the fields before its
+//! first error count.
 
 use super::{DEPTH_MAX, Value};
 use std::borrow::Cow;

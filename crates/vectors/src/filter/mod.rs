@@ -1,7 +1,7 @@
 //! The expressions of `VSIM … FILTER`.
 //!
-//! [`Filter::accepts`] reads the JSON text of an element, and defines the result. A [`Sieve`] decides most elements much faster,
-//! from [`Columns`] with eight bytes for each field.
+//! [`Filter::accepts`] reads the JSON text of an element, and defines the result.
+//! A [`Sieve`] decides most elements much faster, from [`Columns`] with eight bytes for each field.
 
 mod columns;
 mod json;
@@ -31,7 +31,8 @@ enum Expression<'a> {
     Constant(Value<'a>),
     Field(usize),
     Not(Box<Self>),
-    /// One or more operators of the same precedence, applied from the left. So a long chain needs no deep recursion.
+    /// One or more operators of the same precedence, applied from the left.
+    /// So a long chain needs no deep recursion.
     Chain(Box<Self>, Vec<(Operator, Self)>),
 }
 

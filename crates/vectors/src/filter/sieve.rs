@@ -26,7 +26,8 @@ enum Test<'a> {
     All(Vec<Self>),
     Below(&'a [u8], f64),
     Above(&'a [u8], f64),
-    /// The field equals one of some constants. Both lists are sorted. `texts` is `None` unless all constants are strings.
+    /// The field equals one of some constants. Both lists are sorted.
+    /// `texts` is `None` unless all constants are strings.
     OneOf {
         field: &'a [u8],
         numbers: Vec<f64>,

@@ -1,4 +1,5 @@
-//! The value of a key. The ids of its elements have no gaps, because the last element takes the id of a removed one.
+//! The value of a key. The ids of its elements have no gaps, because the last element takes the id of a
+//! removed one.
 
 mod order;
 mod projection;

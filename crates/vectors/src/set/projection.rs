@@ -4,7 +4,8 @@ use shoal_hnsw::Rows;
 
 const WEIGHTS_PER_NS: usize = 2;
 
-/// One row of weights for each number of the input. So the sums use vector instructions, and still have a fixed order.
+/// One row of weights for each number of the input.
+/// So the sums use vector instructions, and still have a fixed order.
 #[derive(Clone, Debug)]
 pub(crate) struct Projection(pub(super) Rows<f32>);
 

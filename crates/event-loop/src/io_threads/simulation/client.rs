@@ -29,14 +29,16 @@ pub(super) struct Client {
     decoder: Decoder,
     unsent: Vec<u8>,
     expected: VecDeque<Expected>,
-    /// Connections of this client so far. Each uses its own keys, because the last requests of an ended one may have run or not.
+    /// Connections of this client so far. Each uses its own keys, because the last requests of an ended one
+    /// may have run or not.
     life: u32,
     id: Option<i64>,
     /// The state of the server as this client left it.
     counter: i64,
     value_bytes: Option<usize>,
     pushed: u32,
-    /// Another client ends this connection soon. Every reply until then must be right, but the last ones can be missing.
+    /// Another client ends this connection soon. Every reply until then must be right, but the last ones can
+    /// be missing.
     is_doomed: bool,
     is_monitor: bool,
 }

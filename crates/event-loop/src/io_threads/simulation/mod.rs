@@ -6,8 +6,8 @@
 //!    └───────socket────────┘    └───────── Mailbox ◀───────┘
 //! ```
 //!
-//! Every message between threads arrives in every order that real threads could cause. Each client knows the replies that it
-//! must receive, and their order.
+//! Every message between threads arrives in every order that real threads could cause.
+//! Each client knows the replies that it must receive, and their order.
 
 mod client;
 

@@ -159,7 +159,8 @@ fn problems_are_named() {
 
 #[test]
 fn hashes_with_expiring_fields_are_read() {
-    // The data has a hash of Redis 7.4 whose first field expires at 1000 ms, a hash of a preview, and two listpacks.
+    // The data has a hash of Redis 7.4 whose first field expires at 1000 ms, a hash of a preview, and two
+    // listpacks.
     let timed = b"\x18\x01k\xe8\x03\0\0\0\0\0\0\x03\x01\x01a\x011\x00\x01b\x012\x06\x01c\x013";
     let preview = b"\x16\x01k\x02\x43\xe8\x01a\x011\x00\x01b\x012";
     let packed = b"\x19\x01k\xe8\x03\0\0\0\0\0\0\x02lp\x17\x01k\x02lp";

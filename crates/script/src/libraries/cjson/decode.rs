@@ -267,7 +267,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Decodes a `\u` escape, or a surrogate pair of two escapes. Returns the character and the length of the escapes.
+/// Decodes a `\u` escape, or a surrogate pair of two escapes.
+/// Returns the character and the length of the escapes.
 fn code_point(text: &[u8]) -> Option<(char, usize)> {
     let unit = |from: usize| {
         let digits = text.get(from..from + 6)?.strip_prefix(b"\\u")?;

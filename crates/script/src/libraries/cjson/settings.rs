@@ -8,7 +8,8 @@ use crate::reply::integer;
 pub(super) enum Setting {
     /// 1 writes a sparse array as an object, and 0 refuses it.
     SparseConvert = 1,
-    /// An array is sparse if its length exceeds its number of elements multiplied by this value. 0 turns the check off.
+    /// An array is sparse if its length exceeds its number of elements multiplied by this value.
+    /// 0 turns the check off.
     SparseRatio,
     /// An array of up to this length is never sparse.
     SparseSafe,
@@ -80,7 +81,8 @@ impl Setting {
         Ok(())
     }
 
-    /// Same as [`Setting::number`], for a setting with named values. The first two values can also be `false` and `true`.
+    /// Same as [`Setting::number`], for a setting with named values.
+    /// The first two values can also be `false` and `true`.
     fn choice(
         self,
         arguments: Arguments<'_>,

@@ -1,4 +1,5 @@
-//! Tables of scripts and their expected results. All results come from Redis 7.0.15, which has the same libraries as 7.2.
+//! Tables of scripts and their expected results. All results come from Redis 7.0.15, which has the same
+//! libraries as 7.2.
 
 mod bit;
 mod cjson;

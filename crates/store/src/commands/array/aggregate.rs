@@ -113,7 +113,8 @@ impl Cells<'_> {
         self.continued((!is_empty).then(|| Number::of_units(units)), Number::of, Number::add)
     }
 
-    /// The greatest number if `sign` is 1, and the least if it is -1. Only the candidates need their exact values.
+    /// The greatest number if `sign` is 1, and the least if it is -1.
+    /// Only the candidates need their exact values.
     fn extreme(self, sign: f64, combine: fn(&mut Number, Number)) -> Option<Number> {
         let mut bound = f64::NEG_INFINITY;
         let mut best = None;
@@ -201,7 +202,8 @@ fn estimate_of(cell: &Cell) -> Option<f64> {
     }
 }
 
-/// A `long double`, with which Redis computes. It is a double while that is exact, because doubles are faster.
+/// A `long double`, with which Redis computes. It is a double while that is exact, because doubles are
+/// faster.
 enum Number {
     Double(f64),
     Long(LongDouble),

@@ -45,7 +45,8 @@ fn between(first: u64, last: u64) -> (Range<u64>, bool) {
     (first.min(last)..first.max(last) + 1, first > last)
 }
 
-/// Like [`KeyContext::read`], but on another thread if the array has many elements and the command visits many `indexes`.
+/// Like [`KeyContext::read`], but on another thread if the array has many elements and the command visits
+/// many `indexes`.
 fn read_range(
     context: &mut KeyContext<'_, '_>,
     key: &[u8],

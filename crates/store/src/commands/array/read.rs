@@ -99,7 +99,8 @@ pub(crate) fn arlastitems(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         |_| count.unsigned_abs(),
         |array, reply| {
             let Some(array) = array else { return reply.array(0) };
-            // The items end at the cursor. Those that do not fit before it are the last ones of the array, as in a ring.
+            // The items end at the cursor. Those that do not fit before it are the last ones of the array, as
+            // in a ring.
             let count = count.unsigned_abs().min(array.len() as u64);
             let cursor = array.cursor();
             let end = array.end();

@@ -1,6 +1,8 @@
-//! The regular expressions of ARGREP. They are extended POSIX expressions on bytes, with escapes such as `\d` and `\b`.
+//! The regular expressions of ARGREP. They are extended POSIX expressions on bytes, with escapes such as `\d`
+//! and `\b`.
 //!
-//! This module translates them to the syntax of `regex-automata`. Its lazy automaton takes linear time, and is quick to build.
+//! This module translates them to the syntax of `regex-automata`.
+//! Its lazy automaton takes linear time, and is quick to build.
 
 use regex_automata::Input;
 use regex_automata::hybrid::dfa::{Cache, DFA};
@@ -85,7 +87,8 @@ impl Regex {
         Ok(Self { source: source.into(), ignores_case, cache: automaton.create_cache(), automaton })
     }
 
-    /// A search cannot fail, because the automaton accepts all bytes and empties a full cache as often as necessary.
+    /// A search cannot fail, because the automaton accepts all bytes and empties a full cache as often as
+    /// necessary.
     pub fn is_match(&mut self, text: &[u8]) -> bool {
         matches!(
             self.automaton.try_search_fwd(&mut self.cache, &Input::new(text).earliest(true)),

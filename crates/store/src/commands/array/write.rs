@@ -106,7 +106,8 @@ pub(crate) fn arring(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let found = context.find_or_insert::<Array>(key)?;
     let mut removal = Removal::default();
     context.edit(found, key, |array: &mut Array, Editor { reply, .. }| {
-        // An array does not store the size of its ring. Its end and its cursor show that the size has changed.
+        // An array does not store the size of its ring.
+        // Its end and its cursor show that the size has changed.
         let end = array.end();
         if size < end || size > end && (1..end).contains(&array.cursor()) {
             const SAMPLES: usize = 8;

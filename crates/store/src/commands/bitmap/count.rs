@@ -38,7 +38,8 @@ pub(crate) fn bitcount(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let mut count = 0;
     if let Some(found) = context.find_for_read(key) {
         let string = context.string(found)?;
-        // Two negative indexes in the wrong order select no bits. Without this check, both could be limited to the first byte.
+        // Two negative indexes in the wrong order select no bits.
+        // Without this check, both could be limited to the first byte.
         if !(start < 0 && end < 0 && start > end) {
             count = string.text().with_bytes(|bytes| {
                 unit.range(start, end, bytes.len()).map_or(0, |chosen| range::count(bytes, chosen))

@@ -58,8 +58,8 @@ enum Overflow {
 impl Overflow {
     const NAMES: [(&str, Self); 3] = [("WRAP", Self::Wrap), ("SAT", Self::Saturate), ("FAIL", Self::Fail)];
 
-    /// Returns the value to store. `None` if `value` does not fit and the overflow mode is FAIL. `is_above` tells whether an
-    /// unfit value is above the range or below it.
+    /// Returns the value to store. `None` if `value` does not fit and the overflow mode is FAIL.
+    /// `is_above` tells whether an unfit value is above the range or below it.
     fn fit(self, kind: Kind, value: i128, is_above: bool) -> Option<i64> {
         let (lowest, highest) = kind.bounds();
         if (lowest..=highest).contains(&value) {
@@ -120,15 +120,16 @@ impl FieldOperation {
         }
     }
 
-    /// Runs a step on a string, which must be long enough for its write. Returns the reply and the effect on the field.
+    /// Runs a step on a string, which must be long enough for its write.
+    /// Returns the reply and the effect on the field.
     fn apply(&self, string: &mut [u8]) -> (Option<i64>, Written) {
         let before = self.read(string);
         let (value, is_above) = match self.action {
             Action::Get => return (Some(before), Written::Nothing),
             Action::Increment(by) => (i128::from(before) + i128::from(by), by > 0),
             Action::Set(value) if self.kind.is_signed => {
-                // Redis computes the distance to the highest value in 64 bits. If a low number makes this distance overflow, it
-                // counts as too high.
+                // Redis computes the distance to the highest value in 64 bits.
+                // If a low number makes this distance overflow, it counts as too high.
                 let (_, highest) = self.kind.bounds();
                 let wraps = highest - i128::from(value) > i128::from(i64::MAX);
                 (i128::from(value), value > 0 || wraps)

@@ -1,5 +1,5 @@
-//! Bitmap commands. `commands.json` lists them in the group `bitmap`. A bitmap is a string, and its bit 0 is the highest bit
-//! of the first byte.
+//! Bitmap commands. `commands.json` lists them in the group `bitmap`.
+//! A bitmap is a string, and its bit 0 is the highest bit of the first byte.
 
 pub(super) mod count;
 pub(super) mod field;

@@ -10,7 +10,8 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, SharedBytes, errors};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The result is computed in blocks of this size. A block stays in the processor's cache while all sources are combined.
+/// The result is computed in blocks of this size.
+/// A block stays in the processor's cache while all sources are combined.
 const BLOCK_BYTES: usize = 8 * 1024;
 
 const TOO_MANY_SOURCES: ErrorReply =
@@ -62,7 +63,8 @@ impl Operation {
         Ok(())
     }
 
-    /// Appends the result to an empty vector. It is as long as the longest source, and the others are extended with zeros.
+    /// Appends the result to an empty vector. It is as long as the longest source, and the others are
+    /// extended with zeros.
     fn combine_all(self, sources: &mut [Cow<'_, [u8]>], result: &mut Vec<u8>) {
         let length = sources.iter().map(|source| source.len()).max().unwrap_or(0);
         result.reserve_exact(length);
@@ -175,8 +177,8 @@ pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-/// Returns the sources if they are all long strings and the result can use the memory of the target. New memory and the
-/// freeing of the old one take longer than the operation itself.
+/// Returns the sources if they are all long strings and the result can use the memory of the target.
+/// New memory and the freeing of the old one take longer than the operation itself.
 fn sources_for_overwriting(
     context: &KeyContext<'_, '_>,
     target: &[u8],

@@ -11,8 +11,8 @@ pub struct BitRange {
 }
 
 impl BitRange {
-    /// Converts two indexes to a range of bits. There are `length` units of `bits_per_unit` bits. Negative indexes count from
-    /// the end. `None` if the range is empty.
+    /// Converts two indexes to a range of bits. There are `length` units of `bits_per_unit` bits.
+    /// Negative indexes count from the end. `None` if the range is empty.
     pub fn of_indexes(start: i64, end: i64, length: usize, bits_per_unit: u64) -> Option<Self> {
         let length = length as i64;
         let from_front = |index: i64| if index < 0 { (index + length).max(0) } else { index };

@@ -1,4 +1,5 @@
-//! Cases for bitmap commands. Replies were taken from a redis-server 7.0, those to wrong arguments without a key from 7.2.
+//! Cases for bitmap commands. Replies were taken from a redis-server 7.0, those to wrong arguments without a
+//! key from 7.2.
 
 use crate::testing::Fixture;
 

@@ -1,7 +1,7 @@
 //! CLUSTERSCAN of Valkey 9.1, which goes through the slots of a cluster in ascending order.
 //!
-//! A cursor is `0` or `origin-{tag}-position`. Its hash tag leads it to the owner of the next slot, like a key. The position is valid
-//! only on the server that `origin` names. Another server begins the slot again.
+//! A cursor is `0` or `origin-{tag}-position`. Its hash tag leads it to the owner of the next slot, like a
+//! key. The position is valid only on the server that `origin` names. Another server begins the slot again.
 
 use super::scan::{ScanOptions, Scanned, Texts, find_keys, reply_with_cursor, reply_with_page};
 use crate::context::KeyContext;

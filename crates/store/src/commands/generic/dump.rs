@@ -1,4 +1,5 @@
-//! DUMP. Its reply begins with the length of the payload, so a large value is encoded twice: first to count, then to send.
+//! DUMP. Its reply begins with the length of the payload, so a large value is encoded twice: first to count,
+//! then to send.
 
 use crate::commands::reply_null;
 use crate::context::{KeyContext, StoreOptions};

@@ -95,8 +95,8 @@ fn to_seconds(milliseconds: u64) -> u64 {
     milliseconds.saturating_add(500) / 1000
 }
 
-/// Replies with the result of `measure` for the expiry and the current time. The reply is -1 for a key without an expiry,
-/// and -2 for a missing key.
+/// Replies with the result of `measure` for the expiry and the current time.
+/// The reply is -1 for a key without an expiry, and -2 for a missing key.
 fn reply_expiry(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,

@@ -68,7 +68,8 @@ fn flush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, indexes
     let at_once = arguments.take_choice([("SYNC", true), ("ASYNC", false)]).unwrap_or(false);
     arguments.finish()?;
     indexes.for_each(|index| context.flush(index, at_once));
-    // The command is propagated even if the database was empty. Replicas may still have keys that have expired here.
+    // The command is propagated even if the database was empty.
+    // Replicas may still have keys that have expired here.
     context.effects.propagate_always();
     context.reply.ok();
     Ok(())

@@ -19,8 +19,8 @@ const FREQUENCY_UNDER_LRU: ErrorReply = ErrorReply::new(
 const SHARED_INTEGERS: std::ops::Range<i64> = 0..10_000;
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
 
-/// Finds a key for inspection and replies null if it does not exist. The lookup counts as a hit or miss, but does not update
-/// the access data of the key.
+/// Finds a key for inspection and replies null if it does not exist.
+/// The lookup counts as a hit or miss, but does not update the access data of the key.
 fn inspect(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,

@@ -19,8 +19,8 @@ pub(crate) fn renamenx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     Ok(())
 }
 
-/// Renames a key. With `only_if_free`, the result is false if the new name exists, even if it is the key itself. Otherwise
-/// the result is always true.
+/// Renames a key. With `only_if_free`, the result is false if the new name exists, even if it is the key
+/// itself. Otherwise the result is always true.
 fn rename_key(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,

@@ -16,7 +16,8 @@ const NO_VALUES: ErrorReply = ErrorReply::new("ERR NOVALUES option can only be u
 const NO_SCORES: ErrorReply = ErrorReply::new("ERR NOSCORES option can only be used in ZSCAN");
 /// The default number of keys that a call of SCAN visits.
 const DEFAULT_COUNT: usize = 10;
-/// The maximum number of tries of RANDOMKEY on replicas. Expired keys stay there until the primary deletes them.
+/// The maximum number of tries of RANDOMKEY on replicas.
+/// Expired keys stay there until the primary deletes them.
 const RANDOM_TRIES: usize = 100;
 
 pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -58,8 +59,8 @@ impl<'q> Pattern<'q> {
         self.0 == b"*" || matches(self.0, key, Case::Sensitive)
     }
 
-    /// The hash tag that all matching keys share, if there is one. No special character may come before the end of the tag. All
-    /// matching keys are then in one slot.
+    /// The hash tag that all matching keys share, if there is one.
+    /// No special character may come before the end of the tag. All matching keys are then in one slot.
     fn literal_hash_tag(self) -> Option<&'q [u8]> {
         let is_special = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');
         let literal = self.0.iter().position(is_special).unwrap_or(self.0.len());
@@ -148,7 +149,8 @@ pub(crate) fn scan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
-/// Lets `scan` visit keys. Returns its result and the keys that the options accept. Deletes those that have expired.
+/// Lets `scan` visit keys. Returns its result and the keys that the options accept.
+/// Deletes those that have expired.
 pub(super) fn find_keys<R>(
     context: &mut KeyContext<'_, '_>,
     options: &ScanOptions<'_>,
@@ -199,7 +201,8 @@ pub(in crate::commands) struct Texts {
 impl Texts {
     /// Appends a copy of a string.
     pub fn push(&mut self, key: &[u8]) {
-        /// The number of texts and bytes that a usual page has at most. Growing to this size would take many allocations.
+        /// The number of texts and bytes that a usual page has at most.
+        /// Growing to this size would take many allocations.
         const USUAL: (usize, usize) = (128, 2048);
         if self.ends.is_empty() {
             self.ends.reserve(USUAL.0);
@@ -209,7 +212,8 @@ impl Texts {
         self.ends.push(self.bytes.len());
     }
 
-    /// Appends a member or field if it matches the pattern. `push_value` then appends its value, if the client wants values.
+    /// Appends a member or field if it matches the pattern.
+    /// `push_value` then appends its value, if the client wants values.
     pub fn push_match(
         &mut self,
         options: &ScanOptions<'_>,
@@ -243,8 +247,8 @@ pub(crate) fn randomkey(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> O
             return Ok(());
         }
         let key = entry.key().to_vec();
-        // On a primary, this call deletes the expired key, so the loop ends when no keys are left. On a replica, the number of
-        // tries is limited.
+        // On a primary, this call deletes the expired key, so the loop ends when no keys are left.
+        // On a replica, the number of tries is limited.
         context.find(&key);
         tries += usize::from(!context.access.reads_delete());
     }

@@ -1,7 +1,8 @@
-//! SORT and SORT_RO, which sort the elements of a list, set or sorted set. Other keys can determine the order.
+//! SORT and SORT_RO, which sort the elements of a list, set or sorted set.
+//! Other keys can determine the order.
 //!
-//! The elements are first copied into one buffer. There are two reasons. Looking up the keys of BY and GET may delete
-//! expired keys, and STORE may replace the sorted key.
+//! The elements are first copied into one buffer. There are two reasons.
+//! Looking up the keys of BY and GET may delete expired keys, and STORE may replace the sorted key.
 
 use super::is_clustered;
 use crate::commands::store_result;
@@ -187,8 +188,8 @@ fn with_text<R>(
     looked: Looked<'_>,
     use_text: impl FnOnce(&mut KeyContext<'_, '_>, Text<'_>) -> R,
 ) -> Option<R> {
-    // The text is borrowed from the keyspace, but `use_text` needs the context. So short strings are copied, and long strings
-    // are shared.
+    // The text is borrowed from the keyspace, but `use_text` needs the context.
+    // So short strings are copied, and long strings are shared.
     match looked {
         Looked::Nothing => None,
         Looked::Itself(element) => Some(use_text(context, Text::Bytes(element))),
@@ -247,8 +248,8 @@ impl Elements {
         self.items.get(index).map_or(&[], |(piece, _)| &self.buffer[piece.clone()])
     }
 
-    /// Copies the elements of a key. If the order of a list or sorted set is kept, only the requested range is copied. Returns
-    /// the range of the copied elements to reply with.
+    /// Copies the elements of a key. If the order of a list or sorted set is kept, only the requested range
+    /// is copied. Returns the range of the copied elements to reply with.
     fn load(&mut self, context: &KeyContext<'_, '_>, found: Found, request: &Request<'_>) -> Range<usize> {
         let entry = context.database().entry(found);
         let part = |length: usize| {
@@ -335,15 +336,16 @@ impl Elements {
                 _ => own(&left.0, &right.0),
             };
             let order = if descending { order.reverse() } else { order };
-            // The order of set members differs between nodes, but the result must not. So equal elements are compared by their
-            // text.
+            // The order of set members differs between nodes, but the result must not.
+            // So equal elements are compared by their text.
             if are_ordered { order } else { order.then_with(|| own(&left.0, &right.0)) }
         };
         self.items.sort_by(compare);
     }
 }
 
-/// Reads a score as `strtod` does. The text ends at a zero byte. Leading spaces are skipped, and an empty text is zero.
+/// Reads a score as `strtod` does. The text ends at a zero byte.
+/// Leading spaces are skipped, and an empty text is zero.
 fn score_of(text: &[u8]) -> Option<f64> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     if text.is_empty() {
@@ -365,8 +367,8 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, read_only
             return Err(errors::WRONG_TYPE);
         }
         if request.keep_order && kind == Type::Set && (request.store.is_some() || context.access.in_script) {
-            // The order of set members differs between nodes. Stored results and scripts must not depend on it, so the members
-            // are sorted.
+            // The order of set members differs between nodes.
+            // Stored results and scripts must not depend on it, so the members are sorted.
             request.keep_order = false;
             request.alphabetic = true;
             request.by = None;

@@ -298,7 +298,8 @@ impl<'q> Query<'q> {
         // A listpack is decoded once for all cells.
         let decoded: Option<Vec<_>> = set.as_listpack().map(|_| set.iter().collect());
         for (index, cell) in cells_to_search(&area).enumerate() {
-            // As in Redis, the first cell after the center cell is always searched, even if it is the same cell.
+            // As in Redis, the first cell after the center cell is always searched, even if it is the same
+            // cell.
             if index > 1 && before == Some(cell) {
                 continue;
             }

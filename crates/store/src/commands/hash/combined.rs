@@ -1,5 +1,5 @@
-//! HSETEX, HGETEX and HGETDEL, which read or write fields and change their expiries. Source of the rules: Redis 8.8. The
-//! conditions NX and XX are those of Valkey 9.1.
+//! HSETEX, HGETEX and HGETDEL, which read or write fields and change their expiries.
+//! Source of the rules: Redis 8.8. The conditions NX and XX are those of Valkey 9.1.
 //!
 //! ```text
 //! HSETEX  key [NX | XX] [FNX | FXX] [EX … | PX … | EXAT … | PXAT … | KEEPTTL] FIELDS number field value …    0 1

@@ -4,7 +4,8 @@ use crate::testing::{Fixture, WRONG_TYPE};
 
 const AT: u64 = Fixture::START_MS + 10_000;
 
-/// Runs each command and compares its reply, its propagated commands and its events. `@` is the time in ten seconds.
+/// Runs each command and compares its reply, its propagated commands and its events.
+/// `@` is the time in ten seconds.
 #[track_caller]
 fn check_effects(fixture: &mut Fixture, cases: &[(&str, &str, &[&str], &[&str])]) {
     for (line, reply, propagated, events) in cases {

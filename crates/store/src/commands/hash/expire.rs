@@ -1,4 +1,5 @@
-//! Commands for expiring fields: HEXPIRE, HTTL, similar commands, and HPERSIST. Source of the rules: Redis 8.8.
+//! Commands for expiring fields: HEXPIRE, HTTL, similar commands, and HPERSIST.
+//! Source of the rules: Redis 8.8.
 //!
 //! ```text
 //! HEXPIRE key seconds [NX | XX | GT | LT] FIELDS number field …     an answer per field: -2 0 1 2
@@ -50,8 +51,8 @@ pub(crate) fn hpexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     set_expiries(context, arguments, ExpiryUnit::UnixMilliseconds, "hpexpireat")
 }
 
-/// Reads an expiry and converts it to milliseconds since 1970. Valkey has no limit, so a later expiry from a primary is
-/// accepted. The hash then stores the latest possible one.
+/// Reads an expiry and converts it to milliseconds since 1970. Valkey has no limit, so a later expiry from a
+/// primary is accepted. The hash then stores the latest possible one.
 pub(super) fn take_expiry(
     context: &KeyContext<'_, '_>,
     arguments: &mut Arguments<'_>,
@@ -137,8 +138,8 @@ pub(super) struct Touched<'q> {
     pub persisted: Vec<&'q [u8]>,
 }
 
-/// Changes the expiries of fields; `at_ms` is the new one. Propagates absolute times and deletions, which have the same effect on
-/// all nodes.
+/// Changes the expiries of fields; `at_ms` is the new one.
+/// Propagates absolute times and deletions, which have the same effect on all nodes.
 pub(super) fn edit_expiries<'q, 'r>(
     context: &mut KeyContext<'_, 'r>,
     (found, key): (Found, &[u8]),

@@ -69,7 +69,8 @@ fn failed(text: &str) -> ErrorReply {
     ErrorReply::from(format!("ERR TESTFAILED {text}"))
 }
 
-/// Fills sketches of both encodings with random elements. Compares them with each other and with the exact count.
+/// Fills sketches of both encodings with random elements.
+/// Compares them with each other and with the exact count.
 pub(crate) fn pfselftest(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     /// The number of elements. The server does nothing else during this test.
     const ELEMENTS: u64 = 1_000_000;

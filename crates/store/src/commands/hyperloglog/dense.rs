@@ -1,5 +1,5 @@
-//! Dense registers. Each register has six bits, and the first one is in the lowest bits of the first byte. Four registers
-//! fill three bytes.
+//! Dense registers. Each register has six bits, and the first one is in the lowest bits of the first byte.
+//! Four registers fill three bytes.
 
 use super::sketch::{REGISTERS, Registers};
 use crate::vector;

@@ -1,8 +1,8 @@
 //! The estimator that computes a count from the registers.
 //!
-//! The estimator is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017,
-//! arXiv:1702.01284), section 4. Its steps are computed in the same order as in Redis, so that the counts agree to the last
-//! digit.
+//! The estimator is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches"
+//! (2017, arXiv:1702.01284), section 4. Its steps are computed in the same order as in Redis, so that the
+//! counts agree to the last digit.
 
 use super::sketch::{REGISTERS, RUN_BITS};
 use crate::vector::Histogram;

@@ -1,5 +1,5 @@
-//! HyperLogLog commands. `commands.json` lists them in the group `hyperloglog`. A HyperLogLog is a string with the same
-//! bytes as in Redis, see [`sketch`].
+//! HyperLogLog commands. `commands.json` lists them in the group `hyperloglog`.
+//! A HyperLogLog is a string with the same bytes as in Redis, see [`sketch`].
 
 pub(super) mod debug;
 mod dense;
@@ -62,7 +62,8 @@ pub(super) fn pfadd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-/// Returns the number of increased registers. With [`Check::Whole`], an invalid sketch fails before any change.
+/// Returns the number of increased registers. With [`Check::Whole`], an invalid sketch fails before any
+/// change.
 fn add_all(
     bytes: &mut Vec<u8>,
     elements: Arguments<'_>,
@@ -102,7 +103,8 @@ pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         Some(count) => count,
         None => {
             let count = context.string(found)?.text().with_bytes(sketch::count)?;
-            // The stored count changes. So replicas and the append-only file receive the command, although it only reads.
+            // The stored count changes. So replicas and the append-only file receive the command, although it
+            // only reads.
             context.edit_bytes(Some(found), key, sketch::HEADER_BYTES, |bytes| {
                 sketch::record_count(bytes, count);
                 Ok(Change::QUIET)

@@ -4,8 +4,8 @@
 //! ┌ "HYLL" 4 ┬ encoding 1 ┬ unused 3 ┬ count 8 ┬ registers … ┐
 //! ```
 //!
-//! - There are 16384 registers. The lower 14 bits of an element's hash select one. Each register keeps the length plus one
-//!   of the longest run of zeros in the other bits.
+//! - There are 16384 registers. The lower 14 bits of an element's hash select one.
+//!   Each register keeps the length plus one of the longest run of zeros in the other bits.
 //! - The count is the last estimate, little endian. The highest bit of its last byte marks it as outdated.
 //! - Encoding 0 is dense, see `dense`. Encoding 1 is sparse, see `sparse`.
 //!
@@ -149,7 +149,8 @@ pub fn write_dense(bytes: &mut [u8], registers: &Registers) {
     vector::pack_registers(registers, &mut bytes[HEADER_BYTES..]);
 }
 
-/// Adds an element. A sparse sketch that exceeds `max_bytes` becomes dense. True if the value of a register has increased.
+/// Adds an element. A sparse sketch that exceeds `max_bytes` becomes dense.
+/// True if the value of a register has increased.
 ///
 /// # Errors
 /// The bytes are not a valid sketch. They stay unchanged.

@@ -6,9 +6,9 @@
 //! 1vvvvvll            VAL     1 to 4 registers of value 1 to 32
 //! ```
 //!
-//! Lengths and values are stored minus one. Several sequences can describe the same registers, and this module produces the
-//! same one as Redis. It splits a run at a changed register. Then it joins neighbouring runs of equal values as far as they
-//! fit.
+//! Lengths and values are stored minus one. Several sequences can describe the same registers, and this
+//! module produces the same one as Redis. It splits a run at a changed register. Then it joins neighbouring
+//! runs of equal values as far as they fit.
 
 use super::sketch::{Corrupted, HEADER_BYTES, REGISTERS};
 use arrayvec::ArrayVec;
@@ -31,8 +31,8 @@ struct Opcode {
 }
 
 impl Opcode {
-    /// Decodes the opcode at a position. `None` after the last one. If the second byte of an XZERO is missing, it counts as
-    /// zero.
+    /// Decodes the opcode at a position. `None` after the last one.
+    /// If the second byte of an XZERO is missing, it counts as zero.
     fn at(bytes: &[u8], place: usize) -> Option<Self> {
         let first = *bytes.get(place)?;
         Some(if first & VALUE_BIT != 0 {
@@ -75,7 +75,8 @@ fn push_run(bytes: &mut impl Extend<u8>, value: u8, run: usize) {
 /// Calls `visit` with the first register, the length and the value of each run.
 ///
 /// # Errors
-/// The runs do not describe each register exactly once. Runs visited before the error are within the valid range.
+/// The runs do not describe each register exactly once.
+/// Runs visited before the error are within the valid range.
 pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(), Corrupted> {
     let mut place = HEADER_BYTES;
     let mut first = 0;
@@ -90,7 +91,8 @@ pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(),
     if first == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
-/// Returns a cursor a little before a register. This loop has few branches, so it is much faster than [`runs`].
+/// Returns a cursor a little before a register. This loop has few branches, so it is much faster than
+/// [`runs`].
 ///
 /// # Errors
 /// The runs do not describe each register exactly once.
@@ -113,7 +115,8 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
     };
     let mut first = 0;
     let mut is_second = false;
-    // The earlier of the two is before the register's opcode, so a search from there also finds the previous opcode.
+    // The earlier of the two is before the register's opcode, so a search from there also finds the previous
+    // opcode.
     let mut cursors = [Cursor::default(); 2];
     for (step, part) in bytes.get(HEADER_BYTES..).unwrap_or_default().chunks(STEP_BYTES).enumerate() {
         if first <= index {
@@ -159,7 +162,8 @@ pub enum Change {
     DoesNotFit,
 }
 
-/// The position at which the search for a register begins. It can be reused for higher registers of the same sketch.
+/// The position at which the search for a register begins.
+/// It can be reused for higher registers of the same sketch.
 #[derive(Clone, Copy, Debug)]
 pub struct Cursor {
     /// The position of the opcode.
@@ -223,7 +227,8 @@ pub fn raise(
 
 /// Joins neighbouring runs of equal values near a change. `place` is the opcode before it.
 fn join(bytes: &mut Vec<u8>, mut place: usize) {
-    /// The maximum number of opcodes that a change can affect. These are the previous one, three new parts, and the next one.
+    /// The maximum number of opcodes that a change can affect.
+    /// These are the previous one, three new parts, and the next one.
     const STEPS: usize = 5;
     for _ in 0..STEPS {
         let Some(opcode) = Opcode::at(bytes, place) else { return };

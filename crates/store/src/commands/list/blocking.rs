@@ -1,7 +1,7 @@
 //! Blocking list commands.
 //!
-//! Each command first does the same as its non-blocking form, and blocks if it finds no element. The node runs the same
-//! handler again when one of the keys has changed. The actual pop or move is propagated.
+//! Each command first does the same as its non-blocking form, and blocks if it finds no element. The node
+//! runs the same handler again when one of the keys has changed. The actual pop or move is propagated.
 
 use super::pop::{pop_from_first, pop_one};
 use super::relocate::move_element;
@@ -83,7 +83,8 @@ fn move_or_wait(
             move_element(context, found, source, destination, (from, to))?;
             return Ok(true);
         }
-        // As in Redis, a client that must not block gets a null string. A client that reached its timeout gets a null array.
+        // As in Redis, a client that must not block gets a null string.
+        // A client that reached its timeout gets a null array.
         None if context.access.deny_blocking => context.reply.null(),
         None => wait(context, Type::List, &[source], timeout_ms),
     }

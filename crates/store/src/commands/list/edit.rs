@@ -19,7 +19,8 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         let limits = settings.limits;
         let index =
             index_of(index, list.len()).or_else(|| index_of(cut?, list.len())).ok_or(INDEX_OUT_OF_RANGE)?;
-        // Redis converts the list as if the element were added to it. So even a shorter element makes a full list large.
+        // Redis converts the list as if the element were added to it.
+        // So even a shorter element makes a full list large.
         let old_length = list.get(index, |old| old.len()).unwrap_or(0);
         list.make_room(0, element.bytes.len().saturating_sub(old_length), limits);
         list.replace(index, element, limits);

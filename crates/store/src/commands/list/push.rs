@@ -56,7 +56,8 @@ pub(crate) fn linsert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let element = take_element(&mut arguments)?;
     edit_existing(context, key, |list: &mut List, Editor { reply, settings, .. }| {
         let limits = settings.limits;
-        // Redis converts the encoding before it searches for the pivot. So the encoding can change even if nothing is inserted.
+        // Redis converts the encoding before it searches for the pivot.
+        // So the encoding can change even if nothing is inserted.
         list.make_room(1, element.bytes.len(), limits);
         let needle = Needle::new(pivot);
         let mut index = 0;

@@ -60,7 +60,8 @@ struct Search {
     rank: usize,
     /// The end at which counting begins, for matches and for elements.
     from: End,
-    /// The maximum number of matches, or 0 for all. With `None`, the reply is a single match and not an array.
+    /// The maximum number of matches, or 0 for all.
+    /// With `None`, the reply is a single match and not an array.
     count: Option<usize>,
     /// The maximum number of compared elements, or 0 for all.
     max_length: usize,
@@ -93,7 +94,8 @@ impl Search {
         Ok(search)
     }
 
-    /// Calls `use_index` with the index of each requested match. Returns false if that needs more than `compared_max` comparisons.
+    /// Calls `use_index` with the index of each requested match.
+    /// Returns false if that needs more than `compared_max` comparisons.
     fn run(
         &self,
         list: &List,

@@ -429,8 +429,8 @@ fn payload(value: &[u8]) -> Vec<u8> {
 
 #[test]
 fn old_list_formats_are_converted() {
-    // A ziplist of the string `a` and the integer 5. Its parts are total size, offset of the last element, count, elements and
-    // end mark.
+    // A ziplist of the string `a` and the integer 5.
+    // Its parts are total size, offset of the last element, count, elements and end mark.
     const ZIPLIST: &[u8] = b"\x10\0\0\0\x0d\0\0\0\x02\0\0\x01a\x03\xf6\xff";
     let node = [&[ZIPLIST.len() as u8], ZIPLIST].concat();
     let mut fixture = Fixture::default();

@@ -154,7 +154,8 @@ fn with_sets<'q, R>(
     Ok(with_found(context, found, use_sets))
 }
 
-/// Like [`with_sets`], but many members are read on another thread. `work` joins the lengths to the number of visited members.
+/// Like [`with_sets`], but many members are read on another thread.
+/// `work` joins the lengths to the number of visited members.
 fn read_sets<'q>(
     context: &mut KeyContext<'_, '_>,
     keys: impl Iterator<Item = &'q [u8]> + Clone,

@@ -12,8 +12,8 @@ use shoal_formats::intset::Intset;
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_protocol::{Arguments, Outcome, OwnedRequest, errors};
 
-/// The factor that selects the faster way to remove many members. If the remaining members times this factor are at most the
-/// removed ones, the remaining members are moved to a new set.
+/// The factor that selects the faster way to remove many members. If the remaining members times this factor
+/// are at most the removed ones, the remaining members are moved to a new set.
 const MOVE_FACTOR: usize = 5;
 /// The maximum number of members in one propagated SREM.
 const REMOVAL_BATCH: usize = 1024;

@@ -311,7 +311,8 @@ fn combine(
     }
 }
 
-/// Calls `visit` with each member that all inputs have, and with its aggregated score, until `visit` returns false.
+/// Calls `visit` with each member that all inputs have, and with its aggregated score, until `visit` returns
+/// false.
 fn intersect<'a>(
     mut inputs: Vec<Input<'a>>,
     aggregate: Aggregate,

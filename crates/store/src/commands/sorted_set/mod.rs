@@ -85,7 +85,8 @@ fn remove_indexes(
     Ok(())
 }
 
-/// Stores a sorted set under a key, replacing any value, and replies with its length. An empty set deletes the key.
+/// Stores a sorted set under a key, replacing any value, and replies with its length.
+/// An empty set deletes the key.
 pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet, change: Change) {
     let length = set.len();
     match context.find_for_write_in(context.database_index, key) {

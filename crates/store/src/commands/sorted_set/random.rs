@@ -56,8 +56,9 @@ fn one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// Selects `count` different numbers below `length`. All combinations have the same probability, and the number of steps is
-/// `count`. The method is Floyd's algorithm (Bentley, Communications of the ACM, September 1987).
+/// Selects `count` different numbers below `length`. All combinations have the same probability, and the
+/// number of steps is `count`. The method is Floyd's algorithm (Bentley, Communications of the ACM, September
+/// 1987).
 fn distinct_indexes(length: usize, count: usize, rng: &mut Rng) -> BTreeSet<usize> {
     let mut chosen = BTreeSet::new();
     for last in length - count..length {

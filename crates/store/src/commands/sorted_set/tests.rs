@@ -1,5 +1,5 @@
-//! Tests of sorted-set commands. The replies come from redis-server 7.0. WITHSCORE of ZRANK and the format of doubles are
-//! those of 7.2. The tests in `real_redis` compare random commands with a real server.
+//! Tests of sorted-set commands. The replies come from redis-server 7.0. WITHSCORE of ZRANK and the format of
+//! doubles are those of 7.2. The tests in `real_redis` compare random commands with a real server.
 
 use crate::context::TimeoutReply;
 use crate::testing::{Fixture, NOT_NEGATABLE, WRONG_TYPE};

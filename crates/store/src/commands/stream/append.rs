@@ -135,7 +135,8 @@ impl<'q> Options<'q> {
     fn settle_limit(&mut self, context: &KeyContext<'_, '_>, adds: bool) -> Result<(), ErrorReply> {
         /// The default limit for one trimming, as a number of nodes.
         const NODES: u64 = 100;
-        /// The default limit for one trimming in entries, if nodes have no size limit. `MAX` is the limit if nodes are large.
+        /// The default limit for one trimming in entries, if nodes have no size limit.
+        /// `MAX` is the limit if nodes are large.
         const UNLIMITED_NODES: u64 = 10_000;
         const MAX: u64 = 1_000_000;
         let Some(option) = &mut self.trim else {
@@ -318,7 +319,8 @@ pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
 /// The position of a word, and its replacement.
 type Rewritten = (usize, Vec<u8>);
 
-/// Returns the threshold with which exact trimming gives the same result. `None` if the request has exact trimming.
+/// Returns the threshold with which exact trimming gives the same result.
+/// `None` if the request has exact trimming.
 fn what_is_kept(stream: &Stream, option: TrimOption, request: Request<'_>) -> Option<Rewritten> {
     let kept = match option.trim.to {
         _ if !option.trim.by_node => return None,

@@ -143,7 +143,8 @@ pub(crate) fn xclaim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let claimed = target.with(context, |parts| {
         let dirty = parts.dirty;
         let claimed = claim_wanted(parts, &claim, &wanted, consumer, now_ms);
-        // Each propagated claim includes the last id. A separate command is needed only if there was no claim.
+        // Each propagated claim includes the last id.
+        // A separate command is needed only if there was no claim.
         if last_id_moves == Some(true) && parts.dirty == dirty {
             parts.propagate_last_id();
             parts.dirty += 1;
@@ -239,7 +240,8 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     Ok(())
 }
 
-/// The number of entries that XAUTOCLAIM will take, up to [`many_elements`]. It is 0 at once if they cannot be that many.
+/// The number of entries that XAUTOCLAIM will take, up to [`many_elements`].
+/// It is 0 at once if they cannot be that many.
 fn count_idle_if_many(
     context: &KeyContext<'_, '_>,
     target: &GroupTarget<'_>,
@@ -255,7 +257,8 @@ fn count_idle_if_many(
     })
 }
 
-/// Claims idle entries from `start` on, and replies with them. `count` is the maximum number of claimed and deleted entries.
+/// Claims idle entries from `start` on, and replies with them.
+/// `count` is the maximum number of claimed and deleted entries.
 fn claim_idle(
     parts: &mut Parts<'_, '_, '_>,
     claim: &Claim,

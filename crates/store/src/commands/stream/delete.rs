@@ -34,8 +34,8 @@ pub(super) fn references(word: &[u8]) -> Option<References> {
     found.map(|(_, references)| *references)
 }
 
-/// Reads `[KEEPREF | DELREF | ACKED] IDS number id …`. The ids are not parsed yet, because Redis parses them only if the stream
-/// exists.
+/// Reads `[KEEPREF | DELREF | ACKED] IDS number id …`.
+/// The ids are not parsed yet, because Redis parses them only if the stream exists.
 fn take_selection<'q>(mut arguments: Arguments<'q>) -> Result<(References, Vec<&'q [u8]>), ErrorReply> {
     let mut wanted = None;
     let mut ids = None;
@@ -63,8 +63,8 @@ pub(crate) fn xackdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     delete_each(context, key, Some(group), arguments)
 }
 
-/// Deletes entries and replies with an outcome for each. With a group, only its pending entries are deleted, and they are
-/// acknowledged first.
+/// Deletes entries and replies with an outcome for each.
+/// With a group, only its pending entries are deleted, and they are acknowledged first.
 fn delete_each(
     context: &mut KeyContext<'_, '_>,
     key: &[u8],

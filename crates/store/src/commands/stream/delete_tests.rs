@@ -1,9 +1,10 @@
-//! Tests of XDELEX and XACKDEL, and of trimming with KEEPREF, DELREF and ACKED. The replies are those of Redis 8.2.
+//! Tests of XDELEX and XACKDEL, and of trimming with KEEPREF, DELREF and ACKED.
+//! The replies are those of Redis 8.2.
 
 use crate::testing::{Fixture, WRONG_TYPE};
 
-/// A stream `s` of entries 1-1, 2-1, and so on, with the groups `g` and `h`. Both have read the first `read` entries, and `g` has
-/// acknowledged some of them. A node holds two entries.
+/// A stream `s` of entries 1-1, 2-1, and so on, with the groups `g` and `h`.
+/// Both have read the first `read` entries, and `g` has acknowledged some of them. A node holds two entries.
 fn stream(entries: u64, read: u64, acknowledged: &str) -> Fixture {
     let mut fixture = Fixture::default();
     fixture.options.limits.stream_node_max_entries = 2;
@@ -31,7 +32,8 @@ fn remaining(fixture: &mut Fixture) -> (String, String) {
 
 #[test]
 fn entries_are_deleted_with_their_references() {
-    // Each case has the command, the reply, the remaining entries, the entries pending in `g`, and whether it is propagated.
+    // Each case has the command, the reply, the remaining entries, the entries pending in `g`, and whether it
+    // is propagated.
     for (line, reply, entries, pending, is_propagated) in [
         ("XDELEX s IDS 2 1-1 9-9", "[:1 :-1]", "2 3 4", "1 2", true),
         ("XDELEX s KEEPREF IDS 1 1-1", "[:1]", "2 3 4", "1 2", true),

@@ -1,6 +1,7 @@
 //! XNACK, which gives pending entries back to their group. Source of the rules: Redis 8.8.
 //!
-//! The entries stay pending, but have no consumer. They count as idle for any time, so each claim can take them at once.
+//! The entries stay pending, but have no consumer.
+//! They count as idle for any time, so each claim can take them at once.
 
 use super::{ids, no_key_or_group};
 use crate::context::{Change, Editor, KeyContext};

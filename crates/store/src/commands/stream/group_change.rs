@@ -1,6 +1,7 @@
 //! A change of a consumer group, and the requests that repeat it on replicas.
 //!
-//! Another thread writes the reply of a *long* change, which touches many entries. See [`crate::long_read::sets_aside`].
+//! Another thread writes the reply of a *long* change, which touches many entries.
+//! See [`crate::long_read::sets_aside`].
 
 use super::{now_ms, reply_entry};
 use crate::Found;
@@ -8,7 +9,8 @@ use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{ConsumerId, Group, Log, Pending, Stream, StreamEntry};
 use shoal_protocol::{OwnedRequest, Reply};
 
-/// The maximum number of entries in one claim of a long change. Other changes have a claim for each entry, as in Redis.
+/// The maximum number of entries in one claim of a long change.
+/// Other changes have a claim for each entry, as in Redis.
 const CLAIMED_TOGETHER_MAX: usize = 1000;
 /// The words of XCLAIM before its ids.
 const CLAIM_HEAD_WORDS: usize = 5;
@@ -100,7 +102,8 @@ impl Parts<'_, '_, '_> {
         }
     }
 
-    /// Propagates a pending entry as a claim. The claim has the same effect on all nodes, even if it runs more than once.
+    /// Propagates a pending entry as a claim. The claim has the same effect on all nodes, even if it runs
+    /// more than once.
     pub fn propagate_claim(&mut self, id: &[u8], pending: Pending) {
         if self.skip_propagation {
             return;
@@ -161,7 +164,8 @@ impl Parts<'_, '_, '_> {
     }
 }
 
-/// Runs a command that changes groups. If another thread writes its reply, the frame that it writes here is dropped.
+/// Runs a command that changes groups. If another thread writes its reply, the frame that it writes here is
+/// dropped.
 pub(super) fn without_reply_if_long(
     context: &mut KeyContext<'_, '_>,
     run: impl FnOnce(&mut KeyContext<'_, '_>),

@@ -1,4 +1,5 @@
-//! The options IDMP and IDMPAUTO of XADD, and the commands XCFGSET and XIDMPRECORD. Source of the rules: Redis 8.8.
+//! The options IDMP and IDMPAUTO of XADD, and the commands XCFGSET and XIDMPRECORD.
+//! Source of the rules: Redis 8.8.
 
 use super::ids;
 use crate::context::{Change, Editor, KeyContext};
@@ -16,8 +17,8 @@ const NO_ENTRY: ErrorReply = ErrorReply::new("ERR No such message in stream");
 const OTHER_ENTRY: ErrorReply =
     ErrorReply::new("ERR IID already exists for this producer with a different stream ID");
 
-/// A primary keeps its records this much longer. A replica of Redis removes its own once per second, and until then it would
-/// drop an entry that the primary has added again.
+/// A primary keeps its records this much longer. A replica of Redis removes its own once per second, and
+/// until then it would drop an entry that the primary has added again.
 const GRACE_MS: u64 = 2000;
 
 /// The option IDMP or IDMPAUTO.
@@ -40,7 +41,8 @@ impl<'q> Sender<'q> {
     }
 }
 
-/// The name that IDMPAUTO gives to a message. The order of the pairs does not matter. Redis computes the same bytes.
+/// The name that IDMPAUTO gives to a message. The order of the pairs does not matter.
+/// Redis computes the same bytes.
 pub(super) fn content_digest(words: &[&[u8]]) -> [u8; 16] {
     let mut sums = [0_u64; 2];
     let mut parities = [0_u64; 2];
@@ -101,8 +103,8 @@ pub(super) fn remember(
     Ok(is_first_use)
 }
 
-/// Propagates the window that a stream takes from the directives. Replicas and the next start may have other directives.
-/// Call it before the first message is propagated, because a new window removes the records.
+/// Propagates the window that a stream takes from the directives. Replicas and the next start may have other
+/// directives. Call it before the first message is propagated, because a new window removes the records.
 pub(super) fn propagate_window(context: &mut KeyContext<'_, '_>, key: &[u8], is_new_key: bool) {
     let window = context.options.limits.stream_idmp;
     if is_new_key {
@@ -222,8 +224,8 @@ pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     Ok(())
 }
 
-/// Removes some expired records of a stream that the database has listed as due. Each node does this by itself. Returns true
-/// if the stream has no more work now.
+/// Removes some expired records of a stream that the database has listed as due.
+/// Each node does this by itself. Returns true if the stream has no more work now.
 pub fn expire_records(context: &mut KeyContext<'_, '_>, key: &[u8]) -> bool {
     let now_ms = context.now.unix_ms();
     let mut next_ms = None;

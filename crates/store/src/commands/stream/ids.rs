@@ -1,7 +1,7 @@
 //! The text form of entry ids.
 //!
-//! An id is `ms-sequence` or only `ms`. Numbers are read as by `strtoull`. So leading zeros, spaces and signs are accepted
-//! in the same cases as in Redis.
+//! An id is `ms-sequence` or only `ms`. Numbers are read as by `strtoull`.
+//! So leading zeros, spaces and signs are accepted in the same cases as in Redis.
 
 use crate::types::stream::StreamId;
 use shoal_protocol::{ErrorReply, number};

@@ -64,7 +64,8 @@ fn elements_in_full(context: &KeyContext<'_, '_>, found: Found, count: usize) ->
     count.min(stream.len()) + stream.groups().map(|(_, group)| of_group(group)).sum::<usize>()
 }
 
-/// Reads the option FULL. Returns the maximum number of entries of each kind (0 for all), or `None` for a summary.
+/// Reads the option FULL. Returns the maximum number of entries of each kind (0 for all), or `None` for a
+/// summary.
 fn take_full(mut arguments: Arguments<'_>) -> Result<Option<u64>, ErrorReply> {
     const DEFAULT_COUNT: u64 = 10;
     match arguments.remaining() {

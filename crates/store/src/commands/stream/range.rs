@@ -76,7 +76,8 @@ impl Cursor {
     }
 }
 
-/// A reply begins with its number of entries. So a range that does not fit into the first slice is counted first.
+/// A reply begins with its number of entries. So a range that does not fit into the first slice is counted
+/// first.
 enum Phase {
     Trying,
     Counting(Cursor),

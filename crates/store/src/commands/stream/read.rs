@@ -28,7 +28,8 @@ const NEW_ID_OF_XREAD: ErrorReply = ErrorReply::new(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
 );
 
-/// The longest time between the retries of a client that waits with CLAIM. XCLAIM can make entries idle without waking it.
+/// The longest time between the retries of a client that waits with CLAIM.
+/// XCLAIM can make entries idle without waking it.
 const CLAIM_RETRY_MAX_MS: u64 = 1000;
 
 /// The group and the consumer of an XREADGROUP command.
@@ -322,8 +323,8 @@ fn no_group_to_read(key: &[u8], group: &[u8]) -> ErrorReply {
     )
 }
 
-/// Reads one stream. The consumer is created if it does not exist, even without entries for it. With CLAIM, returns the time
-/// until the next pending entry is idle enough.
+/// Reads one stream. The consumer is created if it does not exist, even without entries for it.
+/// With CLAIM, returns the time until the next pending entry is idle enough.
 fn read_in_group(
     context: &mut KeyContext<'_, '_>,
     target: &GroupTarget<'_>,
@@ -359,7 +360,8 @@ fn read_in_group(
     })?
 }
 
-/// The pending entries that CLAIM takes, and the time until the next one is idle enough. Deleted entries stay pending.
+/// The pending entries that CLAIM takes, and the time until the next one is idle enough.
+/// Deleted entries stay pending.
 fn find_idle<'a>(
     parts: &mut Parts<'a, '_, '_>,
     options: &Options<'_>,
@@ -433,7 +435,8 @@ fn deliver(
     count
 }
 
-/// Replies with the entries that the consumer has not acknowledged. Deleted entries have null instead of their fields.
+/// Replies with the entries that the consumer has not acknowledged.
+/// Deleted entries have null instead of their fields.
 fn reply_with_history(
     parts: &mut Parts<'_, '_, '_>,
     start: StreamId,

@@ -218,8 +218,8 @@ fn waiting() {
     fixture.check("XREAD BLOCK 0 STREAMS a $", "nil");
 }
 
-/// Entries that are deleted or trimmed before a group has read them do not count as waiting. The expected values come from Redis
-/// 8.2. Redis 7.2 counts them forever.
+/// Entries that are deleted or trimmed before a group has read them do not count as waiting.
+/// The expected values come from Redis 8.2. Redis 7.2 counts them forever.
 #[test]
 fn deleted_entries_cause_no_lag() {
     let group = |last: &str, read: &str, lag: &str| {

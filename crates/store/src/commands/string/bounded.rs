@@ -4,8 +4,8 @@
 //! INCREX key [BYINT n | BYFLOAT x] [SATURATE] [LBOUND a] [UBOUND b] [EX … | PX … | EXAT … | PXAT … | PERSIST] [ENX]
 //! ```
 //!
-//! The reply has the new value and the applied increment. A sum outside the bounds changes nothing, not even the expiry. With
-//! `SATURATE`, the bound replaces such a sum.
+//! The reply has the new value and the applied increment. A sum outside the bounds changes nothing, not even
+//! the expiry. With `SATURATE`, the bound replaces such a sum.
 
 use super::number::{stored_float, stored_integer};
 use crate::commands::delete_key;
@@ -154,7 +154,8 @@ fn add_float(
     Ok(())
 }
 
-/// Stores the sum and its expiry. Propagates SET, because other machines may have another time or round differently.
+/// Stores the sum and its expiry. Propagates SET, because other machines may have another time or round
+/// differently.
 fn store(
     context: &mut KeyContext<'_, '_>,
     (found, key): (Option<Found>, &[u8]),

@@ -1,5 +1,6 @@
-//! LCS, which finds the longest common subsequence of two strings. It uses a table of all prefixes with one bit for each
-//! cell (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common subsequence problem", 2001).
+//! LCS, which finds the longest common subsequence of two strings. It uses a table of all prefixes with one
+//! bit for each cell (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common
+//! subsequence problem", 2001).
 
 use crate::context::KeyContext;
 use crate::long_read::sets_aside;
@@ -101,8 +102,8 @@ fn reply_ranges(context: &mut KeyContext<'_, '_>, ranges: &[Range], length: u32,
     context.reply.field("len").integer(i64::from(length));
 }
 
-/// One row for each prefix of the first string, and one bit for each byte of the second. The bit is zero if this byte makes the
-/// longest common subsequence longer.
+/// One row for each prefix of the first string, and one bit for each byte of the second.
+/// The bit is zero if this byte makes the longest common subsequence longer.
 struct Table {
     words: Vec<u64>,
     /// The number of words in a row.
@@ -123,7 +124,8 @@ impl Table {
             words.resize(count * width, word);
             Ok::<_, ErrorReply>(words)
         };
-        // Each byte of the first string has a row of its positions in the second. All other bytes share row 0.
+        // Each byte of the first string has a row of its positions in the second.
+        // All other bytes share row 0.
         let mut row_of = [0_u16; 256];
         let mut count = 0;
         for &byte in first {

@@ -1,7 +1,8 @@
 //! String commands. `commands.json` lists them in the group `string`.
 //!
-//! A value is an integer, bytes in the block of the entry, or a long string that replies share. As in Redis, commands that
-//! change a part of a string leave it in the encoding `raw`. Only commands that set a whole value can store an integer.
+//! A value is an integer, bytes in the block of the entry, or a long string that replies share. As in Redis,
+//! commands that change a part of a string leave it in the encoding `raw`. Only commands that set a whole
+//! value can store an integer.
 
 pub(super) mod bounded;
 pub(super) mod compare;

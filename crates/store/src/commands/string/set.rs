@@ -68,7 +68,8 @@ pub(crate) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     let options = if arguments.is_empty() { Options::default() } else { Options::parse(&mut arguments)? };
     let is_set = set_with(context, key, value, &options, "set", Replies::OkOrNull)?;
     if is_set && options.expiry.is_none() && (options.get || options.comparison.is_some()) {
-        // Replicas need neither the reply nor the comparison. They must not fail if the old value had another type.
+        // Replicas need neither the reply nor the comparison.
+        // They must not fail if the old value had another type.
         propagate_set(context, key, value, if options.keep_expiry { &[b"KEEPTTL"] } else { &[] });
     }
     Ok(())

@@ -8,7 +8,8 @@ use crate::table::{Item, Position, Table};
 /// The approximate memory of the table for each key.
 const PLACE_BYTES: usize = 16;
 
-/// The value of each entry is 1 if the key belongs to the reply, and 0 otherwise. A [`Table`] never pauses for a rehash.
+/// The value of each entry is 1 if the key belongs to the reply, and 0 otherwise.
+/// A [`Table`] never pauses for a rehash.
 #[derive(Debug)]
 pub(super) struct Journal {
     hasher: Hasher,
@@ -36,7 +37,8 @@ impl Journal {
         !self.is_empty() && self.keys.find(self.hasher.hash(key), key).is_some()
     }
 
-    /// Records that a key leaves the result (`was_listed`) or enters it. Returns true if the key is new in the journal.
+    /// Records that a key leaves the result (`was_listed`) or enters it.
+    /// Returns true if the key is new in the journal.
     pub fn record(&mut self, hash: u64, key: &[u8], was_listed: bool) -> bool {
         let Some(position) = self.keys.find(hash, key) else {
             let entry = Entry::new(key, NewValue::Integer(i64::from(was_listed)), None);
@@ -51,8 +53,8 @@ impl Journal {
         false
     }
 
-    /// Removes a key, or advances to the next segment. `queue` receives the key if it belongs to the reply. Do not record
-    /// changes afterwards.
+    /// Removes a key, or advances to the next segment. `queue` receives the key if it belongs to the reply.
+    /// Do not record changes afterwards.
     pub fn pop(&mut self, queue: Option<&mut Queue>) {
         let hash = self.emptied_hash;
         let Some(position) = self.keys.first_in_segment(hash) else {

@@ -5,8 +5,9 @@
 //!     └── all matches fit ──▶ Freeing           ▲ the first phase if the count is known
 //! ```
 //!
-//! A pass visits the keys by slot and hash, and skips those in the journal. Every other key matches now if and only if it
-//! matched at the first moment. The first pass counts a key that it will skip when that key enters the journal.
+//! A pass visits the keys by slot and hash, and skips those in the journal. Every other key matches now if
+//! and only if it matched at the first moment. The first pass counts a key that it will skip when that key
+//! enters the journal.
 
 use super::journal::Journal;
 use super::queue::Queue;

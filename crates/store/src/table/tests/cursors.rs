@@ -1,7 +1,7 @@
 //! Tests of scans over items whose hashes share the bits of a cursor.
 //!
-//! The tests choose the hashes of the items. So no test may move items to segments of another depth, because that would hash
-//! the keys.
+//! The tests choose the hashes of the items. So no test may move items to segments of another depth, because
+//! that would hash the keys.
 
 use super::*;
 use crate::table::segment::Segment;

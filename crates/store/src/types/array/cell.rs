@@ -8,8 +8,8 @@
 //! 11                the length in the first byte, and at most seven bytes after it
 //! ```
 //!
-//! Each form returns exactly the bytes from which it was made. The `unsafe` code relies on one rule: a cell with an address
-//! owns the [`ElementBlock`] there.
+//! Each form returns exactly the bytes from which it was made.
+//! The `unsafe` code relies on one rule: a cell with an address owns the [`ElementBlock`] there.
 
 #![allow(unsafe_code, reason = "a number, a short string or a pointer in one word")]
 
@@ -29,7 +29,8 @@ const FRACTION: u64 = 2;
 const SHORT: u64 = 3;
 
 const SHORT_MAX_BYTES: usize = 7;
-/// The digits of a fraction are below this number. So the shortest text of each double fits, unless it has an exponent.
+/// The digits of a fraction are below this number.
+/// So the shortest text of each double fits, unless it has an exponent.
 const DIGITS_END: u64 = 10_u64.pow(17);
 const DECIMALS_MAX: u64 = 23;
 const _: () = assert!(DIGITS_END * DECIMALS_MAX < 1 << (u64::BITS - TAG_BITS - 1));

@@ -5,8 +5,8 @@
 //! sparse   lows 7 900 70000    cells  a b c            `base` has the upper 32 bits of all indexes
 //! ```
 //!
-//! A dense chunk lies within one slice of [`SLICE_LEN`] indexes. A sparse one can have many slices. No slice is in two chunks,
-//! so a full slice is always one dense chunk, in whichever order it was filled.
+//! A dense chunk lies within one slice of [`SLICE_LEN`] indexes. A sparse one can have many slices.
+//! No slice is in two chunks, so a full slice is always one dense chunk, in whichever order it was filled.
 
 use super::cell::Cell;
 use crate::mover::Mover;
@@ -37,7 +37,8 @@ pub struct Chunk {
 }
 
 impl Contents for Chunk {
-    /// Estimates the blocks of long elements from the first elements, because each release of a shared chunk calls this.
+    /// Estimates the blocks of long elements from the first elements, because each release of a shared chunk
+    /// calls this.
     fn clone_bytes(&self) -> usize {
         const SAMPLES: usize = 8;
         let blocks = self.cells.iter().filter(|cell| !cell.is_gap()).take(SAMPLES).map(Cell::block_bytes);
@@ -151,14 +152,16 @@ impl Chunk {
         neighbours.any(|low| slice_of(self.base + u64::from(*low)) == slice_of(index))
     }
 
-    /// Takes the form that is best after the addition of `index`, or returns the index at which the chunk must split first.
+    /// Takes the form that is best after the addition of `index`, or returns the index at which the chunk
+    /// must split first.
     #[inline]
     fn choose_form(&mut self, index: u64) -> Result<(), u64> {
         let first = self.index_at(0).min(index);
         let last = self.last_index().max(index);
         if slice_of(first) == slice_of(last) {
             let cells = (last - first + 1) as usize;
-            // A sparse element needs 12 bytes, and a dense cell 8. The different limits prevent frequent changes.
+            // A sparse element needs 12 bytes, and a dense cell 8.
+            // The different limits prevent frequent changes.
             if self.is_dense() && self.count() < DENSE_MIN && cells > 2 * (self.count() + 1) {
                 self.make_sparse();
             } else if !self.is_dense() && (self.count() >= SPARSE_MAX || 2 * cells <= 3 * self.count()) {
@@ -228,7 +231,8 @@ impl Chunk {
         lows.into_iter().zip(cells).for_each(|(low, cell)| self.add_dense(base + u64::from(low), cell));
     }
 
-    /// Moves the elements from `boundary` on into a new chunk. It is the first index of a slice. Either part can be empty.
+    /// Moves the elements from `boundary` on into a new chunk. It is the first index of a slice.
+    /// Either part can be empty.
     pub fn split_off(&mut self, boundary: u64) -> Self {
         match self.rank(boundary) {
             0 => std::mem::take(self),

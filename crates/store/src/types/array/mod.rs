@@ -5,7 +5,8 @@
 //!       └▶ tree ─▶ chunk, chunk    each for the indexes from its key up to the next key; see `chunk`
 //! ```
 //!
-//! No chunk is empty, unless the array is. A small array has only the head. The clones of an array share its chunks.
+//! No chunk is empty, unless the array is. A small array has only the head.
+//! The clones of an array share its chunks.
 
 mod cell;
 mod chunk;
@@ -25,7 +26,8 @@ use std::ops::{Bound, ControlFlow, Range};
 
 /// The number after the highest index.
 pub const INDEX_END: u64 = u64::MAX;
-/// A digest of Redis takes a step for each gap. Arrays with more gaps get another digest, which needs no such steps.
+/// A digest of Redis takes a step for each gap. Arrays with more gaps get another digest, which needs no such
+/// steps.
 const DIGEST_GAPS_MAX: u64 = 1 << 20;
 /// The block of a chunk, with its number of owners.
 const CHUNK_BYTES: usize = size_of::<Chunk>() + size_of::<usize>();
@@ -126,7 +128,8 @@ impl Array {
         }
     }
 
-    /// Removes the elements with these indexes. Returns their number. `removal` gets the chunks that lose all elements.
+    /// Removes the elements with these indexes. Returns their number.
+    /// `removal` gets the chunks that lose all elements.
     pub fn remove(&mut self, mut indexes: Range<u64>, removal: &mut Removal<Part<Chunk>>) -> usize {
         let before = self.0.count;
         let blocks_max = self.0.blocks_max;

@@ -1,8 +1,8 @@
-//! Hashes. A small hash is a listpack of alternating fields and values, a larger one is a table. The directives `hash-max-…`
-//! set the limits.
+//! Hashes. A small hash is a listpack of alternating fields and values, a larger one is a table.
+//! The directives `hash-max-…` set the limits.
 //!
-//! A table never becomes a listpack again. When the first field gets an expiry, the hash gets a separate list of expiries
-//! (`timed`) and keeps it. Source of the rules: Redis 7.2, and Redis 7.4 for expiries.
+//! A table never becomes a listpack again. When the first field gets an expiry, the hash gets a separate list
+//! of expiries (`timed`) and keeps it. Source of the rules: Redis 7.2, and Redis 7.4 for expiries.
 
 mod table;
 mod timed;
@@ -44,8 +44,8 @@ impl Hash {
         Self::Table(Box::new(Fields::with_capacity(count, hasher)))
     }
 
-    /// Creates a hash from the listpack of a file. Returns `None` if a field has no value. With `check_duplicates`, also
-    /// returns `None` for duplicate fields.
+    /// Creates a hash from the listpack of a file. Returns `None` if a field has no value.
+    /// With `check_duplicates`, also returns `None` for duplicate fields.
     pub fn from_listpack(listpack: Listpack, check_duplicates: bool, settings: Settings<'_>) -> Option<Self> {
         if !listpack.len().is_multiple_of(2) {
             return None;
@@ -60,7 +60,8 @@ impl Hash {
         Some(hash)
     }
 
-    /// Prepares the hash for these fields and values. Becomes a table at once if they do not fit into a listpack.
+    /// Prepares the hash for these fields and values.
+    /// Becomes a table at once if they do not fit into a listpack.
     pub fn expect<'q>(&mut self, words: impl ExactSizeIterator<Item = &'q [u8]>, settings: Settings<'_>) {
         let Self::Packed(listpack) = self.fields_mut() else { return };
         let count = words.len();
@@ -104,7 +105,8 @@ impl Hash {
         }
     }
 
-    /// Sets or removes the expiry of an existing field, in milliseconds since 1970. The maximum is [`EXPIRY_MAX_MS`].
+    /// Sets or removes the expiry of an existing field, in milliseconds since 1970.
+    /// The maximum is [`EXPIRY_MAX_MS`].
     pub fn set_expiry(&mut self, name: &[u8], expiry_ms: Option<u64>, settings: Settings<'_>) {
         debug_assert!(self.contains(name), "a field that is there");
         if let Self::Timed(timed) = self {
@@ -116,8 +118,8 @@ impl Hash {
         }
     }
 
-    /// Removes at most `limit` expired fields, in the order of their expiries, and passes their names to `visit`. Returns the
-    /// number of removed fields.
+    /// Removes at most `limit` expired fields, in the order of their expiries, and passes their names to
+    /// `visit`. Returns the number of removed fields.
     pub fn remove_due(
         &mut self,
         now_ms: u64,
@@ -239,8 +241,8 @@ impl Hash {
         }
     }
 
-    /// Visits the fields in the order of [`Hash::iter`], until `visit` returns false. `at` begins at 0, and moves behind each
-    /// field. Returns true at the end. The hash must not change between the calls.
+    /// Visits the fields in the order of [`Hash::iter`], until `visit` returns false. `at` begins at 0, and
+    /// moves behind each field. Returns true at the end. The hash must not change between the calls.
     #[inline]
     pub fn visit_from(
         &self,
@@ -255,8 +257,9 @@ impl Hash {
         }
     }
 
-    /// Visits about `count` fields from `cursor` on. A listpack is visited completely in one call. Returns the cursor for the
-    /// next call, or 0 at the end. A complete scan visits every field that exists during the whole scan.
+    /// Visits about `count` fields from `cursor` on. A listpack is visited completely in one call. Returns
+    /// the cursor for the next call, or 0 at the end. A complete scan visits every field that exists during
+    /// the whole scan.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
         if let Self::Table(fields) = self.fields() {
             return fields

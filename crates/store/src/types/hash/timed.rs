@@ -1,13 +1,14 @@
-//! Hashes with expiring fields. The fields are stored as in other hashes. A separate sorted set holds the expiring fields in
-//! the order of their expiries.
+//! Hashes with expiring fields. The fields are stored as in other hashes.
+//! A separate sorted set holds the expiring fields in the order of their expiries.
 //!
 //! ```text
 //! fields       a listpack or a table, as in other hashes
 //! deadlines    a sorted set: name of the field, milliseconds since 1970
 //! ```
 //!
-//! The sorted set gives the expiry of a field, the fields that expire first, and the number of expired fields. Its scores
-//! are floating point numbers, which are exact far beyond [`EXPIRY_MAX_MS`]. Hashes without expiries have no extra cost.
+//! The sorted set gives the expiry of a field, the fields that expire first, and the number of expired
+//! fields. Its scores are floating point numbers, which are exact far beyond [`EXPIRY_MAX_MS`]. Hashes
+//! without expiries have no extra cost.
 
 use super::Hash;
 use crate::mover::{Mover, Next};
@@ -17,8 +18,8 @@ use shoal_formats::listpack::Element;
 use shoal_state_machine::Rng;
 use std::ops::Range;
 
-/// The latest possible expiry of a field, in milliseconds since 1970. It is the limit of Redis 7.4, which stores expiries in
-/// 48 bits.
+/// The latest possible expiry of a field, in milliseconds since 1970.
+/// It is the limit of Redis 7.4, which stores expiries in 48 bits.
 pub const EXPIRY_MAX_MS: u64 = (1 << 48) - 1;
 
 /// Fields with values, and the expiries of some fields.
@@ -75,7 +76,8 @@ impl Timed {
         self.deadlines.interval(&Interval::Score(until_now), false, 0)
     }
 
-    /// Removes at most `limit` expired fields, in the order of their expiries, and passes their names to `visit`.
+    /// Removes at most `limit` expired fields, in the order of their expiries, and passes their names to
+    /// `visit`.
     pub(super) fn remove_due(
         &mut self,
         now_ms: u64,
@@ -196,8 +198,8 @@ impl<'a> Live<'a> {
 
     /// A random field with its value.
     pub fn random(&self, rng: &mut Rng) -> Option<(Element<'a>, Element<'a>)> {
-        /// The number of random attempts. After that, the choice is made from a walk over the visible fields. This happens if
-        /// most fields have expired.
+        /// The number of random attempts. After that, the choice is made from a walk over the visible fields.
+        /// This happens if most fields have expired.
         const TRIES: usize = 64;
         if self.is_empty() {
             return None;

@@ -1,8 +1,8 @@
 //! Lists: sequences of strings with fast changes at both ends.
 //!
-//! A small list is one listpack. A list above `list-max-listpack-size` becomes a [`Quicklist`], which has several nodes. It
-//! becomes a listpack again when it shrinks to a single node of half that size. Both changes happen at the same sizes as in
-//! Redis 7.2, because `OBJECT ENCODING` shows them.
+//! A small list is one listpack. A list above `list-max-listpack-size` becomes a [`Quicklist`], which has
+//! several nodes. It becomes a listpack again when it shrinks to a single node of half that size. Both
+//! changes happen at the same sizes as in Redis 7.2, because `OBJECT ENCODING` shows them.
 
 mod node;
 mod packed;
@@ -73,8 +73,8 @@ impl Default for List {
 }
 
 impl List {
-    /// Converts a listpack to a quicklist if `count` new elements with a total of `bytes` bytes would make it too large. Call
-    /// it before the elements are added.
+    /// Converts a listpack to a quicklist if `count` new elements with a total of `bytes` bytes would make it
+    /// too large. Call it before the elements are added.
     #[inline]
     pub fn make_room(&mut self, count: usize, bytes: usize, limits: &EncodingLimits) {
         let Self::Packed(listpack) = self else { return };
@@ -86,8 +86,9 @@ impl List {
         }
     }
 
-    /// Converts a quicklist with one small node to a listpack. The limit is half the maximum size of a listpack, so that a list
-    /// does not change back and forth. Call it after elements were removed or replaced.
+    /// Converts a quicklist with one small node to a listpack. The limit is half the maximum size of a
+    /// listpack, so that a list does not change back and forth. Call it after elements were removed or
+    /// replaced.
     pub fn shrink(&mut self, limits: &EncodingLimits) {
         if matches!(self, Self::Quick(quicklist) if quicklist.node_count() == 1) {
             self.become_packed(Fill::new(limits.list_max_listpack_size).to_return(2));
@@ -165,7 +166,8 @@ impl List {
         });
     }
 
-    /// Inserts an element before the one at `index`, or at the end if `index` is the length. Call [`List::make_room`] first.
+    /// Inserts an element before the one at `index`, or at the end if `index` is the length.
+    /// Call [`List::make_room`] first.
     pub fn insert(&mut self, index: usize, element: NewElement<'_>, limits: &EncodingLimits) {
         match self {
             Self::Packed(listpack) => packed::insert(listpack, index, element.bytes),
@@ -185,7 +187,8 @@ impl List {
         true
     }
 
-    /// Removes `count` elements from `index` on, or fewer if the list ends before. Returns the nodes that take long to free.
+    /// Removes `count` elements from `index` on, or fewer if the list ends before.
+    /// Returns the nodes that take long to free.
     pub fn remove_range(&mut self, index: usize, count: usize) -> Option<Removed> {
         match self {
             Self::Packed(listpack) => packed::remove_range(listpack, index, count),
@@ -194,7 +197,8 @@ impl List {
         None
     }
 
-    /// Removes the first `limit` elements that equal `text`, starting from an end. Returns the number of removed elements.
+    /// Removes the first `limit` elements that equal `text`, starting from an end.
+    /// Returns the number of removed elements.
     pub fn remove_equal(&mut self, text: &[u8], limit: usize, from: End) -> usize {
         let needle = Needle::new(text);
         match self {

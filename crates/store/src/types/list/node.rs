@@ -29,8 +29,8 @@ impl Fill {
     /// The largest number of elements that a quicklist stores as its limit.
     const KEPT_MAX: i32 = i16::MAX as i32;
 
-    /// Values from -1 to -5 limit a node to 4 to 64 KiB. Smaller values mean -5. Positive values limit the number of elements.
-    /// 0 means 1.
+    /// Values from -1 to -5 limit a node to 4 to 64 KiB. Smaller values mean -5.
+    /// Positive values limit the number of elements. 0 means 1.
     pub fn new(list_max_listpack_size: i32) -> Self {
         match list_max_listpack_size {
             0.. => Self { bytes: Self::COUNTED_MAX_BYTES, count: list_max_listpack_size.max(1) as usize },
@@ -43,8 +43,8 @@ impl Fill {
         bytes > self.bytes || count > self.count
     }
 
-    /// The limit at which a quicklist of one node becomes a listpack again. It is the whole limit for `divisor` 1 and half of
-    /// it for 2. If the number of elements is limited, the bytes do not matter.
+    /// The limit at which a quicklist of one node becomes a listpack again. It is the whole limit for
+    /// `divisor` 1 and half of it for 2. If the number of elements is limited, the bytes do not matter.
     pub fn to_return(self, divisor: usize) -> Self {
         if self.count == usize::MAX {
             Self { bytes: self.bytes / divisor, ..self }

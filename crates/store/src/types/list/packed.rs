@@ -90,8 +90,8 @@ pub(super) fn count_equal(listpack: &Listpack, needle: Needle<'_>) -> usize {
     listpack.iter().filter(|element| needle.is((*element).into())).count()
 }
 
-/// Removes the elements that equal `needle`. Keeps the first `skip` matches and removes at most `limit`. Returns the number
-/// of removed elements.
+/// Removes the elements that equal `needle`. Keeps the first `skip` matches and removes at most `limit`.
+/// Returns the number of removed elements.
 pub(super) fn remove_equal(listpack: &mut Listpack, needle: Needle<'_>, skip: usize, limit: usize) -> usize {
     let equal = listpack.places().filter(|at| needle.is(listpack.get(*at).into()));
     let matches: Vec<At> = equal.skip(skip).take(limit).collect();

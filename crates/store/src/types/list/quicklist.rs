@@ -8,11 +8,13 @@
 //!
 //! After a push or pop, the listpack at that end has spare capacity. All other listpacks have none.
 //!
-//! A ring buffer holds the nodes, with 16 bytes for each. So pushes and pops at both ends are cheap, and a search for an
-//! index reads several nodes per cache line. No node is empty. With a compress depth, that number of nodes at each end is
-//! never compressed. [`Quicklist::settle`] ensures this after every change of the nodes.
+//! A ring buffer holds the nodes, with 16 bytes for each. So pushes and pops at both ends are cheap, and a
+//! search for an index reads several nodes per cache line. No node is empty. With a compress depth, that
+//! number of nodes at each end is never compressed. [`Quicklist::settle`] ensures this after every change of
+//! the nodes.
 //!
-//! A clone has its own ring and shares the bytes of the nodes. A change copies only the nodes that it touches.
+//! A clone has its own ring and shares the bytes of the nodes.
+//! A change copies only the nodes that it touches.
 
 use super::node::{Node, Shape};
 use super::packed::{self, Needle};
@@ -302,7 +304,8 @@ impl Quicklist {
         }
     }
 
-    /// Merges small neighbours after a split at `position`, so that many insertions do not leave many small nodes.
+    /// Merges small neighbours after a split at `position`, so that many insertions do not leave many small
+    /// nodes.
     fn merge_around(&mut self, position: usize) {
         // Merge from right to left, so that the positions on the left stay valid.
         for left in (position.saturating_sub(1)..=position + 2).rev() {
@@ -347,7 +350,8 @@ impl Quicklist {
         self.insert(index, element, limits);
     }
 
-    /// Removes `count` elements from `index` on, or fewer if the list ends before. Returns the nodes that take long to free.
+    /// Removes `count` elements from `index` on, or fewer if the list ends before.
+    /// Returns the nodes that take long to free.
     pub fn remove_range(&mut self, index: usize, count: usize) -> Option<Removed> {
         if index >= self.count || count == 0 {
             return None;
@@ -386,7 +390,8 @@ impl Quicklist {
         }
     }
 
-    /// Removes the first `limit` elements that equal `needle`, starting from an end. Returns the number of removed elements.
+    /// Removes the first `limit` elements that equal `needle`, starting from an end.
+    /// Returns the number of removed elements.
     pub fn remove_equal(&mut self, needle: Needle<'_>, limit: usize, from: End) -> usize {
         let (mut skip, first) = match from {
             End::Head => (0, 0),
@@ -409,7 +414,8 @@ impl Quicklist {
         removed
     }
 
-    /// The start of the last `limit` matches. Returns the number of earlier matches in its node, and the position of the node.
+    /// The start of the last `limit` matches. Returns the number of earlier matches in its node, and the
+    /// position of the node.
     fn last_matches(&self, needle: Needle<'_>, limit: usize) -> (usize, usize) {
         let mut seen = 0;
         for (position, node) in self.nodes.iter().enumerate().rev() {
@@ -421,8 +427,8 @@ impl Quicklist {
         (0, 0)
     }
 
-    /// Restores the compression after a change of the nodes at `position`. Decompresses the nodes near the ends. Compresses the
-    /// nodes around `position` and those that have just moved away from an end.
+    /// Restores the compression after a change of the nodes at `position`. Decompresses the nodes near the
+    /// ends. Compresses the nodes around `position` and those that have just moved away from an end.
     fn settle(&mut self, position: usize) {
         /// The buffer for the nodes shrinks if less than a quarter of it is used.
         const SLACK_MAX: usize = 4;

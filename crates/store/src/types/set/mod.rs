@@ -1,7 +1,8 @@
 //! Sets. A set is an intset, a listpack or a table. The directives `set-max-…` set the limits.
 //!
-//! A set begins as an intset or as a listpack. An intset becomes a listpack with the first member that is not an integer.
-//! Both become a table beyond their limits. No change is reversed. Source of the rules: Redis 7.2.
+//! A set begins as an intset or as a listpack. An intset becomes a listpack with the first member that is not
+//! an integer. Both become a table beyond their limits. No change is reversed. Source of the rules: Redis
+//! 7.2.
 
 mod table;
 
@@ -50,8 +51,9 @@ impl Set {
         Self::Table(Box::new(Members::with_capacity(count, hasher)))
     }
 
-    /// Creates a set of distinct members. Its encoding and order are those after inserting the members one by one into an
-    /// intset, or into a listpack with `begins_packed`. Integers alone are an intset in both cases, if they are within the limit.
+    /// Creates a set of distinct members. Its encoding and order are those after inserting the members one by
+    /// one into an intset, or into a listpack with `begins_packed`. Integers alone are an intset in both
+    /// cases, if they are within the limit.
     pub fn from_distinct(members: &[Drafted<'_>], begins_packed: bool, settings: Settings<'_>) -> Self {
         let integers_max = intset_max(settings);
         let integer = |drafted: &Drafted<'_>| match drafted.member.canonical() {
@@ -85,7 +87,8 @@ impl Set {
         Self::Table(Box::new(Members::from_distinct(members, settings.hasher)))
     }
 
-    /// Creates a set from the listpack of a file. With `check_duplicates`, returns `None` for duplicate members.
+    /// Creates a set from the listpack of a file.
+    /// With `check_duplicates`, returns `None` for duplicate members.
     pub fn from_listpack(listpack: Listpack, check_duplicates: bool, settings: Settings<'_>) -> Option<Self> {
         if check_duplicates && !are_distinct(listpack.iter(), settings.hasher) {
             return None;
@@ -195,8 +198,8 @@ impl Set {
         }
     }
 
-    /// All members. Integers are in ascending order. Members of a listpack have its order, and members of a table an arbitrary
-    /// order.
+    /// All members. Integers are in ascending order.
+    /// Members of a listpack have its order, and members of a table an arbitrary order.
     pub fn iter(&self) -> Box<dyn Iterator<Item = Element<'_>> + '_> {
         match self {
             Self::Integers(intset) => Box::new(intset.iter().map(Element::Integer)),
@@ -205,8 +208,8 @@ impl Set {
         }
     }
 
-    /// Visits the members in the order of [`Set::iter`], until `visit` returns false. `at` begins at 0, and moves behind each
-    /// member. Returns true at the end. The set must not change between the calls.
+    /// Visits the members in the order of [`Set::iter`], until `visit` returns false. `at` begins at 0, and
+    /// moves behind each member. Returns true at the end. The set must not change between the calls.
     #[inline]
     pub fn visit_from(&self, at: &mut usize, mut visit: impl FnMut(Element<'_>) -> bool) -> bool {
         match self {
@@ -215,8 +218,9 @@ impl Set {
         }
     }
 
-    /// Visits about `count` members from `cursor` on. A set without a table is visited completely in one call. Returns the
-    /// cursor for the next call, or 0 at the end. A complete scan visits every member that exists during the whole scan.
+    /// Visits about `count` members from `cursor` on. A set without a table is visited completely in one
+    /// call. Returns the cursor for the next call, or 0 at the end. A complete scan visits every member that
+    /// exists during the whole scan.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>)) -> u64 {
         if let Self::Table(members) = self {
             return members.scan(cursor, count, |member| visit(Element::Bytes(member)));
@@ -293,8 +297,8 @@ impl Set {
     }
 }
 
-/// The maximum number of integers in an intset. It is the limit of the directive, or less if the intset would have too many
-/// bytes.
+/// The maximum number of integers in an intset. It is the limit of the directive, or less if the intset would
+/// have too many bytes.
 fn intset_max(settings: Settings<'_>) -> usize {
     const BYTES_PER_INTEGER: usize = 8;
     settings.limits.set_max_intset_entries.min(intset::MAX_BYTES / BYTES_PER_INTEGER - 2)

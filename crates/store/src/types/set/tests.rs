@@ -157,8 +157,8 @@ fn random_members_are_spread_evenly() {
             true
         });
         (0..DRAWS / 3 / 50).for_each(|_| set.sample(50, &mut rng, &mut note));
-        // For a fair choice, the sum of squared deviations divided by the expected value has mean 599 and standard deviation
-        // 35.
+        // For a fair choice, the sum of squared deviations divided by the expected value has mean 599 and
+        // standard deviation 35.
         let expected = f64::from(DRAWS / 3 / 50 * 50 + DRAWS / 3 * 2) / 600.0;
         let chi_square: f64 =
             counts.iter().map(|count| (f64::from(*count) - expected).powi(2) / expected).sum();

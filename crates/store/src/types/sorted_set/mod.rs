@@ -1,9 +1,9 @@
 //! Sorted sets.
 //!
-//! Small sorted sets are listpacks of alternating members and scores (`packed`). Large ones have a B+ tree for the order
-//! (`tree`, `nodes`) and a hash table for the members. Each element of a large set has a heap block (`scored`). A query by
-//! rank, score or member first finds a range of indexes in O(log n). [`SortedSet::range`] then iterates over it from either
-//! end.
+//! Small sorted sets are listpacks of alternating members and scores (`packed`). Large ones have a B+ tree
+//! for the order (`tree`, `nodes`) and a hash table for the members. Each element of a large set has a heap
+//! block (`scored`). A query by rank, score or member first finds a range of indexes in O(log n).
+//! [`SortedSet::range`] then iterates over it from either end.
 
 mod bounds;
 mod nodes;
@@ -47,8 +47,8 @@ impl From<Unsorted> for SortedSet {
 }
 
 impl SortedSet {
-    /// An empty set for about `members` members, of which the longest has `longest_bytes` bytes. Both numbers decide the
-    /// encoding.
+    /// An empty set for about `members` members, of which the longest has `longest_bytes` bytes.
+    /// Both numbers decide the encoding.
     pub fn with_expected(members: usize, longest_bytes: usize, settings: Settings<'_>) -> Self {
         if allows_packed(settings, members.max(1), longest_bytes) {
             Self::default()
@@ -57,8 +57,8 @@ impl SortedSet {
         }
     }
 
-    /// Creates a sorted set of members in any order, in the smallest encoding that the limits allow. The members must be
-    /// distinct, and no score may be NaN.
+    /// Creates a sorted set of members in any order, in the smallest encoding that the limits allow.
+    /// The members must be distinct, and no score may be NaN.
     pub fn from_distinct(mut members: Vec<Drafted<'_>>, settings: Settings<'_>) -> Self {
         draft::sort(&mut members);
         let fits =
@@ -71,11 +71,11 @@ impl SortedSet {
         Self::Tree(Box::new(Tree::from_sorted(members.into_iter(), settings.hasher)))
     }
 
-    /// Creates a sorted set from the listpack of a file, which has alternating members and scores. Sorts the elements if they
-    /// are out of order.
+    /// Creates a sorted set from the listpack of a file, which has alternating members and scores.
+    /// Sorts the elements if they are out of order.
     ///
-    /// Returns `None` if a score is missing or not a number. With `check_duplicates`, also returns `None` for duplicate
-    /// members.
+    /// Returns `None` if a score is missing or not a number.
+    /// With `check_duplicates`, also returns `None` for duplicate members.
     pub fn from_listpack(listpack: Listpack, check_duplicates: bool, settings: Settings<'_>) -> Option<Self> {
         let (is_in_order, longest_bytes) = packed::inspect(&listpack)?;
         if check_duplicates
@@ -135,8 +135,8 @@ impl SortedSet {
         self.update(member, settings, |_| Some(score))
     }
 
-    /// Passes the current score of a member to `decide` and stores the score that it returns, if any. Inserts the member if it
-    /// does not exist. Returns the old score. `decide` must not return NaN.
+    /// Passes the current score of a member to `decide` and stores the score that it returns, if any.
+    /// Inserts the member if it does not exist. Returns the old score. `decide` must not return NaN.
     pub fn update(
         &mut self,
         member: &[u8],
@@ -224,8 +224,8 @@ impl SortedSet {
         }
     }
 
-    /// The indexes of the members in an interval, without the first `offset` ones. With `backwards`, the `offset` counts from
-    /// the end of the interval.
+    /// The indexes of the members in an interval, without the first `offset` ones.
+    /// With `backwards`, the `offset` counts from the end of the interval.
     pub fn interval(&self, interval: &Interval<'_>, backwards: bool, offset: usize) -> Range<usize> {
         match self {
             Self::Packed(listpack) => packed::interval(listpack, interval, backwards, offset),
@@ -289,8 +289,9 @@ impl SortedSet {
         }
     }
 
-    /// Visits about `count` members from `cursor` on. A small set is visited completely in one call. Returns the cursor for the
-    /// next call, or 0 at the end. A complete scan visits every member that exists during the whole scan.
+    /// Visits about `count` members from `cursor` on. A small set is visited completely in one call. Returns
+    /// the cursor for the next call, or 0 at the end. A complete scan visits every member that exists during
+    /// the whole scan.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>, f64)) -> u64 {
         match self {
             Self::Packed(listpack) => {

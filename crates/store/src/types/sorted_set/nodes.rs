@@ -1,19 +1,22 @@
-//! The B+ tree that keeps members in order. Its nodes store the number of their elements, so that a descent also finds ranks
-//! and indexes.
+//! The B+ tree that keeps members in order. Its nodes store the number of their elements, so that a descent
+//! also finds ranks and indexes.
 //!
 //! ```text
 //!  inner:  per child: score and link of its first element, number of elements, the child
 //!  leaf:   per element: the upper half of its score as an ordered number, its link
 //! ```
 //!
-//! - An inner node stores the first score of each child. So a descent reads members only where scores are equal. A leaf
-//!   stores the upper halves of its scores side by side. So a search reads a block only where the upper halves are equal.
-//! - A full leaf first moves elements to a neighbour. It splits only if both neighbours are nearly full. An element after
-//!   the last one of a full leaf goes into the next leaf or into a new one, without a split. So leaves stay well filled for
-//!   every order of insertion.
-//! - An insertion splits full nodes on its way down. So a split further down always finds space in the parent.
+//! - An inner node stores the first score of each child. So a descent reads members only where scores are
+//!   equal. A leaf stores the upper halves of its scores side by side. So a search reads a block only where
+//!   the upper halves are equal.
+//! - A full leaf first moves elements to a neighbour. It splits only if both neighbours are nearly full. An
+//!   element after the last one of a full leaf goes into the next leaf or into a new one, without a split. So
+//!   leaves stay well filled for every order of insertion.
+//! - An insertion splits full nodes on its way down.
+//!   So a split further down always finds space in the parent.
 //!
-//! Elements are [`Link`]s. Nodes own only other nodes and no elements. Clones of a tree share their nodes. This module has no `unsafe` code.
+//! Elements are [`Link`]s. Nodes own only other nodes and no elements. Clones of a tree share their nodes.
+//! This module has no `unsafe` code.
 
 use super::scored::Link;
 use crate::mover::Mover;
@@ -29,7 +32,8 @@ pub const LEAF_MAX: usize = 62;
 pub const LEAF_BYTES: usize = 768;
 /// The maximum number of children of an inner node.
 const INNER_MAX: usize = 40;
-/// The minimum free space for moving elements between neighbours. With less space, this is not worth the cost.
+/// The minimum free space for moving elements between neighbours.
+/// With less space, this is not worth the cost.
 const WORTHWHILE_ROOM: usize = 8;
 /// A leaf with fewer elements is merged with a neighbour or takes elements from it.
 const LEAF_MIN: usize = LEAF_MAX / 3;
@@ -38,8 +42,8 @@ const INNER_MIN: usize = INNER_MAX / 4;
 
 /// A place between two elements in the order.
 pub trait Target {
-    /// The score of the place, if it has one. Elements with smaller scores are before the place, and elements with larger
-    /// scores are after it.
+    /// The score of the place, if it has one. Elements with smaller scores are before the place, and elements
+    /// with larger scores are after it.
     fn score(&self) -> Option<f64>;
 
     /// Whether the place is after this element.
@@ -52,7 +56,8 @@ pub trait Target {
     }
 }
 
-/// A binary search that loads the elements for several of its steps at once. Each of them is in another place in memory.
+/// A binary search that loads the elements for several of its steps at once.
+/// Each of them is in another place in memory.
 #[inline]
 fn search(target: &(impl Target + ?Sized), links: &[Link]) -> usize {
     const FAN_OUT: usize = 8;
@@ -112,7 +117,8 @@ impl Target for ElementTarget<'_> {
     }
 }
 
-/// The upper half of a score, as an integer with the same order. Positive and negative zero are equal, as in scores.
+/// The upper half of a score, as an integer with the same order.
+/// Positive and negative zero are equal, as in scores.
 #[inline]
 fn prefix_of(score: f64) -> u32 {
     const SIGN: u64 = 1 << 63;
@@ -138,7 +144,8 @@ impl Node {
     /// Builds a tree of full nodes from elements in order.
     ///
     /// # Panics
-    /// The elements are out of order. A removal would not find their links, which would then outlive the elements.
+    /// The elements are out of order. A removal would not find their links, which would then outlive the
+    /// elements.
     pub fn from_sorted(links: &[Link]) -> Self {
         let ascend =
             |left: &Link, right: &Link| ElementTarget::before(right.score(), right.member()).is_behind(left);
@@ -285,7 +292,8 @@ impl Node {
         }
     }
 
-    /// Replaces the link of an element by one to its copy. `target` is the place after it. Returns the old link.
+    /// Replaces the link of an element by one to its copy. `target` is the place after it.
+    /// Returns the old link.
     pub fn relink(&mut self, target: &ElementTarget<'_>, link: Link) -> Option<Link> {
         match self {
             Self::Leaf(leaf) => {
@@ -305,7 +313,8 @@ impl Node {
         }
     }
 
-    /// Moves the nodes on the way to an index. Returns the number of elements from there to the end of the leaf, at least 1.
+    /// Moves the nodes on the way to an index. Returns the number of elements from there to the end of the
+    /// leaf, at least 1.
     pub fn move_nodes(&mut self, index: usize, mover: &mut Mover<'_>) -> usize {
         match self {
             Self::Leaf(leaf) => {
@@ -341,8 +350,8 @@ impl Node {
         }
     }
 
-    /// The leaf of the element with this index, and the index in this leaf. Beyond the last element, this is the end of the
-    /// last leaf.
+    /// The leaf of the element with this index, and the index in this leaf.
+    /// Beyond the last element, this is the end of the last leaf.
     pub fn leaf_at(&self, index: usize) -> (&Leaf, usize) {
         let mut node = self;
         let mut left = index;
@@ -567,8 +576,8 @@ impl Inner {
         is_first && index == 0
     }
 
-    /// Inserts an element after the last one of a full leaf. The element goes to the start of the next leaf if that has space.
-    /// Otherwise it goes into a new leaf.
+    /// Inserts an element after the last one of a full leaf.
+    /// The element goes to the start of the next leaf if that has space. Otherwise it goes into a new leaf.
     fn insert_behind(&mut self, index: usize, target: &ElementTarget<'_>, link: Link) {
         match self.children.get_mut(index + 1) {
             Some(Node::Leaf(next)) if !next.links.is_full() => {
@@ -626,7 +635,8 @@ impl Inner {
         Some((link, was_first && index == 0))
     }
 
-    /// Updates this node after the removal of `count` elements from a child. With `was_first`, they include its first one.
+    /// Updates this node after the removal of `count` elements from a child.
+    /// With `was_first`, they include its first one.
     #[inline]
     fn repair(&mut self, index: usize, count: usize, was_first: bool) {
         self.counts[index] -= count;

@@ -119,12 +119,12 @@ pub fn rank(listpack: &Listpack, member: &[u8]) -> Option<(usize, f64)> {
     Some((listpack.places().take_while(|at| *at < found.at).count() / 2, found.score()))
 }
 
-/// The indexes of the elements in an interval, without the first `offset` ones. With `backwards`, the `offset` counts from
-/// the end of the interval.
+/// The indexes of the elements in an interval, without the first `offset` ones.
+/// With `backwards`, the `offset` counts from the end of the interval.
 ///
-/// Ranges of members are meant for sets in which all scores are equal. In other sets, Redis starts at the first element
-/// inside the range and stops at the next element outside. With `backwards`, it starts at the last element inside. This
-/// function does the same.
+/// Ranges of members are meant for sets in which all scores are equal. In other sets, Redis starts at the
+/// first element inside the range and stops at the next element outside. With `backwards`, it starts at the
+/// last element inside. This function does the same.
 pub fn interval(
     listpack: &Listpack,
     interval: &Interval<'_>,
@@ -155,8 +155,8 @@ pub fn interval(
     if backwards { all.left..before } else { length - before..length - all.left }
 }
 
-/// Returns whether the members of a listpack from a file are in order, and the length of the longest one. `None` if a score is
-/// missing or not a number. Duplicate members are not detected.
+/// Returns whether the members of a listpack from a file are in order, and the length of the longest one.
+/// `None` if a score is missing or not a number. Duplicate members are not detected.
 pub fn inspect(listpack: &Listpack) -> Option<(bool, usize)> {
     let mut elements = listpack.iter();
     let mut last = None::<Drafted<'_>>;
@@ -180,8 +180,8 @@ pub struct Pairs<'a> {
 }
 
 impl<'a> Pairs<'a> {
-    /// Skips pairs for which `condition` is true, except the last few. It reads only some of the scores, so the condition must
-    /// stay false from the first pair for which it is false.
+    /// Skips pairs for which `condition` is true, except the last few. It reads only some of the scores, so
+    /// the condition must stay false from the first pair for which it is false.
     #[inline]
     fn skip_strides(&mut self, backwards: bool, condition: impl Fn(&Pair<'_>) -> bool) {
         const STRIDE: usize = 8;

@@ -4,8 +4,9 @@
 //! ┌ score 64 ┬ lead ┬ member … ┐
 //! ```
 //!
-//! The `unsafe` code of sorted sets relies on three rules. A [`Scored`] is one owner of its block, and a shared block does not
-//! change. The table of a [`super::tree::Tree`] owns its `Scored`s. A [`Link`] is only followed while its table holds the block.
+//! The `unsafe` code of sorted sets relies on three rules. A [`Scored`] is one owner of its block, and a
+//! shared block does not change. The table of a [`super::tree::Tree`] owns its `Scored`s. A [`Link`] is only
+//! followed while its table holds the block.
 
 #![allow(unsafe_code, reason = "one heap block per member, and pointers to it")]
 
@@ -165,8 +166,8 @@ impl fmt::Debug for Scored {
     }
 }
 
-/// A pointer to a member with its score, without ownership. The creator of a link guarantees that it is not followed after
-/// the block was freed. See [`Scored::link`].
+/// A pointer to a member with its score, without ownership.
+/// The creator of a link guarantees that it is not followed after the block was freed. See [`Scored::link`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Link(NonNull<u8>);
 
@@ -179,14 +180,15 @@ unsafe impl Sync for Link {}
 impl Link {
     #[inline]
     pub fn score(&self) -> f64 {
-        // SAFETY: every block begins with its score. The creator of the link guarantees that the block exists.
+        // SAFETY: every block begins with its score.
+        // The creator of the link guarantees that the block exists.
         unsafe { self.0.cast::<f64>().read() }
     }
 
     #[inline]
     pub fn member(&self) -> &[u8] {
-        // SAFETY: a `Scored` consists only of this pointer, so a reference to the pointer is a valid reference to a `Scored`.
-        // The creator of the link guarantees that the block exists.
+        // SAFETY: a `Scored` consists only of this pointer, so a reference to the pointer is a valid
+        // reference to a `Scored`. The creator of the link guarantees that the block exists.
         unsafe { (*std::ptr::from_ref(&self.0).cast::<Scored>()).member() }
     }
 

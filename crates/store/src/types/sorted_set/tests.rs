@@ -250,7 +250,8 @@ fn shuffled(count: usize) -> impl Iterator<Item = usize> {
 #[test]
 #[ignore = "long"]
 fn large_sets_stay_in_order_and_well_filled() {
-    /// The maximum memory for a member of 16 bytes: its block, its share of the table and its share of the leaves.
+    /// The maximum memory for a member of 16 bytes: its block, its share of the table and its share of the
+    /// leaves.
     const BYTES_MAX: usize = 60;
     let orders: [(&str, Vec<usize>); 5] = [
         ("ascending", (0..MANY).collect()),

@@ -19,7 +19,8 @@ const MANY_REMOVED: usize = 1024;
 
 /// Elements by score and by member.
 ///
-/// The table owns the elements, and the nodes link to them. An element has a link exactly as long as it is in the table.
+/// The table owns the elements, and the nodes link to them.
+/// An element has a link exactly as long as it is in the table.
 #[derive(Clone, Debug)]
 pub struct Tree {
     hasher: Hasher,
@@ -73,7 +74,8 @@ impl Tree {
         (self.len() > 0).then(|| self.root.first().0)
     }
 
-    /// Passes the current score of a member to `decide` and stores the score that it returns, if any. Returns the old score.
+    /// Passes the current score of a member to `decide` and stores the score that it returns, if any.
+    /// Returns the old score.
     pub fn update(&mut self, member: &[u8], decide: impl FnOnce(Option<f64>) -> Option<f64>) -> Option<f64> {
         let hash = self.hasher.hash(member);
         match self.table.find(hash, member) {
@@ -90,7 +92,8 @@ impl Tree {
                 if let Some(score) = decide(None) {
                     self.unshare(hash, &mut []);
                     let scored = Scored::new(score, member);
-                    // SAFETY: the element goes into the table. Its link is removed before the element leaves the table.
+                    // SAFETY: the element goes into the table.
+                    // Its link is removed before the element leaves the table.
                     let link = unsafe { scored.link() };
                     self.table.insert(&self.hasher, hash, scored);
                     self.root.insert_at_root(&ElementTarget::before(score, member), link);
@@ -122,8 +125,8 @@ impl Tree {
         Some(score)
     }
 
-    /// Removes the elements with these indexes. With `keep_size`, the table does not shrink. Many elements are not freed but
-    /// returned.
+    /// Removes the elements with these indexes. With `keep_size`, the table does not shrink.
+    /// Many elements are not freed but returned.
     pub fn remove_range(&mut self, range: Range<usize>, keep_size: bool) -> Option<Removed> {
         let mut range = range.start..range.end.min(self.len());
         let is_many = range.len() >= MANY_REMOVED;
@@ -166,7 +169,8 @@ impl Tree {
         Removed::new(std::mem::replace(self, rest), count, size_bytes)
     }
 
-    /// Gives the table its own segment for a hash. If that copies an element, its link changes in the nodes and in `unlinked`.
+    /// Gives the table its own segment for a hash.
+    /// If that copies an element, its link changes in the nodes and in `unlinked`.
     #[inline(always)]
     fn unshare(&mut self, hash: u64, unlinked: &mut [Link]) {
         self.table.unshare(hash, |old, copy| {
@@ -205,13 +209,15 @@ impl Tree {
         leaf.links().get(index).map(|link| (link.member(), link.score()))
     }
 
-    /// Visits about `count` elements from `cursor` on, in the order of their hashes. Returns the cursor for the next call, or 0
-    /// at the end. A complete scan visits every element that exists during the whole scan.
+    /// Visits about `count` elements from `cursor` on, in the order of their hashes. Returns the cursor for
+    /// the next call, or 0 at the end. A complete scan visits every element that exists during the whole
+    /// scan.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         self.table.scan(cursor, count, false, |scored| visit(scored.member(), scored.score()))
     }
 
-    /// The number of heap bytes. The size of the elements is estimated from `samples` elements. 0 measures all.
+    /// The number of heap bytes. The size of the elements is estimated from `samples` elements.
+    /// 0 measures all.
     pub fn size_bytes(&self, samples: usize) -> usize {
         let sample = if samples == 0 { self.len() } else { samples.min(self.len()) };
         let mut bytes = 0;
@@ -259,7 +265,8 @@ impl Tree {
             let member = scored.member();
             if !scored.is_shared() && mover.wants(scored.address(), scored.size_bytes()) {
                 let copy = Scored::new(score, member);
-                // SAFETY: the link stays in the nodes only if the copy goes into the table. The old link leaves them then.
+                // SAFETY: the link stays in the nodes only if the copy goes into the table.
+                // The old link leaves them then.
                 let link = unsafe { copy.link() };
                 if self.root.relink(&scored.place(true), link).is_some() {
                     *scored = copy;

@@ -1,7 +1,8 @@
 //! Consumer groups, with the entries that were delivered to a consumer and not acknowledged yet.
 //!
-//! A pending entry is in two lists. The list of the group stores the consumer of the entry. The list of the consumer stores
-//! only the id. An entry that XNACK has given back has no consumer, and is only in the list of the group.
+//! A pending entry is in two lists. The list of the group stores the consumer of the entry. The list of the
+//! consumer stores only the id. An entry that XNACK has given back has no consumer, and is only in the list
+//! of the group.
 
 use super::id_map::IdMap;
 use super::log::Log;
@@ -72,8 +73,8 @@ struct Stored {
 /// A time, a turn and an id. Entries without a consumer come first.
 type Age = (i64, u32, StreamId);
 
-/// The pending entries by age. The index exists only after the first use, because most groups never need it. A clone starts
-/// without it.
+/// The pending entries by age. The index exists only after the first use, because most groups never need it.
+/// A clone starts without it.
 #[derive(Debug, Default)]
 struct AgeIndex(Option<BTreeSet<Age>>);
 
@@ -197,8 +198,8 @@ impl Group {
         Some(id)
     }
 
-    /// Removes a consumer with its pending entries. Returns the number of these entries, or `None` if the consumer does not
-    /// exist.
+    /// Removes a consumer with its pending entries.
+    /// Returns the number of these entries, or `None` if the consumer does not exist.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let id = self.names.remove(name)?;
         let consumer = self.consumers[id.0 as usize].take()?;
@@ -232,7 +233,8 @@ impl Group {
         self.unowned
     }
 
-    /// The pending entries without a consumer, in the order in which they were given back. Visits all pending entries.
+    /// The pending entries without a consumer, in the order in which they were given back.
+    /// Visits all pending entries.
     pub fn unowned(&self) -> Vec<(StreamId, Pending)> {
         let all =
             self.pending.from(StreamId::MIN).filter(|(_, stored)| stored.consumer == Stored::NO_CONSUMER);
@@ -317,8 +319,8 @@ impl Group {
             + self.by_age.0.as_ref().map_or(0, BTreeSet::len) * size_of::<Age>() * SHARE
     }
 
-    /// Moves one run of pending entries. The upper half of a position is 0 for the group's list, or else 1 more than the id of a
-    /// consumer. The lower half is the index of the run.
+    /// Moves one run of pending entries. The upper half of a position is 0 for the group's list, or else 1
+    /// more than the id of a consumer. The lower half is the index of the run.
     pub(super) fn move_blocks(&mut self, at: u64, mover: &mut Mover<'_>) -> Option<u64> {
         let list = at >> u32::BITS;
         let run = at & u64::from(u32::MAX);

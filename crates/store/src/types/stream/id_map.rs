@@ -1,7 +1,9 @@
-//! Maps by id, for keys that mostly arrive in order. Streams use them for nodes and for lists of pending entries.
+//! Maps by id, for keys that mostly arrive in order.
+//! Streams use them for nodes and for lists of pending entries.
 //!
-//! With ascending keys, a B-tree leaves its nodes half empty. This map stores its items in sorted runs, and finds a run by a
-//! lower bound of its ids. If the next id comes after a full run, the run stays full. The clones of a map share its runs.
+//! With ascending keys, a B-tree leaves its nodes half empty. This map stores its items in sorted runs, and
+//! finds a run by a lower bound of its ids. If the next id comes after a full run, the run stays full. The
+//! clones of a map share its runs.
 
 use crate::mover::Mover;
 use crate::sharing::{Contents, Part};
@@ -34,7 +36,8 @@ impl<V: Clone> Contents for Vec<(StreamId, V)> {
 
 #[derive(Clone, Debug)]
 pub(super) struct IdMap<V: Clone> {
-    /// The runs in order. Ids are mostly added at the end and removed at the front, so a new run moves few others.
+    /// The runs in order. Ids are mostly added at the end and removed at the front, so a new run moves few
+    /// others.
     runs: VecDeque<Run<V>>,
     length: usize,
 }
@@ -195,7 +198,8 @@ impl<V: Clone> IdMap<V> {
         items + size_class(self.runs.capacity() * size_of::<Run<V>>())
     }
 
-    /// Moves the run with an index, and passes its values to `visit`. Skips a shared run. Returns the next index.
+    /// Moves the run with an index, and passes its values to `visit`. Skips a shared run.
+    /// Returns the next index.
     pub(super) fn move_run(
         &mut self,
         index: u64,
@@ -213,7 +217,8 @@ impl<V: Clone> IdMap<V> {
     }
 }
 
-/// Makes room for one more item. The copy of a shared run can have any capacity, and doubling that could pass [`RUN_MAX`].
+/// Makes room for one more item. The copy of a shared run can have any capacity, and doubling that could pass
+/// [`RUN_MAX`].
 fn reserve_one<T>(items: &mut Vec<T>) {
     if items.len() == items.capacity() {
         items.reserve_exact((items.len() + 1).next_power_of_two().max(4) - items.len());

@@ -1,7 +1,7 @@
 //! The records with which a stream recognises the messages that a producer sends again.
 //!
-//! A record maps the name of a message to the id of its entry. Each producer has a queue of records, with the oldest first. A
-//! record ends when the queue is full, or when the time of its id is older than the duration.
+//! A record maps the name of a message to the id of its entry. Each producer has a queue of records, with the
+//! oldest first. A record ends when the queue is full, or when the time of its id is older than the duration.
 
 use super::name_map::NameMap;
 use crate::hasher::Hasher;
@@ -44,7 +44,8 @@ pub struct Idempotence {
     producers: NameMap<Part<Producer>>,
     record_count: usize,
     hasher: Hasher,
-    /// The producer at which the running round of [`Idempotence::expire`] continues, and the earliest expiry in that round.
+    /// The producer at which the running round of [`Idempotence::expire`] continues, and the earliest expiry
+    /// in that round.
     round: Option<(Box<[u8]>, u64)>,
 }
 
@@ -90,7 +91,8 @@ impl Idempotence {
         Some(producer.records[producer.position(self.hasher.hash(message), message)?].id)
     }
 
-    /// Adds a record. A replica can still have one for this message. The primary has then removed it and all older ones.
+    /// Adds a record. A replica can still have one for this message.
+    /// The primary has then removed it and all older ones.
     pub fn add(&mut self, producer: &[u8], message: &[u8], id: StreamId) {
         let producer = self.producers.get_or_insert_with(producer, Part::default).edit();
         let hash = self.hasher.hash(message);
@@ -103,8 +105,8 @@ impl Idempotence {
         self.added = self.added.wrapping_add(1);
     }
 
-    /// Removes some of the records that have been expired for `grace_ms`. Returns the time for the next call, or `None` if no
-    /// record is left. The time is `now_ms` while a round is not complete.
+    /// Removes some of the records that have been expired for `grace_ms`. Returns the time for the next call,
+    /// or `None` if no record is left. The time is `now_ms` while a round is not complete.
     pub fn expire(&mut self, now_ms: u64, grace_ms: u64) -> Option<u64> {
         let life_ms = self.window.duration_s * 1000 + grace_ms;
         let (start, mut next_ms) = self.round.take().unwrap_or((Box::default(), now_ms + life_ms));
@@ -158,11 +160,12 @@ struct Record {
 #[derive(Clone, Debug, Default)]
 struct Producer {
     records: VecDeque<Record>,
-    /// The numbers of the records by their messages. Numbers wrap around, which [`Window::SIZES`] allows. The table has
-    /// all records or none.
+    /// The numbers of the records by their messages. Numbers wrap around, which [`Window::SIZES`] allows.
+    /// The table has all records or none.
     numbers: HashTable<u16>,
     first_number: u16,
-    /// A time after the addition of all records. The next round of expiry sets it. It ends records with ids from the future.
+    /// A time after the addition of all records. The next round of expiry sets it.
+    /// It ends records with ids from the future.
     seen_ms: Option<NonZeroU64>,
 }
 

@@ -21,7 +21,8 @@ pub struct Log {
     length: u64,
     last_id: StreamId,
     history: StreamHistory,
-    /// A node may have a deleted entry whose id is not below the base of the next node. Only XSETID can cause this.
+    /// A node may have a deleted entry whose id is not below the base of the next node.
+    /// Only XSETID can cause this.
     has_overlap: bool,
 }
 
@@ -88,7 +89,8 @@ pub struct Trim {
 }
 
 impl Trim {
-    /// Whether the trim continues with the first node, after it has shortened the log from `before` to `length`.
+    /// Whether the trim continues with the first node, after it has shortened the log from `before` to
+    /// `length`.
     fn reaches(self, node: &Node, before: u64, length: u64) -> bool {
         let is_done = matches!(self.to, TrimTo::Length(wanted) if length <= wanted);
         !is_done && (self.limit == 0 || before - length + node.counts().0 <= self.limit)
@@ -144,8 +146,8 @@ impl Log {
         Ok(())
     }
 
-    /// Sets the length, the last id and the history, after the last [`Log::push_node`]. Without a history, the log assumes that
-    /// no entry was ever deleted.
+    /// Sets the length, the last id and the history, after the last [`Log::push_node`].
+    /// Without a history, the log assumes that no entry was ever deleted.
     ///
     /// # Errors
     /// The log has entries after `last_id`, or the number of entries is not `length`.
@@ -182,8 +184,8 @@ impl Log {
         if !Node::can_hold(words.len(), bytes) {
             return Err(AppendError::TooLarge);
         }
-        // After XSETID, the last node may begin with deleted entries that have greater ids. No entry can be added to such a
-        // node.
+        // After XSETID, the last node may begin with deleted entries that have greater ids.
+        // No entry can be added to such a node.
         let last = self.tree.last_mut();
         match last.filter(|(base, node)| *base <= id && has_room(node, words.len(), bytes, limits)) {
             Some((base, node)) => node.append(base, id, words),
@@ -206,7 +208,8 @@ impl Log {
         self.packing.node_is_full(&mut self.tree);
     }
 
-    /// The entries from `start` to `end` in order, both included. [`Entries::backwards`] returns the last one first.
+    /// The entries from `start` to `end` in order, both included.
+    /// [`Entries::backwards`] returns the last one first.
     pub fn entries(&self, start: StreamId, end: StreamId) -> Entries<'_> {
         let (start, end) = if start <= end { (start, end) } else { (StreamId::MAX, StreamId::MIN) };
         Entries { nodes: self.tree.range(start, end), walk: None, start, end }
@@ -322,8 +325,8 @@ impl Log {
         (count, length)
     }
 
-    /// Finds a late node before which a trim includes all nodes. Returns its base, the number of nodes before it, and the number
-    /// of entries from it on.
+    /// Finds a late node before which a trim includes all nodes.
+    /// Returns its base, the number of nodes before it, and the number of entries from it on.
     fn search_from_end(&self, to: TrimTo) -> Option<(StreamId, usize, u64)> {
         let mut kept = 0;
         self.tree.iter().rev().zip((0..self.tree.len()).rev()).find_map(|((base, node), index)| {
@@ -336,8 +339,9 @@ impl Log {
         })
     }
 
-    /// Same as [`Log::trim`], but keeps the entries for which `may_delete` returns false. Like Redis 8.2, this function ends
-    /// after the first node that a trim would not remove as a whole. So fewer entries than possible may be deleted.
+    /// Same as [`Log::trim`], but keeps the entries for which `may_delete` returns false. Like Redis 8.2,
+    /// this function ends after the first node that a trim would not remove as a whole. So fewer entries than
+    /// possible may be deleted.
     pub fn trim_chosen(
         &mut self,
         to: TrimTo,

@@ -41,7 +41,8 @@ struct Parts {
     log: Log,
     groups: BTreeMap<Box<[u8]>, Group>,
     idempotence: Option<Box<Idempotence>>,
-    /// The groups that may have pending entries without a consumer. It spares each change the search through all groups.
+    /// The groups that may have pending entries without a consumer.
+    /// It spares each change the search through all groups.
     giving_back: BTreeSet<Box<[u8]>>,
 }
 

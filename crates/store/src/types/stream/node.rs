@@ -6,10 +6,10 @@
 //!          flags │ ms │ sequence │ value … │ elements of this entry          with the fields of the master
 //! ```
 //!
-//! Times and sequence numbers are relative to the base of the node, which is the id of the first added entry. A deleted
-//! entry stays in the node with a mark. The last element of each entry counts the elements before it, so that the node can
-//! be read backwards. The 0 at the end of the master stops such a read. Source of the layout: Redis 7.0 uses it in memory
-//! and in files.
+//! Times and sequence numbers are relative to the base of the node, which is the id of the first added entry.
+//! A deleted entry stays in the node with a mark. The last element of each entry counts the elements before
+//! it, so that the node can be read backwards. The 0 at the end of the master stops such a read. Source of
+//! the layout: Redis 7.0 uses it in memory and in files.
 
 use crate::mover::Mover;
 use crate::sharing::{Contents, Part};
@@ -53,7 +53,8 @@ struct Master {
 }
 
 impl Node {
-    /// Creates a node with one entry, whose id is the base of the node. `words` are alternating fields and values.
+    /// Creates a node with one entry, whose id is the base of the node.
+    /// `words` are alternating fields and values.
     pub(super) fn new(words: &[&[u8]]) -> Self {
         let mut listpack = Listpack::new();
         let fields = words.iter().step_by(2).map(|word| Element::of(word));
@@ -64,8 +65,8 @@ impl Node {
         node
     }
 
-    /// Creates a node from the listpack of a file or from the network. Checks every element. Also returns the last id of an
-    /// entry that is not deleted, or the base if all entries are deleted.
+    /// Creates a node from the listpack of a file or from the network. Checks every element.
+    /// Also returns the last id of an entry that is not deleted, or the base if all entries are deleted.
     ///
     /// # Errors
     /// The listpack is not a valid node with this base. Its counts are wrong, or its ids do not ascend.
@@ -137,7 +138,8 @@ impl Node {
         Walk::backward(self, base).previous_entry().map(|entry| entry.id)
     }
 
-    /// The entries that `choose` wants to delete, from the first one on. Skips entries that are already deleted.
+    /// The entries that `choose` wants to delete, from the first one on.
+    /// Skips entries that are already deleted.
     pub(super) fn choose(&self, base: StreamId, mut choose: impl FnMut(StreamId) -> Choice) -> Vec<Place> {
         let mut walk = Walk::forward(self, base);
         let mut places = Vec::new();
@@ -198,8 +200,9 @@ impl Node {
         Some(at)
     }
 
-    /// Checks the node. Returns the last id of an entry that is not deleted, or the base if all entries are deleted. Deleted
-    /// entries may have greater ids than later entries, because XSETID can lower the last id.
+    /// Checks the node. Returns the last id of an entry that is not deleted, or the base if all entries are
+    /// deleted. Deleted entries may have greater ids than later entries, because XSETID can lower the last
+    /// id.
     fn check(&self, base: StreamId) -> Option<StreamId> {
         let mut elements = self.0.iter();
         let total = self.0.len();
@@ -309,8 +312,8 @@ pub(super) struct Walk<'a> {
     node: &'a Node,
     base: StreamId,
     master: Option<Master>,
-    /// The next element to read. Forwards, these are the flags of the next entry. Backwards, it is the last element of the
-    /// previous entry.
+    /// The next element to read. Forwards, these are the flags of the next entry.
+    /// Backwards, it is the last element of the previous entry.
     at: Option<At>,
 }
 
@@ -322,8 +325,8 @@ impl<'a> Walk<'a> {
         Self { node, base, master, at }
     }
 
-    /// Starts at or before the first entry from `start` on. A consumer that follows a stream wants one of the last entries, so the
-    /// search begins at the nearer end.
+    /// Starts at or before the first entry from `start` on. A consumer that follows a stream wants one of the
+    /// last entries, so the search begins at the nearer end.
     pub(super) fn forward_near(node: &'a Node, base: StreamId, start: StreamId) -> Self {
         let forward = Self::forward(node, base);
         let mut backward = Self { at: node.0.last(), ..forward };

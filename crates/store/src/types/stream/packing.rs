@@ -1,10 +1,12 @@
-//! Full nodes of a stream share blocks of memory. A full node hardly changes, and the allocator's sizes rarely fit it.
+//! Full nodes of a stream share blocks of memory.
+//! A full node hardly changes, and the allocator's sizes rarely fit it.
 
 use super::tree::Tree;
 use shoal_formats::stream_id::StreamId;
 use shoal_formats::thin_bytes::Pack;
 
-/// The number of full nodes that are looked at together. A block is freed with its last node, so few nodes may share one.
+/// The number of full nodes that are looked at together.
+/// A block is freed with its last node, so few nodes may share one.
 const NODES_MAX: usize = 10;
 const NODES_MIN: usize = 5;
 /// A common block must save at least this part of the memory.
@@ -44,8 +46,8 @@ fn pack(tree: &mut Tree) -> usize {
     nodes.len() - count
 }
 
-/// The number of nodes, from the first on, for which a common block saves the largest part of the memory. Also returns the
-/// space that they need.
+/// The number of nodes, from the first on, for which a common block saves the largest part of the memory.
+/// Also returns the space that they need.
 fn best_group(nodes: &[(StreamId, usize, usize)]) -> Option<(usize, usize)> {
     let mut packed = 0;
     let mut own = 0;

@@ -1,5 +1,5 @@
-//! Deletion of entries to which consumer groups refer. A group refers to its pending entries and to those that it has not read
-//! yet. Source of the rules: Redis 8.2.
+//! Deletion of entries to which consumer groups refer. A group refers to its pending entries and to those
+//! that it has not read yet. Source of the rules: Redis 8.2.
 
 use super::group::Group;
 use super::log::Trim;
@@ -21,7 +21,8 @@ pub enum References {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletion {
-    /// The entry does not exist. With [`References::Delete`], `was_pending` says whether a group had a reference.
+    /// The entry does not exist. With [`References::Delete`], `was_pending` says whether a group had a
+    /// reference.
     Missing {
         was_pending: bool,
     },
@@ -41,8 +42,8 @@ impl Stream {
         if log.delete(&[id]) > 0 { Deletion::Deleted } else { Deletion::Missing { was_pending } }
     }
 
-    /// Deletes entries from the start of the log. Returns their number, and the nodes that take long to free. Unless references
-    /// are kept, every entry is checked, and the limits of `trim` do not apply.
+    /// Deletes entries from the start of the log. Returns their number, and the nodes that take long to free.
+    /// Unless references are kept, every entry is checked, and the limits of `trim` do not apply.
     pub fn trim(&mut self, trim: Trim, references: References) -> (u64, Option<Removed>) {
         let Parts { log, groups, .. } = &mut *self.0;
         match references {

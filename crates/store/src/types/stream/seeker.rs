@@ -1,4 +1,5 @@
-//! Finds many entries by their ids. A search in the log decodes half of a node, but the next pending entry is mostly close behind.
+//! Finds many entries by their ids. A search in the log decodes half of a node, but the next pending entry is
+//! mostly close behind.
 
 use super::log::{Entries, Log};
 use super::node::StreamEntry;

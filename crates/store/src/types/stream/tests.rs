@@ -81,8 +81,8 @@ fn a_log_behaves_like_a_list() {
                     assert_eq!(trimmed as usize, length - model.len());
                 }
                 2 => {
-                    // A trim by whole nodes removes the first entries. It never removes more than requested or more than the
-                    // limit.
+                    // A trim by whole nodes removes the first entries.
+                    // It never removes more than requested or more than the limit.
                     let wanted = rng.below(length as u64 + 3);
                     let limit = rng.below(40);
                     let trim = Trim { to: TrimTo::Length(wanted), by_node: true, limit };

@@ -1,8 +1,8 @@
 //! The nodes of a stream by their bases.
 //!
-//! Redis keeps the nodes in a compressed radix tree and shows how many nodes this tree has. The structure here is different,
-//! but it reports the same number. The number depends only on the keys. The radix tree has a root, and one node for each
-//! branch, each key, and each run of bytes without a branch.
+//! Redis keeps the nodes in a compressed radix tree and shows how many nodes this tree has. The structure
+//! here is different, but it reports the same number. The number depends only on the keys. The radix tree has
+//! a root, and one node for each branch, each key, and each run of bytes without a branch.
 
 use super::id_map::{IdMap, Range};
 use super::node::Node;
@@ -16,7 +16,8 @@ use shoal_formats::stream_id::StreamId;
 
 const KEY_BYTES: u32 = 16;
 
-/// Nodes in the order of their bases. Clones share them, and the functions that return `&mut Node` copy a shared node.
+/// Nodes in the order of their bases. Clones share them, and the functions that return `&mut Node` copy a
+/// shared node.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     nodes: IdMap<Part<Node>>,
@@ -168,7 +169,8 @@ impl Tree {
         keys.find(|&base| base != key)
     }
 
-    /// The number of bytes that all keys from `first` to `last` share at their beginning. Their paths branch or end there.
+    /// The number of bytes that all keys from `first` to `last` share at their beginning.
+    /// Their paths branch or end there.
     fn branch_below(&self, first: StreamId, last: StreamId) -> u32 {
         let mut keys = self.nodes.range(first, last).map(|(base, _)| base);
         match (keys.next(), keys.next_back()) {
