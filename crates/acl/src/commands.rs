@@ -83,8 +83,10 @@ impl CommandAccess {
 
     /// Applies a rule such as `+select|0`, which allows a forbidden command with one first argument.
     fn allow_first_argument(&mut self, allows: bool, name: &[u8]) -> Result<(), RuleError> {
-        let divider = name.iter().rposition(|&byte| byte == b'|').filter(|_| allows);
-        let divider = divider.ok_or(RuleError::UnknownCommand)?;
+        if !allows {
+            return Err(RuleError::UnknownCommand);
+        }
+        let divider = name.iter().rposition(|&byte| byte == b'|').ok_or(RuleError::UnknownCommand)?;
         let command = find_command(&name[..divider]).ok_or(RuleError::UnknownCommand)?;
         let argument = &name[divider + 1..];
         if command.parent.is_some() {

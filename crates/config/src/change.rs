@@ -108,8 +108,10 @@ impl Config {
                 return Err(refused(own_name.as_bytes(), &reason));
             }
             let is_changed = !row.field.is_equal(self, &previous) || row.flags.contains(Flags::VOLATILE);
-            for consequence in row.consequences.iter().filter(|_| is_changed) {
-                consequences.entry(*consequence).or_insert(row.name);
+            if is_changed {
+                for consequence in row.consequences {
+                    consequences.entry(*consequence).or_insert(row.name);
+                }
             }
         }
         let drops_file =

@@ -83,7 +83,8 @@ fn options_of(arguments: &[Vec<u8>], may_begin_with_dash: bool) -> (Vec<u8>, boo
             reads_stdin = true;
             continue;
         }
-        let Some(option) = argument.strip_prefix(b"--").filter(|_| is_complete) else {
+        let option = if is_complete { argument.strip_prefix(b"--") } else { None };
+        let Some(option) = option else {
             lines.extend_from_slice(quote(argument).as_bytes());
             lines.push(b' ');
             is_complete = true;

@@ -62,7 +62,11 @@ impl Config {
     /// The values of the directives that have no line.
     pub(crate) fn defaults(&self) -> Self {
         let mut defaults = Self::default();
-        DEFAULTS.iter().filter(|_| self.joins_cluster()).for_each(|(_, set)| set(&mut defaults));
+        if self.joins_cluster() {
+            for (_, set) in DEFAULTS {
+                set(&mut defaults);
+            }
+        }
         defaults
     }
 

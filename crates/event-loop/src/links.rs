@@ -137,7 +137,9 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         let _ = self.registry.deregister(stream.source());
         let now = self.clock.now();
         if let Err(error) = result {
-            if let Some(address) = address.filter(|_| self.listeners().security().may_omit_secret(&error)) {
+            if let Some(address) = address
+                && self.listeners().security().may_omit_secret(&error)
+            {
                 self.open_first(service, host, link, Ok(vec![address]), false);
             } else if others.is_empty() || stream.check_connected().is_ok() {
                 service.link_failed(now, host, link, &failure(&error));

@@ -215,7 +215,8 @@ fn read_pieces(mut input: &[u8], limit: usize, text: &mut [u8]) -> Option<usize>
                 Some(literals) => text[at..][..LITERAL_MAX].copy_from_slice(literals),
                 None => text[at..][..rest.len()].copy_from_slice(rest),
             }
-            (at, input) = (at + control + 1, rest.get(control + 1..)?);
+            input = rest.get(control + 1..)?;
+            at += control + 1;
         } else {
             let (count, low);
             (count, low, input) = match (control >> 5, rest) {

@@ -118,7 +118,8 @@ impl<T: Copy + Default> Rows<T> {
 
     /// The heap memory. The time does not depend on the length.
     pub fn size_bytes(&self) -> usize {
-        let (Some(first), Some(last)) = (self.pages.first(), self.pages.last()) else { return 0 };
+        let Some(first) = self.pages.first() else { return 0 };
+        let last = self.pages.last().unwrap_or(first);
         let list_bytes = size_class(self.pages.capacity() * size_of::<usize>());
         list_bytes + (self.pages.len() - 1) * first.clone_bytes() + last.clone_bytes()
     }

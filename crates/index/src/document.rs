@@ -158,8 +158,13 @@ impl Address {
         match (entry.value(), &self.path) {
             (Value::Hash(hash), _) => {
                 let name = self.identifier.as_bytes();
-                let value = hash.value(name).filter(|_| hash.expiry_ms(name).is_none_or(|at| at > now_ms));
-                value.map_or(Ok(()), |value| value.with_text(|text| visit(Raw::Bytes(text))))
+                if let Some(value) = hash.value(name)
+                    && hash.expiry_ms(name).is_none_or(|at| at > now_ms)
+                {
+                    value.with_text(|text| visit(Raw::Bytes(text)))
+                } else {
+                    Ok(())
+                }
             }
             (Value::Module(module), Some(path)) => {
                 let Some(document) = module.downcast::<shoal_json::Document>() else { return Ok(()) };

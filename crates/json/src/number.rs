@@ -93,9 +93,17 @@ impl Operation {
     /// Two integers of 64 bits must give such an integer, as in Redis. Longer integers stay exact.
     #[inline]
     pub fn apply(self, left: &Number<'_>, right: &Number<'_>) -> Result<Number<'static>, ErrorReply> {
-        let (&Number::Integer(left), &Number::Integer(right)) = (left, right) else {
-            return self.apply_to_others(left, right);
-        };
+        if let Number::Integer(left) = *left
+            && let Number::Integer(right) = *right
+        {
+            self.apply_to_integers(left, right)
+        } else {
+            self.apply_to_others(left, right)
+        }
+    }
+
+    #[inline]
+    fn apply_to_integers(self, left: i64, right: i64) -> Result<Number<'static>, ErrorReply> {
         let result = match self {
             Self::Add => left.checked_add(right),
             Self::Multiply => left.checked_mul(right),

@@ -92,10 +92,10 @@ pub fn option_with_other_keys(command: &Command, request: &Request<'_>) -> Optio
         return None;
     }
     (2..request.len()).find_map(|at| {
-        let has_pattern = request.argument(at + 1).contains(&b'*');
-        let option =
-            ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()));
-        option.filter(|_| has_pattern)
+        if !request.argument(at + 1).contains(&b'*') {
+            return None;
+        }
+        ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()))
     })
 }
 

@@ -80,10 +80,13 @@ fn position_of(wanted: u8, bytes: &[u8]) -> Option<usize> {
 /// False if a key has no `{`. For short keys, this is faster than the search for its position.
 #[inline]
 fn may_have_brace(key: &[u8]) -> bool {
-    let (Some(begin), Some(end), 0..=16) = (key.first_chunk(), key.last_chunk(), key.len()) else {
-        return true;
-    };
-    has_brace(u64::from_le_bytes(*begin)) || has_brace(u64::from_le_bytes(*end))
+    if key.len() <= 16
+        && let Some(begin) = key.first_chunk()
+        && let Some(end) = key.last_chunk()
+    {
+        return has_brace(u64::from_le_bytes(*begin)) || has_brace(u64::from_le_bytes(*end));
+    }
+    true
 }
 
 /// Whether one of the eight bytes is `{`. The subtraction sets the upper bit of a byte that becomes zero, and

@@ -92,7 +92,9 @@ impl Cursors {
         if let Some(count @ 1..) = count {
             cursor.opening.options.count = count;
         }
-        if let Some(question) = cursor.rest.as_ref().filter(|_| cursor.rows.len() == 0) {
+        if cursor.rows.len() == 0
+            && let Some(question) = &cursor.rest
+        {
             return Ok(Some(Plan::refilling(
                 self.clone(),
                 Refill { id, earlier: cursor.refills, now_ms, _use: cursor.uses.clone() },

@@ -117,7 +117,7 @@ impl Question {
 
     /// The portion that this round wants.
     pub(crate) fn portion(&self) -> Option<&Portion> {
-        self.portion.as_ref().filter(|_| self.round == Round::Results)
+        if self.round == Round::Results { self.portion.as_ref() } else { None }
     }
 
     /// The time limit of the command. 0 means none.
@@ -146,7 +146,8 @@ impl Answer {
     /// Returns `None` for invalid bytes.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut input = Input::new(bytes.strip_prefix(&[VERSION])?);
-        input.take().filter(|_| input.is_empty())
+        let decoded = input.take()?;
+        input.is_empty().then_some(decoded)
     }
 
     /// The estimated work of encoding the answer, or of joining it and replying.

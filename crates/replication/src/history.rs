@@ -79,10 +79,9 @@ mod tests {
     /// Each word is the digit of an ID, or `?`, and its end. The present ID comes first.
     fn history(text: &str) -> History {
         let mut ids = text.split(' ').filter_map(|word| {
-            Some((
-                ReplicationId::parse(&[word.as_bytes()[0]; 40]).filter(|_| !word.starts_with('?')),
-                word[1..].parse().ok()?,
-            ))
+            let id =
+                if word.starts_with('?') { None } else { ReplicationId::parse(&[word.as_bytes()[0]; 40]) };
+            Some((id, word[1..].parse().ok()?))
         });
         let (id, end) = ids.next().unwrap();
         let second = ids.next().map(|(id, end)| (id.unwrap(), end));

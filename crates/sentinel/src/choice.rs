@@ -184,7 +184,9 @@ impl Group {
         // A living master can still send its data. The handover waits for them.
         let can_catch_up =
             self.is_master_alive(common) && self.is_followed_by(common, server.sighting.report());
-        if let Some(reason) = self.reason_against_data(common, server).filter(|_| !can_catch_up) {
+        if let Some(reason) = self.reason_against_data(common, server)
+            && !can_catch_up
+        {
             return Some(reason.to_owned());
         }
         let master_down_ms = self.master.down_since.map_or(0, |at| now.ms_since(at));

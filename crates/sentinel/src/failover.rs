@@ -83,7 +83,7 @@ impl Failover {
 
     /// The replica that has become the master.
     pub fn promoted(&self) -> Option<&Address> {
-        self.chosen.as_ref().filter(|_| self.phase >= Phase::ReconfigureReplicas)
+        if self.phase >= Phase::ReconfigureReplicas { self.chosen.as_ref() } else { None }
     }
 
     /// Lets the next failover wait.
@@ -114,9 +114,10 @@ impl Group {
             self.failover.is_outlived |= valid_at > self.failover.started_at;
             self.failover.has_reported_no_replica = false;
         }
-        let Some(down_since) = self.agreed_down_since.filter(|_| self.failover.phase == Phase::None) else {
+        if self.failover.phase != Phase::None {
             return;
-        };
+        }
+        let Some(down_since) = self.agreed_down_since else { return };
         let mut pause_ms = self.settings.failover_timeout_ms.saturating_mul(2);
         if self.failover.is_outlived {
             pause_ms = pause_ms.min(common.timing.election_timeout_ms);

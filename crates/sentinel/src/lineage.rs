@@ -89,12 +89,8 @@ impl Lineage {
 
 /// A master keeps its data when it changes its replication ID, so its run ID counts too.
 fn ids_of(report: &Report) -> impl Iterator<Item = &String> {
-    report
-        .run_id
-        .iter()
-        .filter(|_| report.role == Some(Role::Master))
-        .chain(report.dataset.ids())
-        .chain(&report.membership.shard)
+    let run_id = if report.role == Some(Role::Master) { report.run_id.as_ref() } else { None };
+    run_id.into_iter().chain(report.dataset.ids()).chain(&report.membership.shard)
 }
 
 /// The relation of a server's data to those of the group.

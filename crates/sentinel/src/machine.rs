@@ -251,7 +251,10 @@ impl Sentinel {
         let Some((key, kind)) = self.common.links.find(connection) else { return };
         self.common.links.ended(connection);
         let Self { common, groups, .. } = self;
-        let Some(link) = common.links.get_mut(key).filter(|_| kind == Kind::Commands) else { return };
+        if kind != Kind::Commands {
+            return;
+        }
+        let Some(link) = common.links.get_mut(key) else { return };
         link.refusals = if is_refused { link.refusals.saturating_add(1) } else { 0 };
         link.refused_at = is_refused.then_some(common.now.monotonic);
         if let Some((group, member)) = owner_of(groups, key) {
@@ -311,7 +314,10 @@ impl Sentinel {
     }
 
     fn take_info(&mut self, key: LinkKey, value: &Value) {
-        let Some(text) = value.as_text().filter(|_| !value.is_error()) else { return };
+        if value.is_error() {
+            return;
+        }
+        let Some(text) = value.as_text() else { return };
         let report = Report::read(&text);
         let is_claimed =
             self.groups.values().any(|group| group.lineage.knows(&report) && group.member_of(key).is_none());

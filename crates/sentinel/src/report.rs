@@ -274,7 +274,8 @@ impl Group {
         if !self.send_role(common, &member, Some(&self.master.address)) {
             return;
         }
-        let (name, cause) = match server.replica.master.as_ref().filter(|_| server.role == Role::Replica) {
+        let followed = if server.role == Role::Replica { server.replica.master.as_ref() } else { None };
+        let (name, cause) = match followed {
             None => ("+convert-to-slave", "it was a master, but the group has another one".to_owned()),
             Some(_) if server.replica.is_refusing => {
                 ("+fix-slave-config", "its data are outdated".to_owned())

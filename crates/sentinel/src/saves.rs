@@ -81,7 +81,7 @@ impl Saves {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.retry_at.filter(|_| self.is_due && !self.is_running)
+        if self.is_due && !self.is_running { self.retry_at } else { None }
     }
 
     pub fn succeeded(&mut self, version: u64, outputs: &mut Vec<Output>) {

@@ -72,7 +72,8 @@ fn anchors_of(pattern: &[u8]) -> (Shape, u64) {
     let rest = &pattern[start.len()..];
     // Behind a class or an escape, a byte can have another meaning.
     let plain = rest.split(|byte| matches!(byte, b'[' | b'\\')).next().unwrap_or_default();
-    let end = plain.rsplit(is_special).next().filter(|_| plain.len() == rest.len()).unwrap_or_default();
+    let is_plain_to_end = plain.len() == rest.len();
+    let end = if is_plain_to_end { plain.rsplit(is_special).next().unwrap_or_default() } else { &[] };
     let inside = plain.split(is_special).max_by_key(|run| run.len()).unwrap_or_default();
     let [start, inside] = [start, inside].map(|run| &run[..run.len().min(ANCHOR_MAX_BYTES)]);
     let end = &end[end.len().saturating_sub(ANCHOR_MAX_BYTES)..];

@@ -51,7 +51,7 @@ impl ClientCore {
         self.close(handle, Close::Now);
         let is_due =
             self.web_request_logged_at.is_none_or(|at| now.monotonic.ms_since(at) >= LOG_INTERVAL_MS);
-        if let Some(session) = self.clients.session(handle).filter(|_| is_due) {
+        if is_due && let Some(session) = self.clients.session(handle) {
             self.web_request_logged_at = Some(now.monotonic);
             let text = format!(
                 "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands to Redis. \

@@ -26,7 +26,10 @@ pub(crate) fn tcp_address(text: &str) -> Option<Address> {
     if let Ok(port @ 1..=65_535) = text.parse() {
         return Some(Address::Tcp { host: "127.0.0.1".to_owned(), port });
     }
-    let (host, port, _) = parse_address(text).filter(|_| !text.contains("://"))?;
+    if text.contains("://") {
+        return None;
+    }
+    let (host, port, _) = parse_address(text)?;
     (!host.is_empty() && (1..=65_535).contains(&port)).then_some(Address::Tcp { host, port })
 }
 

@@ -219,9 +219,8 @@ impl FrozenValue {
     /// Returns false if the key may have none of its parts.
     fn review(&mut self, keys: &Keyspace) -> bool {
         let database = keys.database(self.database);
-        let (Some(claim), Some(found)) = (self.watch.claim.upgrade(), database.find(&self.key)) else {
-            return false;
-        };
+        let Some(claim) = self.watch.claim.upgrade() else { return false };
+        let Some(found) = database.find(&self.key) else { return false };
         if database.entry(found).value_identity() == self.identity {
             self.since = Since::now();
             return true;

@@ -271,16 +271,21 @@ impl Database {
     /// Like [`Database::hashed`], for a key that `other` may just have looked up.
     #[inline]
     pub fn hashed_after(&self, other: &Self, key: &[u8]) -> HashedKey {
-        let known =
-            other.known.get(key).filter(|_| other.hasher == self.hasher && self.layout == Layout::Single);
-        known.map_or_else(|| self.compute(key), |place| HashedKey { slot: 0, ..place })
+        match other.known.get(key) {
+            Some(known) if other.hasher == self.hasher && self.layout == Layout::Single => {
+                HashedKey { slot: 0, ..known }
+            }
+            _ => self.compute(key),
+        }
     }
 
     /// The hash slot of a key.
     #[inline]
     pub fn slot_of(&self, key: &[u8]) -> u16 {
-        let known = self.known.get(key).filter(|_| self.layout == Layout::PerSlot);
-        known.map_or_else(|| key_slot(key), |place| place.slot)
+        match self.known.get(key) {
+            Some(known) if self.layout == Layout::PerSlot => known.slot,
+            _ => key_slot(key),
+        }
     }
 
     fn compute(&self, key: &[u8]) -> HashedKey {
@@ -707,7 +712,9 @@ impl Database {
 
     pub fn slot_entries(&self, slot: u16, count: usize, mut visit: impl FnMut(&Entry)) {
         let mut left = count;
-        if let Some(table) = self.table(slot).filter(|_| count > 0) {
+        if count > 0
+            && let Some(table) = self.table(slot)
+        {
             table.scan(0, count, false, |entry| {
                 if left > 0 {
                     left -= 1;

@@ -35,7 +35,8 @@ impl Selection {
 /// Returns `count` distinct indices below `length` in ascending order, or all if `count` is larger.
 pub fn distinct_indices(length: usize, count: usize, rng: &mut Rng) -> impl Iterator<Item = usize> {
     let mut selection = Selection::new(length, count);
-    (0..length).take_while(move |_| !selection.is_done()).filter(move |_| selection.takes(rng))
+    let mut candidates = if selection.is_done() { 0..0 } else { 0..length };
+    std::iter::from_fn(move || candidates.find(|_| selection.takes(rng)))
 }
 
 /// Visits `count` distinct random items of a table, or all if the table has fewer.

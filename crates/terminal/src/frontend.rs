@@ -59,9 +59,9 @@ impl Frontend for Terminal {
         if let Some(kept) = &self.kept {
             return kept.lock().into_iter().for_each(|mut kept| kept.push_str(&text.to_string()));
         }
-        match color.filter(|_| output::has_colors()) {
-            Some(color) => out!("\x1b[{color}{text}\x1b[0m"),
-            None => out!("{text}"),
+        match color {
+            Some(color) if output::has_colors() => out!("\x1b[{color}{text}\x1b[0m"),
+            _ => out!("{text}"),
         }
         output::flush();
     }

@@ -47,7 +47,10 @@ impl Bucket {
     /// Adds a closed chunk through its summary. Returns whether it does.
     fn add_chunk(&mut self, chunk: &Chunk) -> bool {
         let keeps_mean = self.accumulator.aggregator == Aggregator::Avg && self.accumulator.other != 0.0;
-        let Some(rest) = chunk.summary().filter(|_| !keeps_mean) else { return false };
+        if keeps_mean {
+            return false;
+        }
+        let Some(rest) = chunk.summary() else { return false };
         self.add(chunk.first());
         let state = &mut self.accumulator;
         let count = chunk.len() as u64 - 1;

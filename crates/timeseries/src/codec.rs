@@ -210,14 +210,15 @@ impl State {
     #[inline]
     fn put(&mut self, words: &mut Vec<u64>, code: u64, length: u32) {
         let used = self.bits % 64;
-        match words.last_mut().filter(|_| used > 0) {
-            None => words.push(code),
-            Some(word) => {
-                *word |= code << used;
-                if used + length > 64 {
-                    words.push(code >> (64 - used));
-                }
+        if used > 0
+            && let Some(word) = words.last_mut()
+        {
+            *word |= code << used;
+            if used + length > 64 {
+                words.push(code >> (64 - used));
             }
+        } else {
+            words.push(code);
         }
         self.bits += length;
     }

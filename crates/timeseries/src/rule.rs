@@ -71,7 +71,7 @@ impl Rule {
         {
             return self.resume(interruption.bucket, sample);
         }
-        let before = previous.filter(|_| self.open.is_some());
+        let before = if self.open.is_some() { previous } else { None };
         let mut bucket = Bucket::new(self.aggregator, self.grid.span(sample.time_ms), before);
         bucket.add(sample);
         let closed = self.open.replace(bucket).filter(|closed| closed.span.last_ms < sample.time_ms)?;
@@ -92,7 +92,8 @@ impl Rule {
         }
         let next = Bucket::new(self.aggregator, self.grid.span(sample.time_ms), interrupted.curve.last);
         self.open.insert(next).add(sample);
-        interrupted.result(Some(sample)).filter(|_| self.aggregator == Aggregator::Twa).map(Update::Corrected)
+        let result = interrupted.result(Some(sample))?;
+        (self.aggregator == Aggregator::Twa).then_some(Update::Corrected(result))
     }
 
     /// The interrupted bucket, if this first sample of an empty series would come before its end.

@@ -216,7 +216,7 @@ impl Samples {
         // A sample between two chunks goes to the later one.
         let mut touched = self.chunks(from_ms, if new.is_some() { i64::MAX } else { to_ms });
         let Some(head) = touched.next() else { return };
-        let tail = touched.next_back().filter(|_| new.is_none());
+        let tail = if new.is_none() { touched.next_back() } else { None };
         drop(touched);
         let (first_ms, _) = head.bounds();
         let (_, last_ms) = tail.unwrap_or(head).bounds();

@@ -203,7 +203,10 @@ fn has_path(
     purpose: Purpose,
     now: UnixTime,
 ) -> bool {
-    let parse = |der: &CertificateDer<'_>| Certificate::parse(der).filter(|_| !certificate::is_proxy(der));
+    let parse = |der: &CertificateDer<'_>| {
+        let parsed = Certificate::parse(der)?;
+        if certificate::is_proxy(der) { None } else { Some(parsed) }
+    };
     let Some(own) = parse(own) else { return false };
     let others: Vec<_> = intermediates.iter().filter_map(parse).collect();
     // Authorities can have the same name, and AWS-LC would try only one of them.

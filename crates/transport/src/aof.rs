@@ -92,7 +92,10 @@ impl State {
     }
 
     fn sync_due_in(&self, now: Instant) -> Option<Duration> {
-        let since = self.unsynced_since.filter(|_| self.sync_error.is_none())?;
+        if self.sync_error.is_some() {
+            return None;
+        }
+        let since = self.unsynced_since?;
         if self.is_sync_wanted {
             return Some(Duration::ZERO);
         }
@@ -269,12 +272,11 @@ impl AppendOnlyFiles for AofFiles {
         }
         if !bytes.is_empty() {
             let is_direct = !state.is_busy && state.queue.is_empty();
-            match state.file.clone().filter(|_| is_direct) {
-                Some(file) => self.write_directly(&mut state, &*file, bytes),
-                None => {
-                    state.enqueue(bytes);
-                    self.shared.work.notify_one();
-                }
+            if is_direct && let Some(file) = state.file.clone() {
+                self.write_directly(&mut state, &*file, bytes);
+            } else {
+                state.enqueue(bytes);
+                self.shared.work.notify_one();
             }
         }
         while state.queue.len() > QUEUE_MAX_BYTES && !state.has_failed() {

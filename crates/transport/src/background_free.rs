@@ -102,7 +102,9 @@ impl BackgroundFree {
         if empty_bytes <= DIRECT_PURGE_MAX_BYTES {
             return process_stats::purge();
         }
-        if let Some(sender) = self.sender.as_ref().filter(|_| Arc::strong_count(&self.purge_ticket) == 1) {
+        if let Some(sender) = &self.sender
+            && Arc::strong_count(&self.purge_ticket) == 1
+        {
             let _ = sender.send(Task::Purge(Arc::clone(&self.purge_ticket)));
         }
     }
@@ -120,7 +122,9 @@ impl BackgroundFree {
     /// Frees objects in the thread, if possible.
     pub fn free(&self, garbage: Vec<Garbage>) {
         let objects = garbage.iter().map(Garbage::objects).sum::<usize>();
-        if let Some(sender) = self.sender.as_ref().filter(|_| self.pending() + objects <= PENDING_MAX) {
+        if let Some(sender) = &self.sender
+            && self.pending() + objects <= PENDING_MAX
+        {
             self.pending.fetch_add(objects, Ordering::Relaxed);
             if sender.send(Task::Free(garbage)).is_err() {
                 self.pending.fetch_sub(objects, Ordering::Relaxed);

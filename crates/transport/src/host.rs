@@ -415,7 +415,7 @@ impl Process for ShellHost {
     }
 
     fn sleep_us(&mut self, duration_us: u64, counts_as_alive: bool) {
-        let hang = self.bus.as_ref().filter(|_| !counts_as_alive).map(|bus| bus.pretend_to_hang());
+        let hang = if counts_as_alive { None } else { self.bus.as_ref().map(|bus| bus.pretend_to_hang()) };
         std::thread::sleep(Duration::from_micros(duration_us));
         drop(hang);
     }

@@ -101,9 +101,9 @@ impl NodesFile {
                     && journal.bytes.saturating_add(text.len()) < JOURNAL_MAX_BYTES
             }
         };
-        let outcome = match self.base.filter(|_| has_room) {
-            Some(base) => self.append(base, text, is_durable).or_else(|_| self.replace(text)),
-            None => self.replace(text),
+        let outcome = match self.base {
+            Some(base) if has_room => self.append(base, text, is_durable).or_else(|_| self.replace(text)),
+            _ => self.replace(text),
         };
         let now = Instant::now();
         self.ended = Some(now);

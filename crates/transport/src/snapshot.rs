@@ -404,7 +404,9 @@ fn run_child(
     if let Some(reporter) = &mut reporter {
         reporter.look();
     }
-    if let Some(reason) = written.as_ref().err().filter(|_| !is_piped(target)) {
+    if let Err(reason) = &written
+        && !is_piped(target)
+    {
         let _ = pipe.write_all(reason.as_bytes());
     }
     i32::from(written.is_err())

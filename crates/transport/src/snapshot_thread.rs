@@ -160,7 +160,10 @@ impl SnapshotThread {
     /// The size of the snapshot, or the reason why it is incomplete.
     pub fn result(&self) -> Result<u64, String> {
         let result = lock(&self.shared.state).result.clone();
-        result.filter(|_| !self.is_cancelled()).unwrap_or_else(|| Err("cancelled".to_owned()))
+        match result {
+            Some(result) if !self.is_cancelled() => result,
+            _ => Err("cancelled".to_owned()),
+        }
     }
 }
 

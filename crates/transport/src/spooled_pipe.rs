@@ -67,9 +67,12 @@ impl<'a> SpooledPipe<'a> {
     fn drain(&mut self) -> io::Result<bool> {
         loop {
             if self.unsent.is_empty() {
-                let Some(file) = self.file.as_ref().filter(|_| !self.unread.is_empty()) else {
-                    self.unread = 0..0;
-                    return Ok(true);
+                let file = match &self.file {
+                    Some(file) if !self.unread.is_empty() => file,
+                    _ => {
+                        self.unread = 0..0;
+                        return Ok(true);
+                    }
                 };
                 self.unsent.resize((self.unread.end - self.unread.start).min(READ_BYTES) as usize, 0);
                 file.read_at(self.unread.start, &mut self.unsent)?;
@@ -83,9 +86,10 @@ impl<'a> SpooledPipe<'a> {
 
     /// Returns false if the file does not take the bytes.
     fn store(&mut self, bytes: &[u8]) -> bool {
-        let Some(create) = self.create.filter(|_| self.shared.is_wanted.load(Ordering::Relaxed)) else {
+        let Some(create) = self.create else { return false };
+        if !self.shared.is_wanted.load(Ordering::Relaxed) {
             return false;
-        };
+        }
         let file = self.file.take().map_or_else(create, Ok);
         match file.and_then(|file| self.file.insert(file).write_at(self.unread.end, bytes)) {
             Ok(()) => self.unread.end += bytes.len() as u64,

@@ -97,7 +97,7 @@ impl CommandReader {
 
     /// The size that the previous file of commands must have, if this one states it.
     pub fn previous_size(&self) -> Option<u64> {
-        self.previous_size.filter(|_| !self.ignores_checksums)
+        if self.ignores_checksums { None } else { self.previous_size }
     }
 
     /// Continues without a check in the block in which the file ends.
@@ -158,7 +158,9 @@ impl CommandReader {
         let request = self.request();
         self.missing = None;
         self.words.clear();
-        self.place = self.place.filter(|_| self.is_place_stated);
+        if !self.is_place_stated {
+            self.place = None;
+        }
         if let Some(place) = &mut self.place {
             place.offset = place.offset.saturating_add((self.position - self.start) as u64);
         }
@@ -233,7 +235,9 @@ impl CommandReader {
     /// Checks the block at this position of the buffer. Returns false until all of it has arrived.
     fn check_block(&mut self, head: Option<BlockHead>, position: usize) -> Result<bool, MalformedCommand> {
         // A head inside a block shows that bytes were removed.
-        let Some(head) = head.filter(|_| self.block_end <= Some(self.offset())) else {
+        let is_inside_block = self.block_end > Some(self.offset());
+        let head = if is_inside_block { None } else { head };
+        let Some(head) = head else {
             let error = MalformedCommand { flaw: Flaw::Changed, ..self.malformed_at(position) };
             return if self.ignores_checksums { Ok(true) } else { Err(error) };
         };

@@ -102,7 +102,9 @@ impl Manifest {
                 _ => {}
             }
         }
-        let (Some(name), Some(sequence), Some(kind)) = (name, sequence, kind) else { return Err(INVALID) };
+        let name = name.ok_or(INVALID)?;
+        let sequence = sequence.ok_or(INVALID)?;
+        let kind = kind.ok_or(INVALID)?;
         let file = ManifestFile { name, sequence };
         match kind {
             'b' if self.base.is_some() => return Err("Found duplicate base file information"),

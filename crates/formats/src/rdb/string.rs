@@ -83,12 +83,14 @@ fn write_long(
     let mut compressor = Compressor::new();
     let mut dropped_bytes = 0;
     let mut compressed = Vec::new();
-    for piece in bytes.chunks(PIECE_BYTES).filter(|_| compresses) {
-        if compressed.len() > PIECE_BYTES {
-            dropped_bytes += compressed.len();
-            compressed.clear();
+    if compresses {
+        for piece in bytes.chunks(PIECE_BYTES) {
+            if compressed.len() > PIECE_BYTES {
+                dropped_bytes += compressed.len();
+                compressed.clear();
+            }
+            assert!(compressor.compress(piece, ROOM_BYTES, &mut compressed));
         }
-        assert!(compressor.compress(piece, ROOM_BYTES, &mut compressed));
     }
     let compressed_bytes = dropped_bytes + compressed.len();
     let is_compressed = compresses && compressed_bytes + SAVED_BYTES_MIN <= bytes.len();

@@ -137,7 +137,9 @@ impl<'a> Reader<'a> {
         let vector_bytes = self.number()?;
         let mut algorithm = self.number()?;
         if algorithm == BUFFERED {
-            (algorithm, _) = (self.number()?, self.number()?);
+            algorithm = self.number()?;
+            // Shoal does not use the next number.
+            self.number()?;
         }
         let code = self.number()?;
         let dimension = self.number()?;

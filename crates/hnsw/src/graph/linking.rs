@@ -101,8 +101,12 @@ impl Graph {
         if self.make_room(host, level, f32::MIN) {
             return self.links.try_connect(node, host, level);
         }
-        let farthest = self.ranked_links(host, level).pop().filter(|_| self.links.room(node, level) >= 2);
-        farthest.inspect(|other| self.splice(node, host, other.node(), level)).is_some()
+        let Some(farthest) = self.ranked_links(host, level).pop() else { return false };
+        if self.links.room(node, level) < 2 {
+            return false;
+        }
+        self.splice(node, host, farthest.node(), level);
+        true
     }
 
     pub(super) fn open(&mut self, node: NodeId, top: usize) {
@@ -134,7 +138,8 @@ impl Graph {
         let twin =
             nearest.find(|other| other.distance() == own_distance && self.are_twins(node, other.node()));
         // A search cannot approach a zero vector, so their chain begins at the entry.
-        if let Some(host) = self.entry.filter(|_| lacks_direction).or(twin.map(|twin| twin.node())) {
+        let entry = if lacks_direction { self.entry } else { None };
+        if let Some(host) = entry.or(twin.map(|twin| twin.node())) {
             // The tests of client libraries expect that many equal vectors also give several levels.
             if self.entry == Some(host) {
                 self.raise(host, top);
@@ -230,7 +235,9 @@ impl Graph {
                 chosen.push(candidate.node());
             }
         }
-        if let Some(nearest) = candidates.first().filter(|_| chosen.is_empty()) {
+        if chosen.is_empty()
+            && let Some(nearest) = candidates.first()
+        {
             self.force_link(node, nearest.node(), level);
         }
     }

@@ -47,8 +47,9 @@ impl Graph {
         spend: Spend<'_>,
     ) -> Searched {
         let ef = ef.max(count);
-        let Some(entry) = self.entry.filter(|_| count > 0 && !self.prefers_exact(self.len(), ef)) else {
-            return self.exact(query, count, predicate, spend);
+        let entry = match self.entry {
+            Some(entry) if count > 0 && !self.prefers_exact(self.len(), ef) => entry,
+            _ => return self.exact(query, count, predicate, spend),
         };
         let mut walk = Walk::new(self, Target::Query(&query.0), ef, count, predicate);
         walk.begin([self.descend(Target::Query(&query.0), entry, 0), entry]);

@@ -25,13 +25,16 @@ macro_rules! kernel {
             // Zero bits are a valid register.
             let total = unsafe {
                 let step = |$sum, at: usize| {
-                    let ($left, $right) = (left.as_ptr().add(at), right.as_ptr().add(at));
+                    let $left = left.as_ptr().add(at);
+                    let $right = right.as_ptr().add(at);
                     $step
                 };
                 let [mut a, mut b, mut c, mut d] = std::mem::zeroed::<[_; 4]>();
                 while at + 4 * $bytes <= length {
-                    (a, b) = (step(a, at), step(b, at + $bytes));
-                    (c, d) = (step(c, at + 2 * $bytes), step(d, at + 3 * $bytes));
+                    a = step(a, at);
+                    b = step(b, at + $bytes);
+                    c = step(c, at + 2 * $bytes);
+                    d = step(d, at + 3 * $bytes);
                     at += 4 * $bytes;
                 }
                 while at + $bytes <= length {

@@ -24,7 +24,8 @@ macro_rules! sum {
         pub(super) fn $name<const SQUARES: bool>(left: &[u8], right: &[u8]) -> f64 {
             let mut sum = <$wide>::default();
             for (left, right) in left.as_chunks().0.iter().zip(right.as_chunks().0) {
-                let (left, right) = (<$wide>::from($read(*left)), <$wide>::from($read(*right)));
+                let left = <$wide>::from($read(*left));
+                let right = <$wide>::from($read(*right));
                 sum += if SQUARES { (left - right) * (left - right) } else { left * right };
             }
             sum as f64

@@ -42,8 +42,9 @@ impl Parser<'_> {
     /// Words in a row that form a synonym become the union of themselves and its group.
     fn expand_children(&mut self, clause: &mut Clause) -> Parsed<()> {
         let has_phrases = self.synonyms.has_phrases() && !self.options.is_verbatim;
-        let (Test::All(children, nearness), true) = (&mut clause.test, has_phrases) else {
-            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child));
+        let (children, nearness) = match &mut clause.test {
+            Test::All(children, nearness) if has_phrases => (children, nearness),
+            _ => return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child)),
         };
         let mut rest = std::mem::take(children).into_iter();
         while rest.len() > 0 {

@@ -34,12 +34,14 @@ impl Synonyms {
         for (group, since) in &groups {
             self.members.insert_mut((group.clone(), term.clone(), *since));
         }
-        for (_, word) in words(term.as_bytes()).filter(|_| is_phrase(&term)).take(PHRASE_WORDS_MAX) {
-            let entry = (word.into_owned(), term.clone());
-            if groups.is_empty() {
-                self.phrases.remove_mut(&entry);
-            } else {
-                self.phrases.insert_mut(entry);
+        if is_phrase(&term) {
+            for (_, word) in words(term.as_bytes()).take(PHRASE_WORDS_MAX) {
+                let entry = (word.into_owned(), term.clone());
+                if groups.is_empty() {
+                    self.phrases.remove_mut(&entry);
+                } else {
+                    self.phrases.insert_mut(entry);
+                }
             }
         }
         if groups.is_empty() {

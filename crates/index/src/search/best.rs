@@ -40,7 +40,9 @@ impl Best {
         {
             *lowest = key;
         }
-        if let Some(lowest) = self.scores.peek().filter(|_| self.scores.len() == self.count) {
+        if self.scores.len() == self.count
+            && let Some(lowest) = self.scores.peek()
+        {
             self.floor = key_number(lowest.0);
         }
     }

@@ -142,7 +142,9 @@ impl<'a> Builder<'a> {
         budget: &mut Budget,
     ) -> Work<Operator<'a>> {
         budget.spend(LOOKUP_NS)?;
-        if let Some(scoring) = self.scoring.filter(|_| self.query.scorer.uses_statistics()) {
+        if let Some(scoring) = self.scoring
+            && self.query.scorer.uses_statistics()
+        {
             term.rarity = scoring.rarity(self.documents_with(&term, budget)?);
         }
         term.fields = fields;

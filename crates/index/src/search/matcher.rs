@@ -240,7 +240,10 @@ impl<'a> Union<'a> {
         for place in 0..self.matching.len() {
             let at = self.matching[place];
             match self.children[at].seek(id, budget)? {
-                next if next == id => (self.matching[kept], kept) = (at, kept + 1),
+                next if next == id => {
+                    self.matching[kept] = at;
+                    kept += 1;
+                }
                 next => self.waiting.push(entry(next, at)),
             }
         }

@@ -180,7 +180,10 @@ impl<'a> TermMatcher<'a> {
 
     /// The only word of a quoted term, and the fields in which it counts.
     pub fn quoted_word(&self) -> Option<(u32, FieldMask)> {
-        self.words.first().filter(|_| self.is_quoted).map(|word| (word.cursor.term, self.fields))
+        if !self.is_quoted {
+            return None;
+        }
+        self.words.first().map(|word| (word.cursor.term, self.fields))
     }
 
     fn empty(index: &'a Index, sign: &'static str, text: &'a str) -> Self {

@@ -189,7 +189,9 @@ fn change(index: &mut Index, documents: &mut Documents, removals_percent: u8, rn
         expiry_ms: (rng.u8(..5) == 0).then(|| rng.u64(1..4)),
         stamp: rng.u64(..) >> rng.u8(..64),
     };
-    if let Some(old) = old.as_ref().filter(|_| rng.bool()) {
+    if let Some(old) = &old
+        && rng.bool()
+    {
         new.texts[1] = old.texts[1].clone();
     }
     let key = key.to_string();

@@ -102,7 +102,10 @@ fn calculate_in_place(
     reply: &mut Reply<'_>,
 ) -> Option<()> {
     let mut keys = PlainKeys::new(path);
-    let bytes = root.packed_mut(&mut keys).filter(|_| keys.is_at_end())?;
+    let bytes = root.packed_mut(&mut keys)?;
+    if !keys.is_at_end() {
+        return None;
+    }
     let result = operation.apply(&Number::unpack(bytes)?, operand).ok()?;
     let new = match result {
         Number::Integer(integer) => packed::integer(integer),

@@ -66,7 +66,10 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
             precision = Some(arguments.take_choice(Precision::KEYWORDS).ok_or(BAD_PRECISION)?);
         } else {
             let choice = arguments.take_choice([("NX", Mode::IfMissing), ("XX", Mode::IfPresent)]);
-            mode = choice.filter(|_| mode == Mode::Always).ok_or(errors::SYNTAX)?;
+            if mode != Mode::Always {
+                return Err(errors::SYNTAX);
+            }
+            mode = choice.ok_or(errors::SYNTAX)?;
         }
     }
     let parsed = parse_value(context, text, precision)?;
@@ -140,7 +143,10 @@ fn plan_all<'a>(
             let stored = || found.map(|found| with_root(context, found, |root| root.to_value()));
             let copy = copies.entry(key).or_insert_with(|| stored().unwrap_or_default());
             update.apply(copy, &mut Trash::default());
-        } else if let Some(found) = found.filter(|_| !path.is_root() && update.growth_bytes() > 0) {
+        } else if let Some(found) = found
+            && !path.is_root()
+            && update.growth_bytes() > 0
+        {
             let size_bytes =
                 sizes.entry(key).or_insert_with(|| with_root(context, found, |root| root.size_bytes()));
             *size_bytes += update.growth_bytes();

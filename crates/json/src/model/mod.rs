@@ -94,7 +94,8 @@ impl Json {
         let below = |index: usize, steps| {
             children[index].routes(steps).into_iter().map(move |route| [&[index], &route[..]].concat())
         };
-        let deeper = (0..children.len()).filter(|_| *descends).flat_map(|index| below(index, steps));
+        let searched_children = if *descends { children.len() } else { 0 };
+        let deeper = (0..searched_children).flat_map(|index| below(index, steps));
         self.select(selector).into_iter().flat_map(|index| below(index, rest)).chain(deeper).collect()
     }
 

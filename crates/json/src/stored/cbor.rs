@@ -160,9 +160,10 @@ impl<'a> Reader<'a> {
         let mut joined = Vec::new();
         while !self.take_break() {
             let piece = self.head()?;
-            joined.extend_from_slice(
-                self.take(piece.argument.filter(|_| piece.major == head.major).ok_or(INVALID)?)?,
-            );
+            if piece.major != head.major {
+                return Err(INVALID);
+            }
+            joined.extend_from_slice(self.take(piece.argument.ok_or(INVALID)?)?);
         }
         Ok(joined.into())
     }

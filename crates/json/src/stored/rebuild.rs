@@ -12,9 +12,10 @@ type Write<'w> = &'w mut dyn FnMut(&[&[u8]]);
 
 /// Returns false, and writes nothing, if the document stays whole.
 pub fn rebuild(key: &[u8], root: Node<'_>, write: Write<'_>) -> bool {
-    let Some(empty) = empty_text(b"$", root).filter(|_| key.len() <= REPEATED_MAX_BYTES) else {
+    if key.len() > REPEATED_MAX_BYTES {
         return false;
-    };
+    }
+    let Some(empty) = empty_text(b"$", root) else { return false };
     write(&[b"JSON.SET", key, b"$", empty]);
     fill(key, b"$", root, write);
     true

@@ -101,7 +101,8 @@ impl<'a> Parser<'a> {
     fn array(&mut self) -> Step {
         const EOF: &str = "EOF while parsing a list";
         let mut open = self.builder.open(packed::ARRAY).map_err(reason)?;
-        let precision = self.precision.filter(|_| self.has_only_numbers());
+        let precision =
+            if self.precision.is_some() && self.has_only_numbers() { self.precision } else { None };
         let mut has_more = self.has_first(b']', EOF)?;
         while has_more {
             self.value(precision)?;

@@ -13,7 +13,10 @@ const DEFAULT_YEAR: i32 = 1900;
 const FIRST_SHORT_YEAR: i32 = 69;
 
 pub fn of_seconds(seconds: f64) -> Option<DateTime<Utc>> {
-    DateTime::from_timestamp(seconds.floor() as i64, 0).filter(|_| seconds.is_finite())
+    if !seconds.is_finite() {
+        return None;
+    }
+    DateTime::from_timestamp(seconds.floor() as i64, 0)
 }
 
 pub fn start_of_day(time: DateTime<Utc>) -> i64 {

@@ -122,8 +122,7 @@ impl<'a> Layout<'a> {
             let is_derived = |slot: &Slot| {
                 matches!(self.origins[*slot], Origin::Distance(_) | Origin::Score | Origin::Computed)
             };
-            let slot = match self.find(name).filter(is_derived).or(self.score.filter(|_| name == SCORE_NAME))
-            {
+            let slot = match self.find(name).filter(is_derived).or(self.score_named(name)) {
                 Some(slot) => slot,
                 None => self.add(self.exact_origin(name))?,
             };
@@ -145,7 +144,7 @@ impl<'a> Layout<'a> {
         let slot = self.property(name)?;
         let kind = self.definition.field_named(name).map(|field| &self.definition.fields[field].kind);
         // A path with one match can lead to an array. Only a read shows that, and a column must stay fast.
-        let (part, opens_array) = match self.origins.get(slot).filter(|_| self.group_width.is_none()) {
+        let (part, opens_array) = match self.ungrouped_origin(slot) {
             Some(Origin::Column(_)) => (self.part(name), false),
             Some(Origin::Stored(part)) => {
                 (part.clone(), matches!(kind, Some(Kind::Tag { .. } | Kind::Text { .. } | Kind::Numeric)))
@@ -176,7 +175,7 @@ impl<'a> Layout<'a> {
     /// A loaded field of a hash is sorted by its column, if it has one. So LOAD does not change the order.
     fn sorting_slot(&mut self, name: &[u8]) -> Result<Slot, ErrorReply> {
         let slot = self.property(name)?;
-        match (self.origins.get(slot).filter(|_| self.group_width.is_none()), self.sorting_origin(name)) {
+        match (self.ungrouped_origin(slot), self.sorting_origin(name)) {
             (Some(Origin::Stored(Part::Field { name: loaded, .. })), Some(Origin::Column(field)))
                 if self.definition.fields[field].identifier.as_bytes() == loaded =>
             {
@@ -185,13 +184,23 @@ impl<'a> Layout<'a> {
             _ => Ok(slot),
         }
     }
+
+    /// The origin of a slot, or `None` after GROUPBY, whose rows have slots of their own.
+    fn ungrouped_origin(&self, slot: Slot) -> Option<&Origin> {
+        if self.group_width.is_none() { self.origins.get(slot) } else { None }
+    }
+
+    /// The slot of the score, if `name` refers to the score.
+    fn score_named(&self, name: &[u8]) -> Option<Slot> {
+        if name == SCORE_NAME { self.score } else { None }
+    }
 }
 
 impl Names for Layout<'_> {
     /// A field of the schema and a JSON path need no LOAD.
     fn property(&mut self, name: &[u8]) -> Result<Slot, ErrorReply> {
         self.count_uses(1)?;
-        if let Some(slot) = self.find(name).or(self.score.filter(|_| name == SCORE_NAME)) {
+        if let Some(slot) = self.find(name).or(self.score_named(name)) {
             return Ok(slot);
         }
         let origin = if self.group_width.is_some() {
@@ -206,7 +215,9 @@ impl Names for Layout<'_> {
     }
 
     fn matched_terms(&mut self) -> Result<Slot, ErrorReply> {
-        if let Some(slot) = self.matched_terms.filter(|_| self.group_width.is_none()) {
+        if self.group_width.is_none()
+            && let Some(slot) = self.matched_terms
+        {
             return Ok(slot);
         }
         let fields = self.definition.fields.iter().enumerate();

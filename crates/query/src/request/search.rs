@@ -110,16 +110,15 @@ impl<'a> Search<'a> {
             }
         };
         // All matches of KNN often have the same score.
-        let distance = query
-            .nearest()
-            .filter(|_| self.sorted.is_none())
-            .map(|_| SortKey { slot: 0, is_descending: false });
-        Ok(Page { keys: key.into_iter().chain(distance).filter(|_| count > 0).collect(), offset, count })
+        let sorts_by_distance = query.nearest().is_some() && self.sorted.is_none();
+        let distance = sorts_by_distance.then_some(SortKey { slot: 0, is_descending: false });
+        let keys = if count > 0 { key.into_iter().chain(distance).collect() } else { Vec::new() };
+        Ok(Page { keys, offset, count })
     }
 
     fn shape(&self, page: &Page, layout: &mut Layout<'_>) -> Result<Shape, ErrorReply> {
-        let mut shape =
-            Shape { has_key: true, score: layout.score.filter(|_| self.with_scores), ..Shape::default() };
+        let score = if self.with_scores { layout.score } else { None };
+        let mut shape = Shape { has_key: true, score, ..Shape::default() };
         if self.explains {
             shape.explanation = Some(layout.add(Origin::Explanation)?);
         }
@@ -130,7 +129,7 @@ impl<'a> Search<'a> {
             shape.payload = Some(layout.add(part.map_or(Origin::Computed, Origin::Stored))?);
         }
         if self.with_sort_keys {
-            let key = page.keys.first().filter(|_| self.sorted.is_some());
+            let key = if self.sorted.is_some() { page.keys.first() } else { None };
             shape.sort_key = Some(key.map_or_else(|| layout.add(Origin::Computed), |key| Ok(key.slot))?);
         }
         if !self.no_content && !self.returned.as_ref().is_some_and(Vec::is_empty) {
@@ -170,7 +169,10 @@ impl<'a> Search<'a> {
 
 /// Adds the choice of the K nearest of all shards, unless the page implies it.
 fn steps(mut page: Page, query: &Query, is_alone: bool) -> Vec<Step> {
-    if let Some(nearest) = query.nearest().filter(|_| !is_alone && page.count > 0) {
+    if let Some(nearest) = query.nearest()
+        && !is_alone
+        && page.count > 0
+    {
         if !matches!(page.keys[..], [SortKey { slot: 0, is_descending: false }]) {
             return vec![Step::Page(Page::lowest(0, nearest)), Step::Page(page)];
         }

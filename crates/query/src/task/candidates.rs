@@ -75,7 +75,7 @@ impl Candidates {
             let free = loser.filter(|loser| !self.holds(*loser, &top, &mut undecided, page, context));
             last_record += u32::from(free.is_none());
             record = free.map_or(last_record, |loser| loser.record);
-            if let Some(loser) = loser.filter(|_| is_by_score) {
+            if is_by_score && let Some(loser) = loser {
                 losing_score = loser.score;
             }
         });

@@ -81,7 +81,8 @@ impl Task {
     pub fn new(question: Question, scope: Scope, condition: Condition) -> Result<Self, ErrorReply> {
         let settings = &question.request.header.settings;
         let mut answer = Answer::default();
-        if let Some(share) = condition.scanned.filter(|_| !matches!(question.request.command, Command::Info))
+        if let Some(share) = condition.scanned
+            && !matches!(question.request.command, Command::Info)
         {
             if !settings.allows_partial && condition.lacks_memory {
                 return Err(NO_MEMORY_ERROR);

@@ -237,8 +237,11 @@ impl Run {
     }
 
     fn explain(&mut self, context: &mut Context<'_>, budget: &mut Budget) -> Result<(), Stop> {
+        if context.is_late {
+            return Ok(());
+        }
         let slot = context.selection.origins.iter().position(|origin| matches!(origin, Origin::Explanation));
-        let Some(slot) = slot.filter(|_| !context.is_late) else { return Ok(()) };
+        let Some(slot) = slot else { return Ok(()) };
         let reader = context.index.reader(context.scope, budget)?;
         while let Some(row) = self.table.rows.get_mut(self.finished_rows) {
             let explanation =
@@ -281,11 +284,8 @@ impl Context<'_> {
 
     /// The field of a slot whose integer can differ from that of the document.
     fn rounded_field(&self, row: &Row, slot: Slot) -> Option<usize> {
-        let (Value::Exact(number, _), Origin::Column(field)) =
-            (row.value(slot), &self.selection.origins[slot])
-        else {
-            return None;
-        };
+        let Origin::Column(field) = &self.selection.origins[slot] else { return None };
+        let Value::Exact(number, _) = row.value(slot) else { return None };
         is_large_integer(*number).then_some(*field)
     }
 

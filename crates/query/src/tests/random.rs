@@ -80,7 +80,8 @@ pub fn rounds(usual: u64) -> u64 {
 }
 
 pub fn damage(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
-    let (mut bytes, position) = (bytes.to_vec(), rng.usize(..bytes.len()));
+    let position = rng.usize(..bytes.len());
+    let mut bytes = bytes.to_vec();
     match rng.u8(..4) {
         0 => bytes.truncate(position),
         1 => bytes[position] = rng.u8(..),

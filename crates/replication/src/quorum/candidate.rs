@@ -108,12 +108,10 @@ impl Candidate {
         {
             return Verdict::Damaged(owed);
         }
-        if let Some((id, position)) = best.filter(|_| Rule::NewestData.applies())
+        if let Some((id, position)) = best
+            && Rule::NewestData.applies()
             && id != own.id
-            && self
-                .fetched
-                .filter(|_| own.position.is_some())
-                .is_none_or(|fetched| rank(fetched) < rank(position))
+            && (own.position.is_none() || self.fetched.is_none_or(|fetched| rank(fetched) < rank(position)))
         {
             return Verdict::Fetch(id, position);
         }

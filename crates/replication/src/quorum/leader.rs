@@ -39,7 +39,7 @@ impl Leader {
     /// that.
     pub fn begin(victory: &Victory, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
         assert_eq!(victory.members.epoch.leader, voter.id(), "a node leads only its own epochs");
-        let confirmed = facts.offset.filter(|_| voter.is_confirmed(facts));
+        let confirmed = if facts.offset.is_some() && voter.is_confirmed(facts) { facts.offset } else { None };
         voter.accept(&victory.members, victory.resigned, facts, disk).then(|| voter.forget_confirmed())?;
         Some(Self {
             resigned: victory.resigned,
@@ -221,10 +221,12 @@ impl Shard<'_> {
                 && Leader::ack_of(self.members, report).is_some()
         };
         if let Some(report) = self.reports().find(is_ready) {
-            let replaced = current.iter().find(|member| member.name == report.name && self.is_gone(member));
+            let mut replaced =
+                current.iter().find(|member| member.name == report.name && self.is_gone(member));
             let is_absent = |member: &&Member| is_settled && self.report(member.id).is_none();
-            let replaced =
-                replaced.or_else(|| current.iter().find(is_absent).filter(|_| current.len() >= KEPT_MEMBERS));
+            if replaced.is_none() && current.len() >= KEPT_MEMBERS {
+                replaced = current.iter().find(is_absent);
+            }
             let mut next = replaced.map_or_else(|| current.to_vec(), without);
             next.push(Member { id: report.id, name: report.name.clone() });
             if next.len() <= MEMBERS_MAX {

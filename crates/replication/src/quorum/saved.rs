@@ -64,7 +64,8 @@ impl Stored {
             Some(_) => return Err("a newer version of Shoal has written it"),
             None => None,
         };
-        stored.filter(|_| words.word() == Some("end")).ok_or(DAMAGED)
+        let stored = stored.ok_or(DAMAGED)?;
+        if words.word() == Some("end") { Ok(stored) } else { Err(DAMAGED) }
     }
 
     fn read(words: &mut Words<'_>) -> Option<Self> {

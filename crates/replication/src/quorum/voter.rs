@@ -88,8 +88,9 @@ impl Voter {
     pub fn report(&self, facts: Facts) -> Report {
         let Saved { id, promised, members, floor, data } = self.saved.clone();
         let is_complete = data != Data::Lost && facts.offset.is_some();
-        let epoch_at =
-            |offset| members.as_ref().filter(|_| is_complete || offset >= floor).map(|members| members.epoch);
+        let epoch_at = |offset| {
+            if is_complete || offset >= floor { members.as_ref().map(|members| members.epoch) } else { None }
+        };
         let position =
             facts.offset.map(|offset| Position { epoch: epoch_at(offset).unwrap_or_default(), offset });
         Report {
@@ -217,7 +218,10 @@ impl Voter {
                 && Rule::AwaitLease.applies()
         });
         let is_unsynced = members.needs_disk && facts.synced != facts.offset && Rule::SyncFirst.applies();
-        let Some(offset) = facts.offset.filter(|_| !is_bound && !is_unsynced) else { return false };
+        if is_bound || is_unsynced {
+            return false;
+        }
+        let Some(offset) = facts.offset else { return false };
         let data = if members.needs_disk { Data::OnDisk } else { Data::InMemory };
         let floor = if is_in_epoch && data == self.saved.data { self.saved.floor } else { offset };
         self.save(
@@ -245,7 +249,9 @@ impl Voter {
         }
         let is_saved = saved == self.saved || disk(&saved);
         if is_saved {
-            self.owed = self.owed.filter(|_| is_same_member && saved.data == Data::Lost);
+            if !is_same_member || saved.data != Data::Lost {
+                self.owed = None;
+            }
             self.saved = saved;
         }
         is_saved

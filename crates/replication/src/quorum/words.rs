@@ -63,7 +63,10 @@ impl<T: FromStr> FromStr for List<Vec<T>> {
     type Err = T::Err;
 
     fn from_str(word: &str) -> Result<Self, T::Err> {
-        word.split(',').filter(|_| word != NOTHING).map(str::parse).collect::<Result<_, _>>().map(Self)
+        if word == NOTHING {
+            return Ok(Self(Vec::new()));
+        }
+        word.split(',').map(str::parse).collect::<Result<_, _>>().map(Self)
     }
 }
 

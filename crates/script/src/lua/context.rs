@@ -197,7 +197,8 @@ pub(super) unsafe extern "C" fn allocate(
     unsafe {
         let context = &*context.cast::<Context>();
         let old = pool::layout(if block.is_null() { 0 } else { old_size });
-        let (Some(old), Some(new)) = (old, pool::layout(new_size)) else { return ptr::null_mut() };
+        let Some(old) = old else { return ptr::null_mut() };
+        let Some(new) = pool::layout(new_size) else { return ptr::null_mut() };
         if new.size() > old.size()
             && !context.budget.allows(new.size() - old.size())
             && !context.is_native.get()

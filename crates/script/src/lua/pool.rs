@@ -48,9 +48,10 @@ impl Pool {
     }
 
     fn list(&self, layout: Layout) -> Option<&Cell<*mut Kept>> {
-        self.kept
-            .get((layout.size() / CLASS_BYTES).wrapping_sub(1))
-            .filter(|_| layout.size() <= KEPT_MAX_BYTES)
+        if layout.size() > KEPT_MAX_BYTES {
+            return None;
+        }
+        self.kept.get((layout.size() / CLASS_BYTES).wrapping_sub(1))
     }
 
     /// Returns a block, or null if there is not enough memory.

@@ -244,9 +244,10 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Result<Handled> {
         let name = call.text(index)?;
         let found =
             intervals(&mut timing).into_iter().find(|interval| interval.0.eq_ignore_ascii_case(&name));
-        let Some((_, interval)) = found.filter(|_| index + 1 < call.words.len()) else {
+        let Some((_, interval)) = found else { return Err(unknown("DEBUG", &name)) };
+        if index + 1 == call.words.len() {
             return Err(unknown("DEBUG", &name));
-        };
+        }
         let value = call.text(index + 1)?;
         let number = value.parse::<u64>().ok().filter(|number| *number > 0 && *number <= i64::MAX as u64);
         *interval = number.ok_or_else(|| invalid("DEBUG", &name, &value))?;

@@ -36,13 +36,13 @@ fn genpass<H: AclHost + ?Sized>(
     mut arguments: Arguments<'_>,
 ) -> Outcome {
     let bits = if arguments.is_empty() { DEFAULT_BITS } else { arguments.take_i64()? };
-    let digits = usize::try_from(bits).ok().filter(|_| (1..=BITS_MAX).contains(&bits)).ok_or_else(|| {
-        ErrorReply::from(format!(
+    if !(1..=BITS_MAX).contains(&bits) {
+        return Err(ErrorReply::from(format!(
             "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to \
              {BITS_MAX}"
-        ))
-    })?;
-    let digits = digits.div_ceil(4);
+        )));
+    }
+    let digits = (bits as usize).div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
     host.fill_random(&mut bytes).map_err(|error| ErrorReply::from(format!("ERR {error}")))?;
     let mut text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -77,7 +77,7 @@ pub(super) fn list(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     for (handle, session) in context.clients() {
         let is_left_out = filters.skip_me == Some(true) && handle == context.handle;
         if !is_left_out && filters.fit(session, context.now) {
-            let running = Some(running).filter(|_| handle == context.handle);
+            let running = (handle == context.handle).then_some(running);
             write_line(&mut text, session, &context.core.users, context.now, running);
         }
     }

@@ -188,7 +188,9 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     let (source, text) = if !path.is_empty() {
         let text = read_if_present(path, "the secret")?;
         (path.as_str(), text.ok_or_else(|| format!("The cluster-secret-file {path} does not exist"))?)
-    } else if let Some(text) = env::var_os(SECRET_VARIABLE).filter(|_| config.cluster_secret.is_empty()) {
+    } else if config.cluster_secret.is_empty()
+        && let Some(text) = env::var_os(SECRET_VARIABLE)
+    {
         (SECRET_VARIABLE, text.into_vec())
     } else {
         return Ok(());
@@ -199,7 +201,9 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     }
     config.cluster_secret = secret;
     // Nodes of earlier releases with the same file, and the settings that they have saved, need this secret.
-    if let Some(undecoded) = undecoded.filter(|_| config.cluster_secret_previous.is_empty()) {
+    if config.cluster_secret_previous.is_empty()
+        && let Some(undecoded) = undecoded
+    {
         config.cluster_secret_previous = undecoded;
     }
     config.file.given.insert("cluster-secret");

@@ -123,7 +123,10 @@ impl Bloom {
         let last = self.layers[self.layers.len() - 1].shape;
         let capacity = last.capacity.saturating_mul(self.expansion().ok_or(FULL)?.into());
         let shape = Shape::largest(capacity, last.error_rate / 2.0, self.options & EXACT_SIZE == 0);
-        let shape = shape.filter(|_| self.layers.len() < LAYERS_MAX).ok_or(CANNOT_GROW)?;
+        if self.layers.len() >= LAYERS_MAX {
+            return Err(CANNOT_GROW);
+        }
+        let shape = shape.ok_or(CANNOT_GROW)?;
         room(self.array_bytes() + shape.bytes, shape.bytes)?;
         let mut layer = Layer::new(shape, 0);
         layer.add(hash);

@@ -200,7 +200,8 @@ fn add_items(
     })?;
     // A replica has no memory limit, so it must not get a refused item.
     if existing.is_none() || accepted < items.remaining() && context.effects.dirty > 0 {
-        propagate_insert(context, key, settings.filter(|_| existing.is_none()), items.rest().take(accepted));
+        let settings = if existing.is_none() { settings } else { None };
+        propagate_insert(context, key, settings, items.rest().take(accepted));
     }
     Ok(())
 }

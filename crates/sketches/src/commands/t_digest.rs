@@ -84,7 +84,7 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
             compression = Some(take_compression(&mut arguments)?.ok_or(WRONG_KEYWORD)?);
         }
     }
-    if let Some(own) = own_compression.filter(|_| !overrides) {
+    if !overrides && let Some(own) = own_compression {
         names.insert(0, key);
         compression.get_or_insert(own);
     }

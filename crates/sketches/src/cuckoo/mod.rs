@@ -71,7 +71,10 @@ struct Mark {
 impl Settings {
     /// The buckets of a layer, if the filter can have this layer.
     fn buckets_of(self, layer: usize) -> Option<u64> {
-        let factor = u64::from(self.expansion).checked_pow(layer as u32).filter(|_| layer < LAYERS_MAX)?;
+        if layer >= LAYERS_MAX {
+            return None;
+        }
+        let factor = u64::from(self.expansion).checked_pow(layer as u32)?;
         let buckets = self.buckets.checked_mul(factor).filter(|buckets| buckets.is_power_of_two())?;
         table_bytes(buckets, self.bucket_size.into(), 1).map(|_| buckets)
     }

@@ -33,8 +33,10 @@ fn load(_version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue>
     let mut room = WEIGHT_MAX;
     let mut nodes = Vec::with_capacity(means.len());
     for (&mean, &weight) in means.iter().zip(weights) {
-        let weight = whole(weight, room).filter(|_| mean.is_finite() && min.is_finite() && max.is_finite());
-        let node = Node { mean, weight: weight.ok_or(INVALID)? };
+        if !mean.is_finite() || !min.is_finite() || !max.is_finite() {
+            return Err(INVALID);
+        }
+        let node = Node { mean, weight: whole(weight, room).ok_or(INVALID)? };
         room -= node.weight;
         digest.widen(min, max);
         digest.widen(mean, mean);

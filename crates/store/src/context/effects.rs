@@ -235,7 +235,10 @@ impl Recorded<'_> {
         (database, key): (usize, &[u8]),
         kinds: Option<(Type, Type)>,
     ) {
-        let Some((old, new)) = kinds.filter(|_| options.overwrite_events) else { return };
+        let Some((old, new)) = kinds else { return };
+        if !options.overwrite_events {
+            return;
+        }
         self.0.add_event(database, EventClass::Overwritten, "overwritten", key);
         if old != new {
             self.0.add_event(database, EventClass::TypeChanged, "type_changed", key);

@@ -298,7 +298,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
                 hash.remove(name, settings);
             }
         });
-        Ok(Some(found).filter(|_| due.is_empty() || self.fields_expired(found, key, &due)))
+        let key_remains = due.is_empty() || self.fields_expired(found, key, &due);
+        Ok(key_remains.then_some(found))
     }
 
     /// Like [`KeyContext::find_hash_for_write`], but inserts an empty hash if the key does not exist.

@@ -159,7 +159,9 @@ impl Indexing {
     /// Follows [`Self::note_old`] if the value stays as it was.
     #[inline(never)]
     pub(super) fn note_same(&mut self, entry: &Entry) {
-        if let Some(note) = self.changed.get_mut(entry.key()).filter(|_| is_document(entry)) {
+        if let Some(note) = self.changed.get_mut(entry.key())
+            && is_document(entry)
+        {
             note.writes = note.writes.saturating_sub(1);
         }
     }

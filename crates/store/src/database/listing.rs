@@ -96,7 +96,9 @@ impl Database {
         expired_at_ms: Option<u64>,
     ) -> Listing {
         let mut slots = vec![0; self.occupied.len()];
-        let (length, expiring) = if let Some(slot) = only_slot.filter(|_| self.layout == Layout::PerSlot) {
+        let (length, expiring) = if let Some(slot) = only_slot
+            && self.layout == Layout::PerSlot
+        {
             if let Some(word) = slots.get_mut(usize::from(slot) / 64) {
                 *word = 1_u64 << (slot % 64);
             }

@@ -154,7 +154,8 @@ impl Database {
     }
 
     fn visible_table(&self, slot: u16) -> Option<&Table<Entry>> {
-        self.table(slot).filter(|_| !self.is_hidden(slot))
+        let table = self.table(slot)?;
+        if self.is_hidden(slot) { None } else { Some(table) }
     }
 }
 

@@ -14,7 +14,8 @@ pub const POWERS_OF_TEN: [u64; FRACTION_DIGITS_MAX + 1] = {
     let mut powers = [1; FRACTION_DIGITS_MAX + 1];
     let mut at = 1;
     while at < powers.len() {
-        (powers[at], at) = (10 * powers[at - 1], at + 1);
+        powers[at] = 10 * powers[at - 1];
+        at += 1;
     }
     powers
 };

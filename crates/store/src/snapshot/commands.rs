@@ -41,18 +41,20 @@ impl Snapshot<'_> {
             let text = format!("#TS:{}\r\n", self.options.now.unix_s());
             out.send(text.as_bytes());
         }
-        for (name, ranges) in self.options.imports.iter().filter(|_| self.options.only_slots.is_none()) {
-            out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
-            out.word(b"NAME").word(name.as_bytes()).word(b"SLOTSRANGE");
-            for (first, last) in ranges {
-                out.number(first).number(last);
+        if self.options.only_slots.is_none() {
+            for (name, ranges) in self.options.imports.iter() {
+                out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
+                out.word(b"NAME").word(name.as_bytes()).word(b"SLOTSRANGE");
+                for (first, last) in ranges {
+                    out.number(first).number(last);
+                }
             }
-        }
-        let records = elements(&self.options.spans).filter(|_| self.options.only_slots.is_none());
-        let texts = self.options.copy_record.iter().chain(&self.options.lineage_record);
-        let texts = texts.filter(|_| self.options.only_slots.is_none()).map(String::as_bytes);
-        for record in records.into_iter().flatten().filter_map(bulk).chain(texts) {
-            out.command(2).word(b"ECHO").word(record);
+            let records = elements(&self.options.spans);
+            let texts =
+                self.options.copy_record.iter().chain(&self.options.lineage_record).map(String::as_bytes);
+            for record in records.into_iter().flatten().filter_map(bulk).chain(texts) {
+                out.command(2).word(b"ECHO").word(record);
+            }
         }
         self.write_keys(&mut out)?;
         out.drain();

@@ -22,7 +22,7 @@ pub(super) fn emit(hash: &Hash, rdb_version: u16, at: &mut usize, sink: &mut imp
         sink.value(RdbValue::Packed { layout: ValueLayout::HashListpack, bytes: listpack.as_bytes() });
         return true;
     }
-    let first_ms = hash.first_expiry_ms().filter(|_| keeps_expiries(rdb_version));
+    let first_ms = if keeps_expiries(rdb_version) { hash.first_expiry_ms() } else { None };
     match first_ms {
         _ if *at > 0 => {}
         Some(first_ms) => sink.open_timed_hash(first_ms, hash.len() as u64),

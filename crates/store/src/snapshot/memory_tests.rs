@@ -74,7 +74,10 @@ fn long_strings_are_written_in_pieces() {
             as_commands || loader.feed(&mut copy.keyspace, chunk.bytes).is_ok()
         });
         assert_eq!(written.unwrap().bytes < 4_000_000, compress);
-        for read in reads.iter().filter(|_| !as_commands) {
+        if as_commands {
+            continue;
+        }
+        for read in &reads {
             let words: Vec<_> = read.split(' ').collect();
             assert!(copy.run_words(&words) == fixture.run_words(&words), "{read}");
         }

@@ -295,9 +295,9 @@ fn can_delete(lookup: Lookup<'_>, (key, series): (&[u8], &Series), edges: &Edges
             let span = rule.grid.span(*time_ms);
             span.time_ms() < edges.from_ms || edges.to_ms < span.last_ms
         };
-        let neighbours = rule.neighbours(&series.samples, edges.from_ms, edges.to_ms);
-        let mut computed =
-            edges.times_ms(keeps_samples).chain(neighbours.filter(|_| edges.deleted_ms[0].is_some()));
+        let has_deleted = edges.deleted_ms[0].is_some();
+        let neighbours = has_deleted.then(|| rule.neighbours(&series.samples, edges.from_ms, edges.to_ms));
+        let mut computed = edges.times_ms(keeps_samples).chain(neighbours.into_iter().flatten());
         (undoes_future || rule.grid.span(edges.from_ms).time_ms() >= series.samples.floor_ms())
             && computed.all(|time_ms| is_whole(lookup, key, series, rule, time_ms))
     })
@@ -328,8 +328,10 @@ fn update_destinations(context: &mut KeyContext<'_, '_>, key: &[u8], updates: Up
             continue;
         }
         // This search deletes an expired key, also on replicas, which would otherwise still fill it.
-        let found = context.find_for_write(&name);
-        let Some(found) = found.filter(|_| Lookup::new(context).feeds(key, &name)) else { continue };
+        let Some(found) = context.find_for_write(&name) else { continue };
+        if !Lookup::new(context).feeds(key, &name) {
+            continue;
+        }
         edit(context, found, &name, |destination| match (destination.apply(update), is_closing) {
             (false, _) => Change::NONE,
             (true, true) => change("ts.add:dest"),

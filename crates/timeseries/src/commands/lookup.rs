@@ -127,7 +127,8 @@ impl<'a> Lookup<'a> {
     /// For another slot, `partners.rs` must have fetched the answer.
     fn ask(self, key: &[u8], other: &[u8], topic: Topic) -> Option<Answer> {
         if self.share_slot(key, other) {
-            topic.answer(key, &*self.series(other).filter(|_| key != other)?)
+            let series = self.series(other)?;
+            if key == other { None } else { topic.answer(key, &series) }
         } else {
             Answer::decode(self.partners?.answer(&topic.question(key, other))?)
         }

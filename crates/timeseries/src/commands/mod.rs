@@ -36,7 +36,10 @@ pub(crate) fn unnamed_keys(
         return keys.unwrap_or_default().iter().map(|key| key.to_vec()).collect();
     }
     let can_create = ["ts.add", "ts.incrby", "ts.decrby"].contains(&command.name);
-    let Some(key) = request.iter().nth(1).filter(|_| can_create) else { return Vec::new() };
+    if !can_create {
+        return Vec::new();
+    }
+    let Some(key) = request.iter().nth(1) else { return Vec::new() };
     // An existing key counts too, because it can expire, or a transaction can delete it first.
     options.series.compaction.rules().map(|rule| create::destination_name(key, rule)).collect()
 }

@@ -64,5 +64,5 @@ pub(super) fn labels(arguments: Arguments<'_>) -> Result<Option<Labels>, ErrorRe
     let is_valid = |(name, value): (&[u8], &[u8])| {
         !name.is_empty() && !value.is_empty() && !value.iter().any(|byte| b"(),".contains(byte))
     };
-    labels.filter(|_| pairs.all(is_valid)).map(Some).ok_or(errors::BAD_LABELS)
+    if labels.is_some() && pairs.all(is_valid) { Ok(labels) } else { Err(errors::BAD_LABELS) }
 }

@@ -97,7 +97,7 @@ pub(super) fn is_set_aside(
         return false;
     }
     let source = |(key, found): &(&[u8], Found)| lookup.source(key, &lookup.at(*found)).map(Vec::from);
-    let sources: Vec<_> = places.iter().filter(|_| range.is_latest).filter_map(source).collect();
+    let sources = if range.is_latest { places.iter().filter_map(source).collect() } else { Vec::new() };
     sets_aside(context, enough, places.iter().map(|(key, _)| *key).chain(sources.iter().map(Vec::as_slice)))
 }
 

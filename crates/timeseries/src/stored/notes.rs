@@ -36,7 +36,7 @@ pub(super) fn take(note: &Rule, rule: &mut Rule) -> bool {
     let [own_from_ms, from_ms, to_ms] = times.map(|time| i64::from_le_bytes(time).max(0));
     rule.own_from_ms = own_from_ms;
     rule.open = rule.open.map(|open| with_sums(open, open_sums));
-    let interrupted = note.open.filter(|_| note.aggregator == rule.aggregator);
+    let interrupted = if note.aggregator == rule.aggregator { note.open } else { None };
     rule.interruption = interrupted
         .map(|bucket| Box::new(Interruption { bucket: with_sums(bucket, interrupted_sums), from_ms, to_ms }));
     true

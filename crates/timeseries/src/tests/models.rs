@@ -298,7 +298,10 @@ proptest! {
         for (index, step) in steps.iter().enumerate() {
             let (line, _) = model.apply(step);
             prop_assert_eq!(quickly(&mut original, &line), quickly(&mut twin, &line));
-            for key in ["b", "a"].into_iter().filter(|_| index % 16 == 15) {
+            if index % 16 != 15 {
+                continue;
+            }
+            for key in ["b", "a"] {
                 let payload = dump(&original, key);
                 prop_assert_eq!(&dump(&twin, key), &payload, "{} after {}", key, line);
                 prop_assert_eq!(restore(&mut twin, key, &payload), b"+OK\r\n");

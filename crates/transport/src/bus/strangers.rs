@@ -71,7 +71,8 @@ impl Strangers {
                 self.peers.insert(address_of(wanted), Peer { has_secret, is_called: true });
                 self.review_peers();
             }
-            None => self.newly_proven.extend(link.sender.filter(|_| has_secret)),
+            None if has_secret => self.newly_proven.extend(link.sender),
+            None => {}
         }
     }
 
@@ -145,7 +146,10 @@ impl Strangers {
     fn log_changes(&mut self, secrets: &Secrets) {
         let is_closed = (secrets.demand() == Demand::UnlessMixed).then(|| secrets.is_required());
         let was_closed = std::mem::replace(&mut self.was_closed, is_closed);
-        match is_closed.filter(|_| is_closed != was_closed) {
+        if is_closed == was_closed {
+            return;
+        }
+        match is_closed {
             Some(true) => {
                 self.log.write(LogLevel::Notice, "The cluster bus refuses nodes without cluster-secret.");
             }

@@ -48,9 +48,12 @@ pub(crate) fn random(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let count = count.map(parse).transpose()?;
     let found = if count == Some(0) { None } else { context.find_module::<VectorSet>(key)? };
     let available = found.map_or(0, |found| context.read_module(found, |set: &VectorSet, _| set.len()));
-    let Some(found) = found.filter(|_| available > 0) else {
-        context.reply.or_null(count, |reply, _| reply.array(0));
-        return Ok(());
+    let found = match found {
+        Some(found) if available > 0 => found,
+        _ => {
+            context.reply.or_null(count, |reply, _| reply.array(0));
+            return Ok(());
+        }
     };
     let mut rng = context.rng.fork();
     let mut wanted = count.map_or(1, |count| count.unsigned_abs() as usize);

@@ -96,9 +96,10 @@ fn load(_version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue>
         }
         let range = f32::from_bits((scales >> 32) as u32);
         let norm = f32::from_bits(scales as u32);
-        let vector = space.from_quantised(bytes, range).ok().filter(|_| norm.is_finite());
-        let normalised =
-            vector.map_or_else(|| Normalised::zero(&space), |vector| Normalised { vector, norm });
+        let normalised = match space.from_quantised(bytes, range) {
+            Ok(vector) if norm.is_finite() => Normalised { vector, norm },
+            _ => Normalised::zero(&space),
+        };
         let node = set.add_unlinked(name, &normalised, attributes).map_err(|_| BAD_ELEMENT)?;
         set.graph.restore_links(node, &levels);
         ids.insert(id, node);

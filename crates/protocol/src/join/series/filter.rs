@@ -29,7 +29,7 @@ impl<'a> Filter<'a> {
 
     /// The values of which a series must have one. An index can find those series.
     pub fn required_values(&self) -> Option<&[&'a [u8]]> {
-        self.values.as_deref().filter(|_| self.is_required)
+        if self.is_required { self.values.as_deref() } else { None }
     }
 
     /// Whether a series with these names and values passes.

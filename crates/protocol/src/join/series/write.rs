@@ -156,7 +156,7 @@ fn reduce(
 /// Writes the shortest text that gives the same double again, such as `18`, `1.78` or `7.4E-1`.
 fn write_simple(reply: &mut Reply<'_>, value: f64) {
     let is_plain = PLAIN_MAGNITUDES.contains(&value.abs());
-    if let Some(integer) = whole(value).filter(|_| is_plain) {
+    if is_plain && let Some(integer) = whole(value) {
         return reply.simple_bytes(itoa::Buffer::new().format(integer).as_bytes());
     }
     // The longest text has 24 bytes.

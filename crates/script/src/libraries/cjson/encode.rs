@@ -92,11 +92,13 @@ impl Writer {
             self.output.extend_from_slice(b"null");
             return Ok(());
         }
-        match whole(value).filter(|_| value.abs() < self.plain_below && value != 0.0) {
-            Some(value) => self.output.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
-            None => {
-                self.output.extend_from_slice(DoubleText::with_digits(value, self.digits_max).as_bytes());
-            }
+        if let Some(integer) = whole(value)
+            && value.abs() < self.plain_below
+            && value != 0.0
+        {
+            self.output.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+        } else {
+            self.output.extend_from_slice(DoubleText::with_digits(value, self.digits_max).as_bytes());
         }
         Ok(())
     }

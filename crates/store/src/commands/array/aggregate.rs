@@ -21,7 +21,8 @@ const TENTHS: [f64; POWERS_OF_TEN.len()] = {
     let mut tenths = [1.0; POWERS_OF_TEN.len()];
     let mut at = 0;
     while at < tenths.len() {
-        (tenths[at], at) = (1.0 / POWERS_OF_TEN[at] as f64, at + 1);
+        tenths[at] = 1.0 / POWERS_OF_TEN[at] as f64;
+        at += 1;
     }
     tenths
 };

@@ -63,7 +63,10 @@ pub(crate) fn bitpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     match arguments.remaining() {
         0 => {}
         1 => start = arguments.take_i64()?,
-        2 => (start, end) = (arguments.take_i64()?, Some(arguments.take_i64()?)),
+        2 => {
+            start = arguments.take_i64()?;
+            end = Some(arguments.take_i64()?);
+        }
         3 => {
             start = arguments.take_i64()?;
             // The unit is checked before the end.

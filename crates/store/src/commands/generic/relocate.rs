@@ -62,9 +62,10 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         return reply_zero(context);
     }
     let taken = context.find_for_write_in(target, to);
-    let Some(found) = context.find(from).filter(|_| replace || taken.is_none()) else {
+    let Some(found) = context.find(from) else { return reply_zero(context) };
+    if taken.is_some() && !replace {
         return reply_zero(context);
-    };
+    }
     let mut entry = context.database().entry(found).copied(to);
     entry.set_access(context.initial_access());
     context.put((target, to), taken, entry, Change::new(EventClass::Generic, "copy_to"));

@@ -117,7 +117,9 @@ pub fn restore_within(
         options.frequency,
     ));
     context.put((context.database_index, key), before, entry, Change::new(EventClass::Generic, "restore"));
-    if let Some(at) = expiry_ms.filter(|_| !options.absolute) {
+    if !options.absolute
+        && let Some(at) = expiry_ms
+    {
         propagate_absolute(context, arguments, at);
     }
     context.reply.ok();

@@ -23,8 +23,8 @@ const RANDOM_TRIES: usize = 100;
 pub(crate) fn keys(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let pattern = Pattern(arguments.take()?);
     let database = context.keyspace.database(context.database_index);
-    let only_slot =
-        pattern.literal_hash_tag().filter(|_| database.layout() == crate::Layout::PerSlot).map(key_slot);
+    let has_slots = database.layout() == crate::Layout::PerSlot;
+    let only_slot = if has_slots { pattern.literal_hash_tag().map(key_slot) } else { None };
     let keys = only_slot.map_or(database.len(), |slot| database.slot_len(slot));
     if lists_in_steps(context, keys, pattern.0, only_slot) {
         return Ok(());

@@ -290,9 +290,8 @@ impl<'q> Query<'q> {
 
     /// The places in the area, in the requested number and order.
     fn places<'a>(&self, set: &'a SortedSet) -> Vec<Place<'a>> {
-        let (Some(Some(center)), Some(shape)) = (self.center, self.shape.clone()) else { return Vec::new() };
-        let area = Area { center, shape };
-        let enough = self.count.filter(|_| self.any).unwrap_or(usize::MAX);
+        let Some(area) = self.area() else { return Vec::new() };
+        let enough = self.enough_matches();
         let mut places = Vec::new();
         let mut before = None;
         // A listpack is decoded once for all cells.
@@ -317,7 +316,8 @@ impl<'q> Query<'q> {
             }
         }
         // With COUNT but without ANY, the nearest places come first by default.
-        let order = self.order.or(self.count.filter(|_| !self.any).map(|_| Order::Nearest));
+        let is_limited = self.count.is_some() && !self.any;
+        let order = self.order.or(is_limited.then_some(Order::Nearest));
         match order {
             Some(Order::Nearest) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
             Some(Order::Farthest) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
@@ -329,11 +329,20 @@ impl<'q> Query<'q> {
 
     /// The approximate number of members that the search must visit.
     fn candidates(&self, set: &SortedSet) -> usize {
-        let (Some(Some(center)), Some(shape)) = (self.center, self.shape.clone()) else { return 0 };
-        let area = Area { center, shape };
+        let Some(area) = self.area() else { return 0 };
         let in_cells: usize =
             cells_to_search(&area).map(|cell| indexes_between(set, cell.scores()).len()).sum();
-        in_cells.min(self.count.filter(|_| self.any).unwrap_or(usize::MAX))
+        in_cells.min(self.enough_matches())
+    }
+
+    /// The area to search, if its center and its shape are known.
+    fn area(&self) -> Option<Area> {
+        Some(Area { center: self.center.flatten()?, shape: self.shape.clone()? })
+    }
+
+    /// The number of matches after which the search stops. Only ANY lets it stop early.
+    fn enough_matches(&self) -> usize {
+        if self.any { self.count.unwrap_or(usize::MAX) } else { usize::MAX }
     }
 }
 

@@ -234,12 +234,12 @@ fn join(bytes: &mut Vec<u8>, mut place: usize) {
         let Some(opcode) = Opcode::at(bytes, place) else { return };
         let next = place + opcode.bytes;
         let fits = |next: &Opcode| next.value == opcode.value && next.run + opcode.run <= VALUE_RUN_MAX;
-        match Opcode::at(bytes, next).filter(|_| opcode.value > 0).filter(fits) {
-            Some(other) => {
+        match Opcode::at(bytes, next) {
+            Some(other) if opcode.value > 0 && fits(&other) => {
                 bytes[next] = value_opcode(opcode.value, opcode.run + other.run);
                 bytes.remove(place);
             }
-            None => place = next,
+            _ => place = next,
         }
     }
 }

@@ -43,9 +43,12 @@ fn pop_one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
 fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Arguments<'_>) -> Outcome {
     let count = arguments.take_count(0, errors::MUST_BE_POSITIVE)?;
     let found = context.find_collection_for_write::<Set>(key)?;
-    let Some(found) = found.filter(|_| count > 0) else {
-        context.reply.set(0);
-        return Ok(());
+    let found = match found {
+        Some(found) if count > 0 => found,
+        _ => {
+            context.reply.set(0);
+            return Ok(());
+        }
     };
     let length = context.keyspace.collection::<Set>(context.database_index, found).len();
     context.event(EventClass::Set, "spop", key);

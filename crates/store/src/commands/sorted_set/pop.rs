@@ -59,12 +59,13 @@ fn pop_from_one(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, 
         _ => return Err(errors::SYNTAX),
     };
     let found = context.find_collection_for_write::<SortedSet>(key)?;
-    match found.filter(|_| count != Some(0)) {
-        Some(found) => {
-            let shape = if context.reply.is_resp3() && count.is_some() { Shape::Pairs } else { Shape::Flat };
-            pop(context, found, key, end, count.unwrap_or(1), shape)?;
-        }
-        None => context.reply.array(0),
+    if let Some(found) = found
+        && count != Some(0)
+    {
+        let shape = if context.reply.is_resp3() && count.is_some() { Shape::Pairs } else { Shape::Flat };
+        pop(context, found, key, end, count.unwrap_or(1), shape)?;
+    } else {
+        context.reply.array(0);
     }
     Ok(())
 }

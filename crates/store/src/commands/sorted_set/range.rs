@@ -61,7 +61,8 @@ impl<'q> Query<'q> {
             if !preset.stores && arguments.take_keyword("WITHSCORES") {
                 with_scores = true;
             } else if arguments.remaining() > 2 && arguments.take_keyword("LIMIT") {
-                (offset, limit) = (arguments.take_i64()?, arguments.take_i64()?);
+                offset = arguments.take_i64()?;
+                limit = arguments.take_i64()?;
             } else if backwards.is_none() && arguments.take_keyword("REV") {
                 backwards = Some(true);
             } else if by.is_none() && arguments.take_keyword("BYLEX") {

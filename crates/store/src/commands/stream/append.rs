@@ -299,13 +299,16 @@ pub(crate) fn xtrim(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     let options = Options::parse(context, request, false)?;
     let key = request.argument(1);
     let found = context.find_collection_for_write::<Stream>(key)?;
-    let (Some(found), Some(option)) = (found, options.trim) else { return reply_zero(context) };
+    let Some(found) = found else { return reply_zero(context) };
+    let Some(option) = options.trim else { return reply_zero(context) };
     let mut kept = None;
     let mut removed = None;
     context.edit(found, key, |stream: &mut Stream, Editor { reply, .. }| {
         let trimmed;
         (trimmed, removed) = stream.trim(option.trim, option.references);
-        kept = what_is_kept(stream, option, request).filter(|_| trimmed > 0);
+        if trimmed > 0 {
+            kept = what_is_kept(stream, option, request);
+        }
         reply.integer(trimmed as i64);
         Ok(Change::new(EventClass::Stream, "xtrim").times(trimmed as usize))
     })?;

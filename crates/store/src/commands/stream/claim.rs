@@ -250,8 +250,11 @@ fn count_idle_if_many(
 ) -> usize {
     let many = many_elements(context);
     let now_ms = now_ms(context);
+    if count < many {
+        return 0;
+    }
     let stream = context.keyspace.collection::<Stream>(context.database_index, target.found);
-    stream.group(target.name).filter(|_| count >= many).map_or(0, |group| {
+    stream.group(target.name).map_or(0, |group| {
         let visited = group.pending_from(start).take(count.saturating_mul(ATTEMPTS));
         visited.filter(|(_, pending)| pending.is_idle_for(min_idle_ms, now_ms)).take(many).count()
     })

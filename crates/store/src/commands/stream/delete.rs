@@ -45,8 +45,10 @@ fn take_selection<'q>(mut arguments: Arguments<'q>) -> Result<(References, Vec<&
             let count = usize::try_from(count.ok_or(COUNT)?).unwrap_or(usize::MAX);
             ids = Some(arguments.take_many(count).map_err(|_| OTHER_COUNT)?);
         } else {
-            let option = references(word).filter(|_| wanted.is_none());
-            wanted = Some(option.ok_or(errors::SYNTAX)?);
+            if wanted.is_some() {
+                return Err(errors::SYNTAX);
+            }
+            wanted = Some(references(word).ok_or(errors::SYNTAX)?);
         }
     }
     Ok((wanted.unwrap_or_default(), ids.ok_or(errors::SYNTAX)?))

@@ -310,8 +310,11 @@ fn count_history_if_many(
     (after, count): (StreamId, u64),
 ) -> usize {
     let many = many_elements(context);
-    let consumer = group.find_consumer(consumer).filter(|_| at_most(count).min(group.pending_len()) >= many);
-    consumer
+    if at_most(count).min(group.pending_len()) < many {
+        return 0;
+    }
+    group
+        .find_consumer(consumer)
         .zip(after.next())
         .map_or(0, |(id, start)| group.consumer(id).pending_from(start).take(many).count())
 }
@@ -413,7 +416,10 @@ fn deliver(
     consumer: ConsumerId,
     now_ms: i64,
 ) -> usize {
-    let Some(start) = parts.group.last_id.next().filter(|_| room > 0) else { return 0 };
+    if room == 0 {
+        return 0;
+    }
+    let Some(start) = parts.group.last_id.next() else { return 0 };
     let mut count = 0;
     for entry in parts.log.entries(start, StreamId::MAX).take(room) {
         parts.group.advance(entry.id, parts.log);

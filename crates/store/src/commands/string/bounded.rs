@@ -64,7 +64,10 @@ impl<'q> Options<'q> {
             } else if is("PERSIST") && keeps_expiry && !options.only_first_expiry {
                 options.persist = true;
             } else {
-                let unit = ExpiryUnit::from_option(word).filter(|_| keeps_expiry).ok_or(errors::SYNTAX)?;
+                if !keeps_expiry {
+                    return Err(errors::SYNTAX);
+                }
+                let unit = ExpiryUnit::from_option(word).ok_or(errors::SYNTAX)?;
                 options.expiry = Some(ExpiryArgument { unit, number: arguments.take()? });
             }
         }
@@ -164,7 +167,7 @@ fn store(
     options: &Options<'_>,
 ) {
     let had_expiry = found.is_some_and(|found| context.database().entry(found).expiry_ms().is_some());
-    let expiry_ms = expiry_ms.filter(|_| !(options.only_first_expiry && had_expiry));
+    let expiry_ms = if options.only_first_expiry && had_expiry { None } else { expiry_ms };
     if expiry_ms.is_some_and(|at| is_already_past(context, at as i64)) {
         return found
             .into_iter()

@@ -48,7 +48,8 @@ pub(crate) fn lcs(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     // Both keys are looked up, and their misses counted, before the types are checked.
     let keys = [arguments.take()?, arguments.take()?];
     let [first, second] = keys.map(|key| string_of(context, key));
-    let (Some(first), Some(second)) = (first, second) else { return Err(NOT_STRINGS) };
+    let first = first.ok_or(NOT_STRINGS)?;
+    let second = second.ok_or(NOT_STRINGS)?;
     let options = Options::parse(&mut arguments)?;
     if sets_aside(context, first.len().saturating_mul(second.len()) / CELLS_PER_ELEMENT, keys) {
         return Ok(());

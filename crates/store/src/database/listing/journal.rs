@@ -62,7 +62,9 @@ impl Journal {
             return;
         };
         let entry = self.remove(position, hash, true);
-        if let Some(queue) = queue.filter(|_| is_in_reply(&entry)) {
+        if let Some(queue) = queue
+            && is_in_reply(&entry)
+        {
             queue.push(entry.key());
         }
     }

@@ -308,7 +308,11 @@ impl Hash {
             return;
         }
         let mut selection = sample::Selection::new(self.len(), count);
-        self.iter().filter(|_| selection.takes(rng)).for_each(|(name, value)| visit(name, value));
+        for (name, value) in self.iter() {
+            if selection.takes(rng) {
+                visit(name, value);
+            }
+        }
     }
 
     pub fn table(&self) -> Option<&Fields> {

@@ -166,7 +166,8 @@ impl<'a> Live<'a> {
     }
 
     pub fn value(&self, name: &[u8]) -> Option<Element<'a>> {
-        self.hash.value(name).filter(|_| self.shows(name))
+        let value = self.hash.value(name)?;
+        self.shows(name).then_some(value)
     }
 
     /// Whether the field exists and is visible.
@@ -233,6 +234,10 @@ impl<'a> Live<'a> {
             return self.hash.sample(count, rng, visit);
         }
         let mut selection = crate::sample::Selection::new(self.length, count);
-        self.iter().filter(|_| selection.takes(rng)).for_each(|(name, value)| visit(name, value));
+        for (name, value) in self.iter() {
+            if selection.takes(rng) {
+                visit(name, value);
+            }
+        }
     }
 }

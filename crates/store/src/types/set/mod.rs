@@ -268,7 +268,11 @@ impl Set {
             }
             Self::Packed(listpack) => {
                 let mut selection = sample::Selection::new(listpack.len(), count);
-                listpack.iter().filter(|_| selection.takes(rng)).for_each(visit);
+                for member in listpack.iter() {
+                    if selection.takes(rng) {
+                        visit(member);
+                    }
+                }
             }
         }
     }

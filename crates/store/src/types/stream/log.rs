@@ -361,7 +361,7 @@ impl Log {
             {
                 node.delete_all(&places);
             }
-            next = base.next().filter(|_| is_whole);
+            next = if is_whole { base.next() } else { None };
         }
         (self.trimmed(before), removal.finish())
     }
