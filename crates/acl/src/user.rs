@@ -158,7 +158,8 @@ impl User {
     /// Whether a request without keys is allowed together with all keys that have these prefixes.
     pub fn allows_with_prefixes(
         &self,
-        (command, request): (&Command, &Request<'_>),
+        command: &Command,
+        request: &Request<'_>,
         database: usize,
         prefixes: &[Vec<u8>],
         needed: KeyAccess,

@@ -111,7 +111,8 @@ impl Cursors {
     pub(crate) fn refill(
         &self,
         refill: Refill,
-        (table, rest): (Table, Option<Question>),
+        table: Table,
+        rest: Option<Question>,
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
@@ -168,7 +169,8 @@ impl Cursors {
     pub(crate) fn open(
         &self,
         opening: Opening,
-        (table, rest): (Table, Option<Question>),
+        table: Table,
+        rest: Option<Question>,
         shape: Shape,
         warnings: BTreeSet<String>,
         reply: &mut Reply,

@@ -249,10 +249,10 @@ impl Plan {
         let rest = self.next_portion.map(|next| Question { portion: Some(next), ..self.question.clone() });
         if let Some(refill) = self.refilled {
             let refill = Refill { now_ms: refill.now_ms.saturating_add(elapsed_us / 1000), ..refill };
-            return self.cursors.refill(refill, (table, rest), self.warnings, reply);
+            return self.cursors.refill(refill, table, rest, self.warnings, reply);
         }
         if let Some(opening) = opening {
-            return self.cursors.open(opening, (table, rest), listing.shape.clone(), self.warnings, reply);
+            return self.cursors.open(opening, table, rest, listing.shape.clone(), self.warnings, reply);
         }
         // The reply repeats the names in each row.
         meter.reserve(listing.shape.name_bytes().saturating_mul(table.rows.len()))?;

@@ -322,7 +322,7 @@ impl Sentinel {
         let is_claimed =
             self.groups.values().any(|group| group.lineage.knows(&report) && group.member_of(key).is_none());
         if let Some((group, member)) = owner_of(&mut self.groups, key) {
-            group.take_info(&mut self.common, &member, (text.into_owned(), report), is_claimed);
+            group.take_info(&mut self.common, &member, text.into_owned(), report, is_claimed);
         }
     }
 

@@ -21,7 +21,8 @@ impl Group {
         &mut self,
         common: &mut Common,
         member: &Instance,
-        (text, report): (String, Report),
+        text: String,
+        report: Report,
         is_claimed: bool,
     ) {
         self.introduce(common, member, &report);

@@ -143,7 +143,9 @@ impl ClientCore {
         writes: bool,
     ) -> bool {
         let needed = shoal_acl::KeyAccess { reads: true, writes };
-        let allows = |user: &User| user.allows_with_prefixes(call, session.database, prefixes, needed);
+        let (command, request) = call;
+        let allows =
+            |user: &User| user.allows_with_prefixes(command, request, session.database, prefixes, needed);
         self.is_unrestricted(session)
             || self.users.user(session.user).is_some_and(allows)
                 && session.restriction.as_ref().is_none_or(|restriction| allows(&restriction.user))

@@ -41,7 +41,7 @@ pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
 pub use places::Place;
 pub use publish::FEED_NAME;
-pub use requests::{check_subscriber, not_for_subscribers};
+pub use requests::{FinishedCommand, check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
 pub use session::{
     ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,

@@ -49,7 +49,7 @@ impl ClientCore {
         (command, request): (&'static Command, &Request<'_>),
         duration_us: u64,
     ) {
-        if self.log_command((LogKind::Slow, duration_us), now, session, (command, request)) {
+        if self.log_command(LogKind::Slow, duration_us, now, session, command, request) {
             self.stats.slow.add(duration_us);
             self.stats.command(command.id).slow.add(duration_us);
         }
@@ -66,24 +66,35 @@ impl ClientCore {
         if session.is_script {
             return;
         }
-        if call.1.received_bytes() as u64 >= LogKind::LargeRequest.threshold(&self.config) {
-            self.log_command((LogKind::LargeRequest, call.1.encoded_bytes() as u64), now, session, call);
+        let (command, request) = call;
+        if request.received_bytes() as u64 >= LogKind::LargeRequest.threshold(&self.config) {
+            self.log_command(
+                LogKind::LargeRequest,
+                request.encoded_bytes() as u64,
+                now,
+                session,
+                command,
+                request,
+            );
         }
-        self.log_command((LogKind::LargeReply, reply_bytes as u64), now, session, call);
+        self.log_command(LogKind::LargeReply, reply_bytes as u64, now, session, command, request);
     }
 
     /// Adds a command to a log if its amount is large enough. Returns whether it was added.
     #[inline]
     fn log_command(
         &mut self,
-        (kind, amount): (LogKind, u64),
+        kind: LogKind,
+        amount: u64,
         now: Now,
         session: &Session,
-        call: (&Command, &Request<'_>),
+        command: &Command,
+        request: &Request<'_>,
     ) -> bool {
-        let is_logged = amount >= kind.threshold(&self.config) && !call.0.flags.contains(Flags::SKIP_SLOWLOG);
+        let is_logged =
+            amount >= kind.threshold(&self.config) && !command.flags.contains(Flags::SKIP_SLOWLOG);
         if is_logged {
-            self.command_logs.add((kind, amount), &self.config, now, session, call);
+            self.command_logs.add((kind, amount), &self.config, now, session, (command, request));
         }
         is_logged
     }

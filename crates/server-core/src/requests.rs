@@ -10,6 +10,16 @@ use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
 
+/// A command that has run. See [`ClientCore::complete`].
+#[derive(Clone, Copy)]
+pub struct FinishedCommand<'a> {
+    pub command: &'static Command,
+    pub request: &'a Request<'a>,
+    pub outcome: &'a Outcome,
+    /// The time that the command has taken.
+    pub duration_us: u64,
+}
+
 impl ClientCore {
     /// Finds the command of a request, for a program without keys. `None` if the client may not run it.
     /// The reply then says why.
@@ -54,12 +64,11 @@ impl ClientCore {
     pub fn complete(
         &mut self,
         now: Now,
-        (handle, session): (Handle, &mut Session),
-        command: &'static Command,
-        request: &Request<'_>,
-        outcome: &Outcome,
-        duration_us: u64,
+        handle: Handle,
+        session: &mut Session,
+        finished: FinishedCommand<'_>,
     ) {
+        let FinishedCommand { command, request, outcome, duration_us } = finished;
         if let Err(error) = outcome {
             session.reply().error(error);
             self.stats.count_error(&error.code());

@@ -93,7 +93,7 @@ impl Pages {
     }
 
     #[inline]
-    pub fn set_pair(&mut self, index: usize, (first, second): (u32, u32)) {
+    pub fn set_pair(&mut self, index: usize, first: u32, second: u32) {
         *self.cell_mut(index) = (u64::from(first) | u64::from(second) << 32).to_le_bytes();
     }
 

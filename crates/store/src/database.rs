@@ -494,7 +494,8 @@ impl Database {
     /// Returns the place of the next one.
     pub(crate) fn move_segment(
         &mut self,
-        (from, hash): (u16, u64),
+        from: u16,
+        hash: u64,
         mover: &mut Mover<'_>,
         visit: impl FnMut(&mut Entry, &mut Mover<'_>),
     ) -> Option<(u16, u64)> {

@@ -54,13 +54,13 @@ impl Pass {
             self.unfinished.extend(rest.map(|cursor| (key, cursor)));
             return true;
         }
-        let Some(place) = self.next.or((!self.has_begun).then_some((0, 0))) else {
+        let Some((slot, hash)) = self.next.or((!self.has_begun).then_some((0, 0))) else {
             *self = Self { database: self.database + 1, ..Self::default() };
             return true;
         };
         let limit = mover.seen().saturating_add(blocks_max);
         self.has_begun = true;
-        self.next = database.move_segment(place, mover, |entry, mover| {
+        self.next = database.move_segment(slot, hash, mover, |entry, mover| {
             let before = mover.moved;
             entry.move_blocks(mover);
             let rest = match limit.saturating_sub(mover.seen()) {

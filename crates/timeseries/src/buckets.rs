@@ -44,7 +44,7 @@ impl<'a> Buckets<'a> {
     }
 
     /// The number of buckets that overlap inclusive bounds.
-    pub fn count_within(aggregation: &Aggregation, (from_ms, to_ms): (i64, i64)) -> usize {
+    pub fn count_within(aggregation: &Aggregation, from_ms: i64, to_ms: i64) -> usize {
         if from_ms > to_ms {
             return 0;
         }

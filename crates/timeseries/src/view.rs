@@ -95,7 +95,8 @@ impl<'a> View<'a> {
         let Some(aggregation) = self.range.aggregation.as_ref().filter(|own| own.reports_empty) else {
             return 0;
         };
-        let rows = self.extent().map_or(0, |bounds| Buckets::count_within(aggregation, bounds));
+        let rows =
+            self.extent().map_or(0, |(from_ms, to_ms)| Buckets::count_within(aggregation, from_ms, to_ms));
         rows.min(self.range.count).saturating_mul(aggregation.aggregators.len())
     }
 
@@ -121,7 +122,7 @@ impl<'a> View<'a> {
         }
         if let Some((aggregation, last)) = aggregation.as_ref().zip(self.last()) {
             let oldest = self.samples.chunks(0, i64::MAX).next().map_or(0, |chunk| chunk.bounds().0);
-            let buckets = Buckets::count_within(aggregation, (from_ms.max(oldest), to_ms.min(last.time_ms)));
+            let buckets = Buckets::count_within(aggregation, from_ms.max(oldest), to_ms.min(last.time_ms));
             rows = if aggregation.reports_empty { buckets } else { rows.min(buckets) };
         }
         rows.min(*count).saturating_add(decoded / DECODED_PER_ELEMENT)

@@ -75,7 +75,8 @@ fn security_level(list: &str) -> Option<u32> {
 }
 
 /// Whether a cipher meets all conditions of a word such as `EECDH+AESGCM`.
-fn is_named((name, suite): &Cipher, word: &str) -> bool {
+fn is_named(cipher: &Cipher, word: &str) -> bool {
+    let (name, suite) = cipher;
     word.split('+').all(|part| {
         part == *name
             || Some(part) == suite.suite().as_str()

@@ -348,7 +348,7 @@ impl AppendOnlyFiles for AofFiles {
     ) -> Result<u64, String> {
         let path = self.prepare(name)?;
         let temporary = disk::temporary_beside(&path);
-        crate::snapshot::write_now(&*self.disk, keyspace, context, (&temporary, &path))
+        crate::snapshot::write_now(&*self.disk, keyspace, context, &temporary, &path)
     }
 
     fn adopt_base(&mut self, process_id: u32, name: &str) -> Result<u64, String> {

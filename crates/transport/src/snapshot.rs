@@ -106,7 +106,7 @@ impl SnapshotWriter {
     pub fn save_as(&self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
         let path = Path::new(name);
         let temporary = temporary_of(std::process::id(), SnapshotTarget::File, path);
-        write_now(&*self.disk, keyspace, context, (&temporary, path))
+        write_now(&*self.disk, keyspace, context, &temporary, path)
     }
 
     /// Passes the file to `take` piece by piece, until `take` returns true.
@@ -151,7 +151,7 @@ impl SnapshotWriter {
                 }
                 // The pipe stays open until the system has freed the child's memory.
                 let report = self.report.as_ref();
-                let code = run_child(&*self.disk, keyspace, context, (target, &path), &mut sender, report);
+                let code = run_child(&*self.disk, keyspace, context, target, &path, &mut sender, report);
                 if target == SnapshotTarget::AofBase {
                     aof::date_child_file(&aof::child_file(std::process::id()), forked_at);
                 }
@@ -204,7 +204,7 @@ impl SnapshotWriter {
                 job.write_spooled(snapshot, &mut sender, &shared.spooling)
             } else {
                 give_way();
-                job.write_file(snapshot, &*disk, (&paths.0, &paths.1))
+                job.write_file(snapshot, &*disk, &paths.0, &paths.1)
             };
             if target == SnapshotTarget::AofBase {
                 let _ = shared.permit.run(|| {
@@ -382,7 +382,8 @@ fn run_child(
     disk: &dyn Disk,
     keyspace: &Keyspace,
     context: &SnapshotContext,
-    (target, path): (SnapshotTarget, &Path),
+    target: SnapshotTarget,
+    path: &Path,
     pipe: &mut pipe::Sender,
     report: Option<&ChildReport>,
 ) -> i32 {
@@ -397,8 +398,8 @@ fn run_child(
     let snapshot = Snapshot::new(keyspace, &context.options);
     let written = match target {
         SnapshotTarget::Stream | SnapshotTarget::Slots => job.write_stream(snapshot, pipe),
-        SnapshotTarget::File => job.write_file(snapshot, disk, (&temporary, path)),
-        SnapshotTarget::AofBase => job.write_file(snapshot, disk, (&temporary, &aof::child_file(process_id))),
+        SnapshotTarget::File => job.write_file(snapshot, disk, &temporary, path),
+        SnapshotTarget::AofBase => job.write_file(snapshot, disk, &temporary, &aof::child_file(process_id)),
     };
     // The parent does not wait for the end of this process while the pipe is open.
     if let Some(reporter) = &mut reporter {
@@ -429,15 +430,16 @@ fn temporary_of(process_id: u32, target: SnapshotTarget, path: &Path) -> PathBuf
     path.with_file_name(format!("temp-{process_id}.rdb"))
 }
 
-/// Writes a file to the first path, and then renames it to the second. The caller waits.
+/// Writes a file to `temporary`, and then renames it to `path`. The caller waits.
 pub fn write_now(
     disk: &dyn Disk,
     keyspace: &Keyspace,
     context: &SnapshotContext,
-    paths: (&Path, &Path),
+    temporary: &Path,
+    path: &Path,
 ) -> Result<u64, String> {
     let job = Job { context, permit: &Permit::default(), progress: &mut |_| () };
-    job.write_file(Snapshot::new(keyspace, &context.options), disk, paths)
+    job.write_file(Snapshot::new(keyspace, &context.options), disk, temporary, path)
 }
 
 /// The writing of one snapshot. The methods return its size in bytes.
@@ -471,7 +473,8 @@ impl Job<'_> {
         mut self,
         snapshot: Snapshot<'_>,
         disk: &dyn Disk,
-        (temporary, path): (&Path, &Path),
+        temporary: &Path,
+        path: &Path,
     ) -> Result<u64, String> {
         let permit = self.permit;
         let sync_often = self.context.sync_often;

@@ -12,14 +12,14 @@ const NO_ARRAY: ErrorReply = ErrorReply::new("ERR Path does not exist or not an 
 pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
-    add(context, (key, &path), arguments, event("json.arrappend"), Some)
+    add(context, key, &path, arguments, event("json.arrappend"), Some)
 }
 
 pub(super) fn insert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
     let index = arguments.take_i64()?;
-    add(context, (key, &path), arguments, event("json.arrinsert"), |length| {
+    add(context, key, &path, arguments, event("json.arrinsert"), |length| {
         let position = if index < 0 { index + length as i64 } else { index };
         usize::try_from(position).ok().filter(|position| *position <= length)
     })
@@ -39,7 +39,7 @@ pub(super) fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
             None => Verdict::Skip,
         })
     };
-    let results = change_each(context, (key, &path), event("json.arrpop"), judge, |array, trash| {
+    let results = change_each(context, key, &path, event("json.arrpop"), judge, |array, trash| {
         let mut text = None;
         array.edit_child(clamp(index, array.node().count()), &mut |element| {
             text = Some(element.node().to_text());
@@ -60,7 +60,7 @@ pub(super) fn trim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let judge = |node: Node<'_>| {
         Ok(if node.kind() == Kind::Array { Verdict::Change(Cost::default()) } else { Verdict::Skip })
     };
-    let results = change_each(context, (key, &path), event("json.arrtrim"), judge, |array, trash| {
+    let results = change_each(context, key, &path, event("json.arrtrim"), judge, |array, trash| {
         let length = array.node().count();
         let end = length.min(clamp(stop, length) + 1);
         let start = if start >= length as i64 { end } else { clamp(start, length).min(end) };
@@ -75,7 +75,8 @@ pub(super) fn trim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 /// it.
 fn add(
     context: &mut KeyContext<'_, '_>,
-    (key, path): (&[u8], &Path),
+    key: &[u8],
+    path: &Path,
     arguments: Arguments<'_>,
     change: Change,
     position: impl Fn(usize) -> Option<usize>,
@@ -98,6 +99,6 @@ fn add(
         array.insert_elements(position(length).unwrap_or(length), &values);
         length + values.len()
     };
-    let results = change_each(context, (key, path), change, judge, edit)?;
+    let results = change_each(context, key, path, change, judge, edit)?;
     reply_each(context.reply, path, results, NO_ARRAY, reply_length)
 }

@@ -104,7 +104,8 @@ pub fn check_size(context: &KeyContext<'_, '_>, size_bytes: usize) -> Outcome {
 /// Changes a document, and frees the removed values.
 pub fn commit(
     context: &mut KeyContext<'_, '_>,
-    (key, found): (&[u8], Found),
+    key: &[u8],
+    found: Found,
     change: Change,
     edit: impl FnOnce(&mut Value, &mut Trash),
 ) -> Outcome {
@@ -120,7 +121,8 @@ pub fn commit(
 /// Changes each match in a document that must exist. `edit` returns the result for one match.
 pub fn change_each<R: Clone>(
     context: &mut KeyContext<'_, '_>,
-    (key, path): (&[u8], &Path),
+    key: &[u8],
+    path: &Path,
     change: Change,
     judge: impl FnMut(Node<'_>) -> Result<Verdict<R>, ErrorReply>,
     mut edit: impl FnMut(&mut Value, &mut Trash) -> R,
@@ -129,7 +131,7 @@ pub fn change_each<R: Clone>(
     let (mut targets, mut results) = with_root(context, found, |root| plan(context, root, path, judge))?;
     if !targets.is_empty() {
         let repeated = targets.sort();
-        commit(context, (key, found), change, |root, trash| {
+        commit(context, key, found, change, |root, trash| {
             targets.apply(root, &mut |number, value| {
                 results[number] = Some(edit(value, trash));
                 value.settle();

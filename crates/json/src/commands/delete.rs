@@ -26,7 +26,7 @@ pub(super) fn clear(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let (mut targets, _) = with_root(context, found, |root| plan::<()>(context, root, &path, judge))?;
     targets.keep_outermost();
     if !targets.is_empty() {
-        commit(context, (key, found), event("json.clear"), |root, trash| {
+        commit(context, key, found, event("json.clear"), |root, trash| {
             targets.apply(root, &mut |_, value| {
                 let cleared = match value.node().kind() {
                     Kind::Array => Value::empty(packed::ARRAY),
@@ -45,7 +45,7 @@ fn delete_as(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, com
     let key = arguments.take()?;
     let path = last_path(&mut arguments, command)?;
     let count = match find_for_write(context, key)? {
-        Some(found) => delete_matches(context, (key, found), &path)?,
+        Some(found) => delete_matches(context, key, found, &path)?,
         None => 0,
     };
     reply_length(context.reply, count);
@@ -55,7 +55,8 @@ fn delete_as(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, com
 /// Returns the number of deleted values. As in Redis, the key is deleted with the last child of the root.
 fn delete_matches(
     context: &mut KeyContext<'_, '_>,
-    (key, found): (&[u8], Found),
+    key: &[u8],
+    found: Found,
     path: &Path,
 ) -> Result<usize, ErrorReply> {
     let change = event("json.del");
@@ -68,7 +69,7 @@ fn delete_matches(
     if path.is_root() || targets.count_at_depth(1) == with_root(context, found, |root| root.count()) {
         context.remove(found, key, change);
     } else {
-        commit(context, (key, found), change, |root, trash| {
+        commit(context, key, found, change, |root, trash| {
             targets.apply(root, &mut |_, value| trash.take(value));
         })?;
     }

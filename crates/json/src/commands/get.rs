@@ -46,7 +46,7 @@ pub(super) fn get(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
             return Ok(());
         }
     }
-    get_any(context, (key, found), arguments)
+    get_any(context, key, found, arguments)
 }
 
 pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -88,7 +88,7 @@ pub(super) fn resp(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         context.reply.null();
         return Ok(());
     };
-    read_document(context, (key, found), |root, reply, budget| {
+    read_document(context, key, found, |root, reply, budget| {
         let nodes = path.select(root, budget)?;
         if !path.is_old() {
             reply.array(nodes.len());
@@ -102,7 +102,8 @@ pub(super) fn resp(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 #[inline(never)]
 fn get_any(
     context: &mut KeyContext<'_, '_>,
-    (key, found): (&[u8], Option<Found>),
+    key: &[u8],
+    found: Option<Found>,
     arguments: Arguments<'_>,
 ) -> Outcome {
     let options = Options::parse(arguments, context.reply.is_resp3())?;
@@ -110,7 +111,7 @@ fn get_any(
         context.reply.null();
         return Ok(());
     };
-    read_document(context, (key, found), |root, reply, budget| options.reply(root, reply, budget))
+    read_document(context, key, found, |root, reply, budget| options.reply(root, reply, budget))
 }
 
 /// The fast path. Replies if the path is plain and leads to a small value.

@@ -142,7 +142,7 @@ fn inspect(
         wrap(context.reply);
         return (rules.without_key)(context.reply, path.is_old());
     };
-    read_document(context, (key, found), |root, reply, budget| {
+    read_document(context, key, found, |root, reply, budget| {
         let nodes = path.select(root, budget)?;
         wrap(reply);
         match (path.is_old(), nodes.is_empty()) {

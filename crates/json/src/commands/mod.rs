@@ -113,7 +113,8 @@ fn read_keys<'q>(
 /// Like [`read_keys`], for the root of one document.
 fn read_document(
     context: &mut KeyContext<'_, '_>,
-    (key, found): (&[u8], Found),
+    key: &[u8],
+    found: Found,
     read: impl FnOnce(Node<'_>, &mut Reply<'_>, &mut Budget) -> Outcome,
 ) -> Outcome {
     read_keys(context, [key], |context, budget| {

@@ -38,7 +38,7 @@ pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let cost = Cost { growth_bytes: suffix.len(), ..Cost::default() };
     let judge =
         |node: Node<'_>| Ok(if node.kind() == Kind::String { Verdict::Change(cost) } else { Verdict::Skip });
-    let results = change_each(context, (key, &path), event("json.strappend"), judge, |string, _| {
+    let results = change_each(context, key, &path, event("json.strappend"), judge, |string, _| {
         string.append_text(suffix);
         string.node().string().map_or(0, <[u8]>::len)
     })?;
@@ -51,7 +51,7 @@ pub(super) fn toggle(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let judge = |node: Node<'_>| {
         Ok(if node.kind() == Kind::Boolean { Verdict::Change(Cost::default()) } else { Verdict::Skip })
     };
-    let results = change_each(context, (key, &path), event("json.toggle"), judge, |value, _| {
+    let results = change_each(context, key, &path, event("json.toggle"), judge, |value, _| {
         let is_true = matches!(value.node().content(), Content::Boolean(false));
         *value = Value::of_packed(&[if is_true { packed::TRUE } else { packed::FALSE }]);
         is_true
@@ -88,7 +88,7 @@ fn calculate(
     if is_done {
         Ok(())
     } else {
-        calculate_each(context, (key, &Path::parse(path)?), operation, &operand, change)
+        calculate_each(context, key, &Path::parse(path)?, operation, &operand, change)
     }
 }
 
@@ -125,7 +125,8 @@ fn calculate_in_place(
 #[inline(never)]
 fn calculate_each(
     context: &mut KeyContext<'_, '_>,
-    (key, path): (&[u8], &Path),
+    key: &[u8],
+    path: &Path,
     operation: Operation,
     operand: &Number<'_>,
     change: Change,
@@ -142,7 +143,7 @@ fn calculate_each(
             Some(_) => Verdict::Change(Cost::default()),
         })
     };
-    let results = change_each(context, (key, path), change, judge, |value, _| {
+    let results = change_each(context, key, path, change, judge, |value, _| {
         if let Ok(Some(result)) = result_of(value.node()) {
             *value = Value::of_number(&result);
         }

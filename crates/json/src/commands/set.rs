@@ -73,14 +73,14 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         }
     }
     let parsed = parse_value(context, text, precision)?;
-    set_one(context, (key, &path), parsed, mode, event("json.set"))
+    set_one(context, key, &path, parsed, mode, event("json.set"))
 }
 
 pub(super) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
     let parsed = parse_value(context, arguments.take()?, None)?;
-    set_one(context, (key, &path), parsed, Mode::Merge, event("json.merge"))
+    set_one(context, key, &path, parsed, Mode::Merge, event("json.merge"))
 }
 
 pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -104,9 +104,9 @@ pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         match (find_for_write(context, key)?, path.unique_keys()) {
             // An earlier update can have moved the planned positions.
             (Some(found), Some(keys)) if !path.is_root() => {
-                commit(context, (key, found), change, |root, trash| root.put(&keys, &update.value, trash))?;
+                commit(context, key, found, change, |root, trash| root.put(&keys, &update.value, trash))?;
             }
-            (found, _) => update.commit(context, (key, found), change)?,
+            (found, _) => update.commit(context, key, found, change)?,
         }
     }
     context.reply.ok();
@@ -173,7 +173,8 @@ fn keys_with_overlaps<'a>(triples: &[Triple<'a>]) -> BTreeSet<&'a [u8]> {
 
 fn set_one(
     context: &mut KeyContext<'_, '_>,
-    (key, path): (&[u8], &Path),
+    key: &[u8],
+    path: &Path,
     parsed: Parsed,
     mode: Mode,
     change: Change,
@@ -184,7 +185,7 @@ fn set_one(
             if !update.static_paths().is_empty() {
                 propagate_static(context, &[(key, &[], &update)])?;
             }
-            update.commit(context, (key, found), change)?;
+            update.commit(context, key, found, change)?;
             context.reply.ok();
         }
         None => context.reply.null(),
@@ -263,7 +264,8 @@ impl Update {
     fn commit(
         self,
         context: &mut KeyContext<'_, '_>,
-        (key, found): (&[u8], Option<Found>),
+        key: &[u8],
+        found: Option<Found>,
         change: Change,
     ) -> Outcome {
         match (found, &self.action) {
@@ -271,7 +273,7 @@ impl Update {
                 context.store(found, key, Document(self.value).into_new_value(), None, change);
                 Ok(())
             }
-            (Some(found), _) => commit(context, (key, found), change, |root, trash| self.apply(root, trash)),
+            (Some(found), _) => commit(context, key, found, change, |root, trash| self.apply(root, trash)),
         }
     }
 

@@ -48,7 +48,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         self.select(node, &step.selector, rest, visit)?;
         if step.descends {
             for child in node.children() {
-                self.enter((child.position, child.node), steps, visit)?;
+                self.enter(child.position, child.node, steps, visit)?;
             }
         }
         Ok(())
@@ -56,7 +56,8 @@ impl<'a, 'b> Walk<'a, 'b> {
 
     fn enter(
         &mut self,
-        (position, child): (usize, Node<'a>),
+        position: usize,
+        child: Node<'a>,
         steps: &'a [Step],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
@@ -90,7 +91,7 @@ impl<'a, 'b> Walk<'a, 'b> {
                     {
                         continue;
                     }
-                    self.enter((child.position, child.node), rest, visit)?;
+                    self.enter(child.position, child.node, rest, visit)?;
                 }
                 Ok(())
             }
@@ -123,7 +124,7 @@ impl<'a, 'b> Walk<'a, 'b> {
     ) -> Result<(), Stop> {
         let name_bytes = if let Key::Name(name) = key { name.len() } else { 0 };
         self.budget.spend(1 + name_bytes / STEP_BYTES + node.count().min(SKIPPED_MAX) / 8)?;
-        node.find(key).map_or(Ok(()), |child| self.enter(child, rest, visit))
+        node.find(key).map_or(Ok(()), |(position, child)| self.enter(position, child, rest, visit))
     }
 
     fn holds(&mut self, condition: &'a Condition, current: Node<'a>) -> Result<bool, Stop> {

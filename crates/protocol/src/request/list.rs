@@ -19,6 +19,13 @@ pub struct ListedRequest {
     places: (u32, u32),
 }
 
+/// The size of a list at some moment. The next request begins there.
+#[derive(Clone, Copy, Default)]
+struct ListEnd {
+    bytes: usize,
+    words: usize,
+}
+
 impl RequestList {
     /// No requests, and room for this number of words with this size in all.
     pub fn with_capacity(words: usize, bytes: usize) -> Self {
@@ -29,7 +36,7 @@ impl RequestList {
     /// A list with only this request.
     pub fn of(request: OwnedRequest) -> (Self, ListedRequest) {
         let list = Self { buffer: request.buffer, words: request.words };
-        let listed = list.since((0, 0));
+        let listed = list.since(ListEnd::default());
         (list, listed)
     }
 
@@ -56,7 +63,7 @@ impl RequestList {
                     |place: &Place| Place { start: place.start - first.start, end: place.end - first.start };
                 self.words.places.extend(places.iter().map(moved));
             }
-            _ => indexes.for_each(|index| self.push_word(start.0, request, index)),
+            _ => indexes.for_each(|index| self.push_word(start.bytes, request, index)),
         }
         self.since(start)
     }
@@ -96,17 +103,17 @@ impl RequestList {
         self.buffer.len() + bytes < RANGES_MAX_BYTES
     }
 
-    fn end(&self) -> (usize, usize) {
-        (self.buffer.len(), self.words.places.len())
+    fn end(&self) -> ListEnd {
+        ListEnd { bytes: self.buffer.len(), words: self.words.places.len() }
     }
 
     /// The request that was appended after [`RequestList::end`].
-    fn since(&self, (first_byte, first_place): (usize, usize)) -> ListedRequest {
+    fn since(&self, start: ListEnd) -> ListedRequest {
         // The words behind the limit have blocks.
         let end = self.buffer.len().min(RANGES_MAX_BYTES);
         ListedRequest {
-            bytes: (first_byte as u32, end as u32),
-            places: (first_place as u32, self.words.places.len() as u32),
+            bytes: (start.bytes as u32, end as u32),
+            places: (start.words as u32, self.words.places.len() as u32),
         }
     }
 }

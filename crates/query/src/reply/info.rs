@@ -43,7 +43,8 @@ pub fn describe_index(
         ("attributes", Tree::List(definition.fields.iter().map(attribute).collect())),
     ];
     pairs.extend(sizes(&facts));
-    pairs.extend(activity(condition, cursors.counts(&subject.name)));
+    let (all_cursors, own_cursors) = cursors.counts(&subject.name);
+    pairs.extend(activity(condition, all_cursors, own_cursors));
     if let Some(words) = &definition.stop_words {
         pairs.push((
             "stopwords_list",
@@ -187,7 +188,7 @@ fn sizes(facts: &Facts) -> Pairs {
     ]
 }
 
-fn activity(condition: Condition, (all_cursors, own_cursors): (usize, usize)) -> Pairs {
+fn activity(condition: Condition, all_cursors: usize, own_cursors: usize) -> Pairs {
     let collection = [
         ("bytes_collected", 0.0),
         ("total_ms_run", 0.0),

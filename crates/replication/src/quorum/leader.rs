@@ -139,11 +139,14 @@ impl Leader {
         }
         let mut change = self.change;
         if !old.previous.is_empty() {
-            new.previous.retain(|_| !shard.has_reached(old, change));
+            let (version, offset) = change;
+            if shard.has_reached(old, version, offset) {
+                new.previous.clear();
+            }
         } else if let Some(next) = shard.next_members(&new.current, wishes.is_settled) {
             let joint = Members { previous: new.current.clone(), current: next, ..new.clone() };
             // A change that cannot complete would only make the majority harder to reach.
-            if shard.has_reached(&joint, (0, 0)) {
+            if shard.has_reached(&joint, 0, 0) {
                 new = joint;
                 change = (old.version.saturating_add(1), facts.offset.unwrap_or(0));
             }
@@ -197,7 +200,7 @@ impl Shard<'_> {
 
     /// Whether each set has this version and offset: with its majority, or with all members that can still
     /// act.
-    fn has_reached(&self, sets: &Members, (version, offset): (u64, u64)) -> bool {
+    fn has_reached(&self, sets: &Members, version: u64, offset: u64) -> bool {
         let has = |member: &Member| {
             self.report(member.id).is_some_and(|report| {
                 report.accepted(self.members).is_some_and(|accepted| accepted.version >= version)

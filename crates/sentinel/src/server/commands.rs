@@ -7,7 +7,8 @@ use crate::interface::Input;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, Request, errors};
 use shoal_server_core::info::{Lines, PeerTraffic, WaitingClients, cpu_info, is_wanted};
 use shoal_server_core::{
-    Channel, ConnectionContext, Handle, LogLevel, RequestStatus, Session, commands as connection,
+    Channel, ConnectionContext, FinishedCommand, Handle, LogLevel, RequestStatus, Session,
+    commands as connection,
 };
 use shoal_state_machine::Now;
 
@@ -55,7 +56,8 @@ impl SentinelServer {
             let began_us = host.stopwatch_us();
             let outcome = self.run(now, host, Caller { handle, session: &mut session, command }, &request);
             let duration_us = host.stopwatch_us().saturating_sub(began_us);
-            self.core.complete(now, (handle, &mut session), command, &request, &outcome, duration_us);
+            let finished = FinishedCommand { command, request: &request, outcome: &outcome, duration_us };
+            self.core.complete(now, handle, &mut session, finished);
         }
         let is_blocked = session.is_blocked;
         let is_closing = self.core.put_back(now, host, handle, session, mark);
@@ -142,7 +144,7 @@ impl SentinelServer {
         let is_executable = |path: &str| host.is_executable(path);
         let step = commands::run(&mut self.sentinel, &is_executable, &words, &mut session.reply())?;
         let Handled::Wait(request) = step else { return Ok(()) };
-        match self.ask(now, host, (handle, session.id), request) {
+        match self.ask(now, host, handle, session.id, request) {
             Some(Err(error)) => return Err(error),
             Some(answer) => write_answer(&mut session.reply(), &answer),
             None => session.is_blocked = true,

@@ -295,12 +295,13 @@ impl SentinelServer {
         &mut self,
         now: Now,
         host: &mut dyn SentinelHost,
-        client: (Handle, u64),
+        handle: Handle,
+        client_id: u64,
         request: Request,
     ) -> Option<Result<Answer, ErrorReply>> {
         self.last_ticket += 1;
         let ticket = self.last_ticket;
-        self.waiting.insert(ticket, client);
+        self.waiting.insert(ticket, (handle, client_id));
         self.give(now, host, Input::Request { ticket, request });
         let (_, answer) = self.own_answer.take_if(|(answered, _)| *answered == ticket)?;
         Some(answer)

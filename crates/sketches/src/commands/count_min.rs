@@ -74,7 +74,7 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let count = bounded(arguments.take()?, 1..=u64::MAX, KEY_COUNT_ERRORS)? as usize;
     let names = arguments.take_many(count).map_err(|_| "CMS: wrong number of keys")?;
     let weights = parse_weights(arguments, count)?;
-    store_merged(context, key, (&names, MISSING), |_, sources: &[&CountMin]| {
+    store_merged(context, key, &names, MISSING, |_, sources: &[&CountMin]| {
         if sources.iter().any(|source| source.dimensions() != dimensions) {
             return Err("CMS: width/depth is not equal".into());
         }

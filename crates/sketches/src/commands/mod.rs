@@ -42,7 +42,8 @@ fn read<T: ModuleValue>(
 fn store_merged<T: ModuleValue>(
     context: &mut KeyContext<'_, '_>,
     key: &[u8],
-    (names, missing): (&[&[u8]], ErrorReply),
+    names: &[&[u8]],
+    missing: ErrorReply,
     merge: impl FnOnce(&KeyContext<'_, '_>, &[&T]) -> Result<T, ErrorReply>,
 ) -> Outcome {
     for name in names {

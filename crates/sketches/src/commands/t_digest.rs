@@ -88,7 +88,7 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         names.insert(0, key);
         compression.get_or_insert(own);
     }
-    store_merged(context, key, (&names, MISSING), |context, sources: &[&TDigest]| {
+    store_merged(context, key, &names, MISSING, |context, sources: &[&TDigest]| {
         let highest = sources.iter().map(|source| source.compression()).fold(1, u64::max);
         let mut merged = TDigest::new(compression.unwrap_or(highest));
         context.require_room(full_bytes(merged.compression()))?;

@@ -90,7 +90,7 @@ impl Heap {
         if let Some(id) = self.find(fingerprint, text) {
             let place = self.item(id).place as usize;
             // A lower count would break the order of the heap.
-            self.sink(place, (count.max(self.places.pair(place).0), id));
+            self.sink(place, count.max(self.places.pair(place).0), id);
             return None;
         }
         let (id, expelled) = match self.places.pair(0) {
@@ -98,7 +98,7 @@ impl Heap {
             (_, id) => (id, Some(self.unlink(id))),
         };
         self.link(id, fingerprint, text);
-        self.sink(0, (count, id));
+        self.sink(0, count, id);
         expelled
     }
 
@@ -106,7 +106,7 @@ impl Heap {
     pub(super) fn restore(&mut self, place: usize, fingerprint: u32, text: &[u8], count: u32) {
         let id = self.new_id();
         self.link(id, fingerprint, text);
-        self.set_place(place, (count, id));
+        self.set_place(place, count, id);
     }
 
     pub(super) fn size_bytes(&self, samples: usize) -> usize {
@@ -134,21 +134,23 @@ impl Heap {
     }
 
     /// Puts a count and an id at a place, or below it. They pass an equal count only in the first step.
-    fn sink(&mut self, first_place: usize, (count, id): (u32, u32)) {
+    fn sink(&mut self, first_place: usize, count: u32, id: u32) {
         let mut place = first_place;
         loop {
             let children = (2 * place + 1..2 * place + 3).filter(|child| *child < self.k as usize);
             let lower = children.map(|child| (child, self.places.pair(child))).min_by_key(|(_, pair)| pair.0);
             let rises = |pair: (u32, u32)| pair.0 < count || pair.0 == count && place == first_place;
-            let Some((child, pair)) = lower.filter(|(_, pair)| rises(*pair)) else { break };
-            self.set_place(place, pair);
+            let Some((child, (child_count, child_id))) = lower.filter(|(_, pair)| rises(*pair)) else {
+                break;
+            };
+            self.set_place(place, child_count, child_id);
             place = child;
         }
-        self.set_place(place, (count, id));
+        self.set_place(place, count, id);
     }
 
-    fn set_place(&mut self, place: usize, (count, id): (u32, u32)) {
-        self.places.set_pair(place, (count, id));
+    fn set_place(&mut self, place: usize, count: u32, id: u32) {
+        self.places.set_pair(place, count, id);
         if id != NO_ID && self.item(id).place != place as u32 {
             self.item_mut(id).place = place as u32;
         }

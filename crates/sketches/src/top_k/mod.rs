@@ -68,18 +68,17 @@ impl TopK {
         let mut highest = 0;
         for row in 0..self.settings.depth {
             let index = cell(item, row, self.settings.width);
-            let old = self.buckets.pair(index);
-            let new = match old {
-                (owner, count) if owner == fingerprint || count == 0 => {
-                    (fingerprint, count.saturating_add(increment))
-                }
-                _ => self.decayed(old, fingerprint, increment),
+            let (owner, count) = self.buckets.pair(index);
+            let (new_owner, new_count) = if owner == fingerprint || count == 0 {
+                (fingerprint, count.saturating_add(increment))
+            } else {
+                self.decayed(owner, count, fingerprint, increment)
             };
-            if new != old {
-                self.buckets.set_pair(index, new);
+            if new_owner != owner || new_count != count {
+                self.buckets.set_pair(index, new_owner, new_count);
             }
-            if new.0 == fingerprint {
-                highest = highest.max(new.1);
+            if new_owner == fingerprint {
+                highest = highest.max(new_count);
             }
         }
         if self.counts_in_heap() {
@@ -117,7 +116,7 @@ impl TopK {
     ///
     /// While the attempts will probably lower the count, they lower it in steps. Each step uses the expected
     /// number of attempts. So the largest increment needs fewer than 1,000 steps, and one random number.
-    fn decayed(&mut self, (owner, mut count): (u32, u32), fingerprint: u32, increment: u32) -> (u32, u32) {
+    fn decayed(&mut self, owner: u32, mut count: u32, fingerprint: u32, increment: u32) -> (u32, u32) {
         /// A step takes at most this share (1/64) of the count, so that the probability changes little.
         const STEP_SHARE: u32 = 64;
         let mut attempts = f64::from(increment);

@@ -67,7 +67,7 @@ fn a_large_increment_acts_like_many_small_ones() {
             let results = (0..100).map(|_| {
                 let (owner, count) = (0..steps).fold((1, count), |bucket, _| match bucket {
                     (2, count) => (2, count + increment / steps),
-                    _ => sketch.decayed(bucket, 2, increment / steps),
+                    (owner, count) => sketch.decayed(owner, count, 2, increment / steps),
                 });
                 if owner == 2 { -f64::from(count) } else { f64::from(count) }
             });

@@ -232,7 +232,8 @@ impl Recorded<'_> {
     pub(super) fn overwrite(
         &mut self,
         options: &StoreOptions,
-        (database, key): (usize, &[u8]),
+        database: usize,
+        key: &[u8],
         kinds: Option<(Type, Type)>,
     ) {
         let Some((old, new)) = kinds else { return };

@@ -554,7 +554,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Inserts the entry of `key` as a new key. `taken` is the entry that has this name in that database now.
     pub fn put(
         &mut self,
-        (database_index, key): (usize, &[u8]),
+        database_index: usize,
+        key: &[u8],
         taken: Option<Found>,
         entry: Entry,
         change: Change,
@@ -562,7 +563,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let kinds = taken.map(|taken| (self.remove_from(database_index, taken), entry.kind()));
         self.insert_entry(database_index, key, entry);
         self.record_in(database_index, key, change);
-        self.effects.overwrite(self.options, (database_index, key), kinds);
+        self.effects.overwrite(self.options, database_index, key, kinds);
     }
 
     /// Gives a key another name or database, and overwrites `taken` there.
@@ -570,7 +571,8 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     pub fn relocate(
         &mut self,
         key: &[u8],
-        (database_index, name): (usize, &[u8]),
+        database_index: usize,
+        name: &[u8],
         taken: Option<Found>,
         events: [&'static str; 2],
     ) {
@@ -584,7 +586,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         self.insert_entry(database_index, name, if name == key { entry } else { entry.renamed(name) });
         self.record(key, Change::new(EventClass::Generic, events[0]));
         self.record_in(database_index, name, Change::new(EventClass::Generic, events[1]).counted_as(0));
-        self.effects.overwrite(self.options, (database_index, name), kinds);
+        self.effects.overwrite(self.options, database_index, name, kinds);
     }
 
     /// Records the events for a key whose whole value is about to be replaced by one of this type.
@@ -592,7 +594,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     pub fn announce_overwrite(&mut self, found: Option<Found>, key: &[u8], kind: Type) {
         if self.options.overwrite_events {
             let kinds = found.map(|found| (self.database().entry(found).kind(), kind));
-            self.effects.overwrite(self.options, (self.database_index, key), kinds);
+            self.effects.overwrite(self.options, self.database_index, key, kinds);
         }
     }
 

@@ -53,7 +53,8 @@ impl Keys<'_> {
     pub(crate) fn begin_listing(
         &mut self,
         database: usize,
-        (pattern, only_slot): (&[u8], Option<u16>),
+        pattern: &[u8],
+        only_slot: Option<u16>,
         expired_at_ms: Option<u64>,
     ) -> Listing {
         self.0.database_mut(database).begin_listing(pattern, only_slot, expired_at_ms)

@@ -31,8 +31,8 @@ impl Database {
     /// Any other number is accepted and starts at an arbitrary position.
     pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
         let slot_bits = if self.layout() == Layout::PerSlot { SLOT_BITS } else { 0 };
-        let start = ((cursor & ((1 << slot_bits) - 1)) as u16, cursor >> slot_bits);
-        let next = self.scan_slots(start, SLOT_COUNT - 1, count, visit);
+        let first = (cursor & ((1 << slot_bits) - 1)) as u16;
+        let next = self.scan_slots(first, cursor >> slot_bits, SLOT_COUNT - 1, count, visit);
         next.map_or(0, |(slot, hash_cursor)| hash_cursor << slot_bits | u64::from(slot))
     }
 
@@ -40,7 +40,8 @@ impl Database {
     /// Returns `None` at the end.
     pub fn scan_slots(
         &self,
-        (first, mut hash_cursor): (u16, u64),
+        first: u16,
+        mut hash_cursor: u64,
         last: u16,
         count: usize,
         mut visit: impl FnMut(&Entry),

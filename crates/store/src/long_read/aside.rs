@@ -50,7 +50,8 @@ impl Aside {
     pub fn step(
         &mut self,
         keys: &Keyspace,
-        (command, request): (&'static Command, &OwnedRequest),
+        command: &'static Command,
+        request: &OwnedRequest,
         reply: &mut Reply<'_>,
     ) -> Progress {
         if let Some(moment) = self.moment.take() {

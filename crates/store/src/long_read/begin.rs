@@ -87,7 +87,7 @@ pub(crate) fn lists_in_steps(
         return false;
     }
     let expired_at_ms = (!context.access.sees_expired()).then(|| context.now.unix_ms());
-    let listing = context.keyspace.begin_listing(context.database_index, (pattern, only_slot), expired_at_ms);
+    let listing = context.keyspace.begin_listing(context.database_index, pattern, only_slot, expired_at_ms);
     context.effects.leave(LongRead { views: Vec::new(), work: Work::Listing(listing) });
     true
 }

@@ -117,7 +117,10 @@ impl LongRead {
             },
             Work::Listing(listing) => listing.step(keys, reply, slice_bytes),
             Work::Task(task) => return task.step(keys, reply),
-            Work::Aside(aside) => return aside.step(keys, call, reply),
+            Work::Aside(aside) => {
+                let (command, request) = call;
+                return aside.step(keys, command, request, reply);
+            }
         };
         if has_ended { Progress::Ended { elsewhere_us: 0 } } else { Progress::Continues }
     }

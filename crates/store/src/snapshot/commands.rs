@@ -180,8 +180,10 @@ impl Commands<'_> {
     /// Adds elements to a collection in groups. `write` writes each element as `words` words.
     fn groups<T>(
         &mut self,
-        (name, key): (&[u8], &[u8]),
-        (length, words): (usize, usize),
+        name: &[u8],
+        key: &[u8],
+        length: usize,
+        words: usize,
         elements: impl Iterator<Item = T>,
         mut write: impl FnMut(&mut Self, T),
     ) {
@@ -208,13 +210,13 @@ impl Commands<'_> {
     }
 
     fn set(&mut self, key: &[u8], set: &Set) {
-        self.groups((b"SADD", key), (set.len(), 1), set.iter(), |out, member| {
+        self.groups(b"SADD", key, set.len(), 1, set.iter(), |out, member| {
             out.text(member.into());
         });
     }
 
     fn hash(&mut self, key: &[u8], hash: &Hash) {
-        self.groups((b"HMSET", key), (hash.len(), 2), hash.iter(), |out, (name, value)| {
+        self.groups(b"HMSET", key, hash.len(), 2, hash.iter(), |out, (name, value)| {
             out.text(name.into()).text(value.into());
         });
     }
@@ -235,7 +237,7 @@ impl Commands<'_> {
     }
 
     fn array(&mut self, key: &[u8], array: &Array) {
-        self.groups((b"ARMSET", key), (array.len(), 2), array.iter(), |out, (index, cell)| {
+        self.groups(b"ARMSET", key, array.len(), 2, array.iter(), |out, (index, cell)| {
             cell.with_bytes(|bytes| out.number(index).word(bytes));
         });
         if array.cursor() > 0 {
@@ -263,7 +265,7 @@ impl Commands<'_> {
     }
 
     fn sorted_set(&mut self, key: &[u8], set: &SortedSet) {
-        self.groups((b"ZADD", key), (set.len(), 2), set.iter(), |out, (member, score)| {
+        self.groups(b"ZADD", key, set.len(), 2, set.iter(), |out, (member, score)| {
             out.word(DoubleText::shortest(score).as_bytes());
             out.text(member.into());
         });

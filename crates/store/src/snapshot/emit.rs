@@ -55,7 +55,8 @@ impl ValueSink for Payload<'_> {
 /// the place for the next call. Returns true at the end. Arrays, streams and the values of modules are
 /// written in one call.
 pub(super) fn emit(
-    (key, value): (&[u8], Value<'_>),
+    key: &[u8],
+    value: Value<'_>,
     rdb_version: u16,
     options: &StoreOptions,
     at: &mut usize,
@@ -79,13 +80,14 @@ pub(super) fn emit(
 /// The payload of DUMP. Some types have their key in it.
 pub fn dump(key: &[u8], value: Value<'_>, options: &StoreOptions) -> Vec<u8> {
     let mut writer = PayloadWriter::new(options.rdb_version, options.compress);
-    dump_from((key, value), options, &mut 0, &mut writer, usize::MAX);
+    dump_from(key, value, options, &mut 0, &mut writer, usize::MAX);
     writer.finish()
 }
 
 /// Adds about `room_bytes` of a value to a payload. See [`emit`].
 pub(crate) fn dump_from(
-    (key, value): (&[u8], Value<'_>),
+    key: &[u8],
+    value: Value<'_>,
     options: &StoreOptions,
     at: &mut usize,
     writer: &mut PayloadWriter,
@@ -94,5 +96,5 @@ pub(crate) fn dump_from(
     let version =
         if value.feature().has(Features::REDIS_8_8) { VERSION_OF_REDIS_8_8 } else { options.rdb_version };
     let until_bytes = writer.pending_bytes().saturating_add(room_bytes);
-    emit((key, value), version, options, at, &mut Payload(writer, until_bytes))
+    emit(key, value, version, options, at, &mut Payload(writer, until_bytes))
 }

@@ -396,7 +396,7 @@ impl Encoder for EntrySink<'_> {
             frequency: (options.access == AccessNotes::Frequency).then(frequency),
         };
         self.keys += 1;
-        emit((key, value), self.version, &options.store, &mut 0, &mut OneEntry { out: self, key, notes });
+        emit(key, value, self.version, &options.store, &mut 0, &mut OneEntry { out: self, key, notes });
         self.drain_if_full();
     }
 

@@ -81,7 +81,7 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         None => create_for_sample(context, key, arguments)?,
     };
     prepare(context, found, key, sample)?;
-    let written = write(context, (found, key), sample, chosen, "ts.add")?;
+    let written = write(context, found, key, sample, chosen, "ts.add")?;
     if let Written::Stored(policy) = written
         && (existing.is_none() || time == NOW || policy != chosen)
     {
@@ -107,7 +107,7 @@ pub(crate) fn madd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         let value = arguments.take()?;
         let result = parse_sample(context, time, value).and_then(|sample| {
             let found = context.find_for_write(key).ok_or(errors::NOT_A_SERIES)?;
-            Ok((sample, write(context, (found, key), sample, None, "ts.add")?))
+            Ok((sample, write(context, found, key, sample, None, "ts.add")?))
         });
         match &result {
             Ok((sample, written)) => written.reply(context.reply, *sample, time),
@@ -167,7 +167,7 @@ fn increment(
     }
     let sample = Sample { time_ms, value: last.value + step };
     prepare(context, found, key, sample)?;
-    let written = write(context, (found, key), sample, Some(Policy::Last), command)?;
+    let written = write(context, found, key, sample, Some(Policy::Last), command)?;
     if !context.effects.skip_propagation {
         let mut time = itoa::Buffer::new();
         let name = if sign > 0.0 { b"TS.INCRBY" } else { b"TS.DECRBY" };
@@ -186,7 +186,7 @@ pub(crate) fn del(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     if !context.access.from_primary {
         let lookup = Lookup::new(context);
         let series = lookup.at(found);
-        if !can_delete(lookup, (key, &series), &edges) {
+        if !can_delete(lookup, key, &series, &edges) {
             return Err(errors::EXPIRED_BUCKET);
         }
     }
@@ -216,7 +216,8 @@ fn prepare(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], sample: S
 #[inline(always)]
 fn write(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
+    found: Found,
+    key: &[u8],
     mut sample: Sample,
     chosen: Option<Policy>,
     event: &'static str,
@@ -242,7 +243,7 @@ fn write(
         sample.value = policy.resolve(old, sample.value)?;
     }
     if !series.rules.is_empty() && !context.access.from_primary {
-        require_correctable(context, (key, series), sample, old)?;
+        require_correctable(context, key, series, sample, old)?;
     }
     let mut updates = Updates::new();
     edit(context, found, key, |series| {
@@ -260,7 +261,8 @@ fn write(
 /// Refuses a late or changed sample if a rule would compute its bucket again without the expired samples.
 fn require_correctable(
     context: &KeyContext<'_, '_>,
-    (key, series): (&[u8], &Series),
+    key: &[u8],
+    series: &Series,
     sample: Sample,
     old: Option<f64>,
 ) -> Outcome {
@@ -287,7 +289,7 @@ fn require_correctable(
 }
 
 /// Whether the rules have all samples of the buckets that a deletion would compute again.
-fn can_delete(lookup: Lookup<'_>, (key, series): (&[u8], &Series), edges: &Edges) -> bool {
+fn can_delete(lookup: Lookup<'_>, key: &[u8], series: &Series, edges: &Edges) -> bool {
     // The samples of a wrong clock have moved the retention beyond the present.
     let undoes_future = edges.from_ms > 0 && edges.to_ms == i64::MAX;
     lookup.rules(key, series).all(|rule| {

@@ -121,7 +121,7 @@ fn line_average(points: &[(i64, f64)], from: i64, to: i64) -> f64 {
 }
 
 /// The aggregate of a bucket, and whether it has accepted a sample. `all` also has the neighbours.
-fn aggregate(name: &str, all: &[(i64, f64)], (from, last): (i64, i64), end: i64) -> (f64, bool) {
+fn aggregate(name: &str, all: &[(i64, f64)], from: i64, last: i64, end: i64) -> (f64, bool) {
     let inside = Vec::from_iter(all.iter().copied().filter(|(time, _)| (from..=last).contains(time)));
     let values = Vec::from_iter(numbers(&inside).into_iter().map(|(_, value)| value));
     let points = numbers(all);
@@ -203,11 +203,11 @@ impl Question {
         let mut rows = Rows::new();
         if let Some((name, bucket, alignment, is_empty)) = self.aggregation {
             for start in bucket_starts(bucket, alignment, to) {
-                let bounds = (start.max(from), (start + bucket - 1).min(to));
-                let is_covered =
-                    all.iter().any(|own| own.0 <= bounds.1) && all.iter().any(|own| own.0 >= bounds.0);
-                if bounds.0 <= bounds.1 && is_covered {
-                    let (value, has_samples) = aggregate(name, &all, bounds, (start + bucket).min(to));
+                let first = start.max(from);
+                let last = (start + bucket - 1).min(to);
+                let is_covered = all.iter().any(|own| own.0 <= last) && all.iter().any(|own| own.0 >= first);
+                if first <= last && is_covered {
+                    let (value, has_samples) = aggregate(name, &all, first, last, (start + bucket).min(to));
                     rows.extend((has_samples || is_empty).then(|| (start.max(0), vec![value])));
                 }
             }
@@ -230,7 +230,7 @@ fn compacted(all: &[(i64, f64)], name: &str, bucket: i64, alignment: i64) -> Row
         let first = all.partition_point(|own| own.0 < start).saturating_sub(1);
         let end = (all.partition_point(|own| own.0 < start + bucket) + 1).min(all.len());
         let (value, has_samples) =
-            aggregate(name, &all[first..end], (start, start + bucket - 1), start + bucket);
+            aggregate(name, &all[first..end], start, start + bucket - 1, start + bucket);
         has_samples.then(|| (start.max(0), vec![value]))
     };
     bucket_starts(bucket, alignment, all.last().map_or(0, |last| last.0)).filter_map(row).collect()

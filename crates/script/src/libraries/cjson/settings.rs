@@ -66,7 +66,8 @@ impl Setting {
         arguments: Arguments<'_>,
         stack: &mut Stack,
         index: usize,
-        (least, most): (i32, i32),
+        least: i32,
+        most: i32,
     ) -> Result<(), Fault> {
         if !is_missing(arguments, index) {
             let value = integer(arguments.number(index)?) as i32;
@@ -119,8 +120,8 @@ fn check_count(arguments: Arguments<'_>, most: usize) -> Result<(), Fault> {
 pub(super) fn encode_sparse_array(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
     check_count(arguments, 3)?;
     Setting::SparseConvert.choice(arguments, stack, 1, SWITCH)?;
-    Setting::SparseRatio.number(arguments, stack, 2, (0, i32::MAX))?;
-    Setting::SparseSafe.number(arguments, stack, 3, (0, i32::MAX))?;
+    Setting::SparseRatio.number(arguments, stack, 2, 0, i32::MAX)?;
+    Setting::SparseSafe.number(arguments, stack, 3, 0, i32::MAX)?;
     Ok(3)
 }
 
@@ -162,7 +163,7 @@ fn change_number(
     most: i32,
 ) -> Result<usize, Fault> {
     check_count(arguments, 1)?;
-    setting.number(arguments, stack, 1, (1, most))?;
+    setting.number(arguments, stack, 1, 1, most)?;
     Ok(1)
 }
 

@@ -57,7 +57,7 @@ pub fn cluster_scan(
         }
         let last = if only.is_some() { first } else { (served.next_foreign)(first + 1) - 1 };
         let (next, keys) = find_keys(context, &options, |database, visit| {
-            database.scan_slots((first, position), last, options.count, visit)
+            database.scan_slots(first, position, last, options.count, visit)
         });
         (next.or((only.is_none() && last + 1 < SLOT_COUNT).then_some((last + 1, 0))), keys)
     };
@@ -80,9 +80,9 @@ fn page_from(
     }
     let last = only.unwrap_or_else(|| (served.next_foreign)(first + 1) - 1);
     let leaving = (served.next_leaving)(first).filter(|&slot| slot <= last);
-    let start = (first, cursor.position_at(served.origin));
+    let position = cursor.position_at(served.origin);
     let (next, keys) = find_keys(context, options, |database, visit| {
-        database.scan_slots(start, leaving.unwrap_or(last), options.count, visit)
+        database.scan_slots(first, position, leaving.unwrap_or(last), options.count, visit)
     });
     let next = match (next, leaving) {
         (Some((slot, position)), _) => Some(

@@ -31,7 +31,7 @@ pub(crate) fn dump(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     if !sets_aside(context, elements, [key]) {
         let mut dump = Dump::new(*context.options, context.access.slice_bytes);
         let key = if has_key { key.to_vec() } else { Vec::new() };
-        read_value_in_steps(context, found, move |value, slice| dump.step((&key, value), slice));
+        read_value_in_steps(context, found, move |value, slice| dump.step(&key, value, slice));
     }
     Ok(())
 }
@@ -53,9 +53,15 @@ impl Dump {
         Self { options, writer, at: 0, kept_max_bytes, counted_bytes: 0, is_sending: false }
     }
 
-    fn step(&mut self, keyed: (&[u8], Value<'_>), slice: &mut Slice<'_, '_>) -> bool {
-        let has_ended =
-            snapshot::dump_from(keyed, &self.options, &mut self.at, &mut self.writer, slice.room_bytes());
+    fn step(&mut self, key: &[u8], value: Value<'_>, slice: &mut Slice<'_, '_>) -> bool {
+        let has_ended = snapshot::dump_from(
+            key,
+            value,
+            &self.options,
+            &mut self.at,
+            &mut self.writer,
+            slice.room_bytes(),
+        );
         if has_ended {
             self.writer.end();
         }

@@ -37,7 +37,7 @@ fn rename_key(
         return Ok(false);
     }
     context.require_links_beside(from)?;
-    context.relocate(from, (context.database_index, to), taken, ["rename_from", "rename_to"]);
+    context.relocate(from, context.database_index, to, taken, ["rename_from", "rename_to"]);
     Ok(true)
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     }
     let mut entry = context.database().entry(found).copied(to);
     entry.set_access(context.initial_access());
-    context.put((target, to), taken, entry, Change::new(EventClass::Generic, "copy_to"));
+    context.put(target, to, taken, entry, Change::new(EventClass::Generic, "copy_to"));
     context.reply.integer(1);
     Ok(())
 }
@@ -84,7 +84,7 @@ pub(crate) fn move_key(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     }
     let is_free = context.find_for_write(key).is_some() && context.find_for_write_in(target, key).is_none();
     if is_free {
-        context.relocate(key, (target, key), None, ["move_from", "move_to"]);
+        context.relocate(key, target, key, None, ["move_from", "move_to"]);
     }
     context.reply.integer(i64::from(is_free));
     Ok(())

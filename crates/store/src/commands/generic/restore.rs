@@ -116,7 +116,7 @@ pub fn restore_within(
         options.idle_s,
         options.frequency,
     ));
-    context.put((context.database_index, key), before, entry, Change::new(EventClass::Generic, "restore"));
+    context.put(context.database_index, key, before, entry, Change::new(EventClass::Generic, "restore"));
     if !options.absolute
         && let Some(at) = expiry_ms
     {

@@ -309,7 +309,7 @@ impl<'q> Query<'q> {
                     [first, end].map(|edge| all.partition_point(|(_, score)| *score < edge as f64));
                 find_among(all[start..end.max(start)].iter().copied(), &area, enough, &mut places);
             } else {
-                find_among(set.range(indexes_between(set, (first, end))), &area, enough, &mut places);
+                find_among(set.range(indexes_between(set, first, end)), &area, enough, &mut places);
             }
             if places.len() >= enough {
                 break;
@@ -330,8 +330,8 @@ impl<'q> Query<'q> {
     /// The approximate number of members that the search must visit.
     fn candidates(&self, set: &SortedSet) -> usize {
         let Some(area) = self.area() else { return 0 };
-        let in_cells: usize =
-            cells_to_search(&area).map(|cell| indexes_between(set, cell.scores()).len()).sum();
+        let scores = cells_to_search(&area).map(|cell| cell.scores());
+        let in_cells: usize = scores.map(|(first, end)| indexes_between(set, first, end).len()).sum();
         in_cells.min(self.enough_matches())
     }
 
@@ -347,7 +347,7 @@ impl<'q> Query<'q> {
 }
 
 /// The indexes of the members of a cell.
-fn indexes_between(set: &SortedSet, (first, end): (u64, u64)) -> Range<usize> {
+fn indexes_between(set: &SortedSet, first: u64, end: u64) -> Range<usize> {
     let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
     set.interval(&Interval::Score(ScoreRange { min: bound(first, false), max: bound(end, true) }), false, 0)
 }

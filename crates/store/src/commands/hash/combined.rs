@@ -83,20 +83,21 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     context.effects.name_fields(context.options, fields.clone());
     match options.expiry {
         Some(Expiry::At(at)) if is_already_past(context, at) => {
-            edit_expiries(context, (found, key), 0, |hash, Editor { settings, .. }, touched| {
+            edit_expiries(context, found, key, 0, |hash, Editor { settings, .. }, touched| {
                 for field in fields {
                     hash.remove(field, settings);
                     touched.deleted.push(field);
                 }
             })
         }
-        expiry => set_fields(context, (found, key), pairs, expiry),
+        expiry => set_fields(context, found, key, pairs, expiry),
     }
 }
 
 fn set_fields(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
+    found: Found,
+    key: &[u8],
     pairs: Fields<'_>,
     expiry: Option<Expiry>,
 ) -> Outcome {
@@ -185,7 +186,7 @@ pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         ExpiryChange::Expire(at) => (u64::try_from(at).unwrap_or(0), is_already_past(context, at)),
         ExpiryChange::Persist | ExpiryChange::Nothing => (0, false),
     };
-    edit_expiries(context, (found, key), at_ms, |hash, Editor { reply, settings, .. }, touched| {
+    edit_expiries(context, found, key, at_ms, |hash, Editor { reply, settings, .. }, touched| {
         for field in fields.words() {
             let Some(value) = hash.live(now_ms).value(field) else {
                 reply.null();

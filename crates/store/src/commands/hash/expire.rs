@@ -110,7 +110,7 @@ fn set_expiries(
     let wanted_ms = u64::try_from(wanted).unwrap_or(0);
     let now_ms = context.fields_now_ms();
     context.reply.array(fields.word_count);
-    edit_expiries(context, (found, key), wanted_ms, |hash, Editor { reply, settings, .. }, touched| {
+    edit_expiries(context, found, key, wanted_ms, |hash, Editor { reply, settings, .. }, touched| {
         for field in fields.words() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
@@ -142,7 +142,8 @@ pub(super) struct Touched<'q> {
 /// Propagates absolute times and deletions, which have the same effect on all nodes.
 pub(super) fn edit_expiries<'q, 'r>(
     context: &mut KeyContext<'_, 'r>,
-    (found, key): (Found, &[u8]),
+    found: Found,
+    key: &[u8],
     at_ms: u64,
     edit: impl FnOnce(&mut Hash, Editor<'_, 'r>, &mut Touched<'q>),
 ) -> Outcome {

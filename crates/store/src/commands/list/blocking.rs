@@ -53,7 +53,7 @@ pub(crate) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let from = take_end(&mut arguments)?;
     let to = take_end(&mut arguments)?;
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
-    if move_or_wait(context, source, destination, (from, to), timeout_ms)? {
+    if move_or_wait(context, source, destination, from, to, timeout_ms)? {
         let words = [b"LMOVE".as_slice(), source, destination];
         context.propagate_instead(words.into_iter().chain(ends.rest().take(2)));
     }
@@ -64,7 +64,7 @@ pub(crate) fn brpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     let source = arguments.take()?;
     let destination = arguments.take()?;
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
-    if move_or_wait(context, source, destination, (End::Tail, End::Head), timeout_ms)? {
+    if move_or_wait(context, source, destination, End::Tail, End::Head, timeout_ms)? {
         context.propagate_instead([b"RPOPLPUSH".as_slice(), source, destination]);
     }
     Ok(())
@@ -75,12 +75,13 @@ fn move_or_wait(
     context: &mut KeyContext<'_, '_>,
     source: &[u8],
     destination: &[u8],
-    (from, to): (End, End),
+    from: End,
+    to: End,
     timeout_ms: u64,
 ) -> Result<bool, shoal_protocol::ErrorReply> {
     match context.find_collection_for_write::<List>(source)? {
         Some(found) => {
-            move_element(context, found, source, destination, (from, to))?;
+            move_element(context, found, source, destination, from, to)?;
             return Ok(true);
         }
         // As in Redis, a client that must not block gets a null string.

@@ -14,23 +14,24 @@ pub(crate) fn lmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let destination = arguments.take()?;
     let from = take_end(&mut arguments)?;
     let to = take_end(&mut arguments)?;
-    move_or_null(context, source, destination, (from, to))
+    move_or_null(context, source, destination, from, to)
 }
 
 pub(crate) fn rpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let source = arguments.take()?;
     let destination = arguments.take()?;
-    move_or_null(context, source, destination, (End::Tail, End::Head))
+    move_or_null(context, source, destination, End::Tail, End::Head)
 }
 
 fn move_or_null(
     context: &mut KeyContext<'_, '_>,
     source: &[u8],
     destination: &[u8],
-    (from, to): (End, End),
+    from: End,
+    to: End,
 ) -> Outcome {
     let Some(found) = context.find_collection_for_write::<List>(source)? else { return reply_null(context) };
-    move_element(context, found, source, destination, (from, to))
+    move_element(context, found, source, destination, from, to)
 }
 
 /// Moves an element and replies with it. Source and destination may be the same list.
@@ -39,7 +40,8 @@ pub(super) fn move_element(
     found: Found,
     source: &[u8],
     destination: &[u8],
-    (from, to): (End, End),
+    from: End,
+    to: End,
 ) -> Outcome {
     // The destination is checked before anything changes, because it may have another type.
     let target = context.find_collection_for_write::<List>(destination)?;

@@ -52,8 +52,15 @@ struct Options<'q> {
     trim: Option<TrimOption>,
     limit: Option<u64>,
     references: Option<References>,
-    /// The id of XADD and its position.
-    id: Option<(WantedId, usize)>,
+    id: Option<IdArgument>,
+}
+
+/// The id that XADD requests for its entry.
+#[derive(Clone, Copy, Debug)]
+struct IdArgument {
+    wanted: WantedId,
+    /// The position of the id in the request.
+    position: usize,
 }
 
 impl<'q> Options<'q> {
@@ -66,7 +73,7 @@ impl<'q> Options<'q> {
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
             // Ids begin with `*` or a digit. No option does.
             if adds && matches!(word.first(), Some(b'*' | b'0'..=b'9')) {
-                options.id = Some((WantedId::parse(word)?, position));
+                options.id = Some(IdArgument { wanted: WantedId::parse(word)?, position });
                 break;
             } else if has_more && (is("MAXLEN") || is("MINID")) {
                 position = options.take_strategy(request, position, is("MAXLEN"))?;
@@ -86,7 +93,7 @@ impl<'q> Options<'q> {
             } else if options.references.is_none() && delete::references(word).is_some() {
                 options.references = delete::references(word);
             } else if adds {
-                options.id = Some((WantedId::parse(word)?, position));
+                options.id = Some(IdArgument { wanted: WantedId::parse(word)?, position });
                 break;
             } else {
                 return Err(errors::SYNTAX);
@@ -96,7 +103,7 @@ impl<'q> Options<'q> {
         // The primary sends the id that it has chosen.
         if options.sender.is_some()
             && !context.access.from_primary
-            && options.id.is_some_and(|(id, _)| id != WantedId::Any)
+            && options.id.is_some_and(|id| id.wanted != WantedId::Any)
         {
             return Err(SENDER_WITH_ID);
         }
@@ -168,9 +175,10 @@ impl<'q> Options<'q> {
 pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, true)?;
-    let (wanted, id_position) = options.id.ok_or_else(|| errors::wrong_arity("xadd"))?;
-    let (mut few, many): (_, Vec<&[u8]>);
-    let all = (id_position + 1..request.len()).map(|position| request.argument(position));
+    let id = options.id.ok_or_else(|| errors::wrong_arity("xadd"))?;
+    let mut few;
+    let many: Vec<&[u8]>;
+    let all = (id.position + 1..request.len()).map(|position| request.argument(position));
     let words = if all.len() <= FEW_WORDS {
         let count = all.len();
         few = [&[][..]; FEW_WORDS];
@@ -183,7 +191,7 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     if words.is_empty() || !words.len().is_multiple_of(2) {
         return Err(errors::wrong_arity("xadd"));
     }
-    if wanted == WantedId::Exactly(StreamId::MIN) {
+    if id.wanted == WantedId::Exactly(StreamId::MIN) {
         return Err(ID_ZERO);
     }
     let key = request.argument(1);
@@ -200,26 +208,31 @@ pub(crate) fn xadd(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
             Some((producer, &digest[..]))
         }
     };
-    if let (Some(found), Some(record), WantedId::Any) = (found, record, wanted) {
-        let known = idempotence::recognise(context, (found, key), record)?;
+    if let Some(found) = found
+        && let Some((producer, message)) = record
+        && id.wanted == WantedId::Any
+    {
+        let known = idempotence::recognise(context, found, key, producer, message)?;
         // A primary of Redis sends `*` only for a message that it has recognised.
         if known.is_some() || context.access.from_primary {
             context.reply.or_null(known, |reply, id| reply.bulk(&id.text()));
             return Ok(());
         }
     }
-    add(context, (found, request), (wanted, id_position), words, options.trim, record)
+    add(context, found, request, id, words, options.trim, record)
 }
 
 /// Adds an entry, records its message, trims the stream, and replies with the id.
 fn add(
     context: &mut KeyContext<'_, '_>,
-    (found, request): (Option<Found>, Request<'_>),
-    (wanted, id_position): (WantedId, usize),
+    found: Option<Found>,
+    request: Request<'_>,
+    id_argument: IdArgument,
     words: &[&[u8]],
     trim: Option<TrimOption>,
     record: Option<(&[u8], &[u8])>,
 ) -> Outcome {
+    let IdArgument { wanted, position: id_position } = id_argument;
     let key = request.argument(1);
     let is_new_key = found.is_none();
     let now_ms = context.now.unix_ms();
@@ -240,8 +253,8 @@ fn add(
             context.store(None, key, stream.into(), None, change)
         }
     };
-    if let Some(record) = record
-        && idempotence::remember(context, (found, key), record, id)?
+    if let Some((producer, message)) = record
+        && idempotence::remember(context, found, key, producer, message, id)?
     {
         idempotence::propagate_window(context, key, is_new_key);
     }

@@ -219,7 +219,7 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     let target = find_group(context, key, name)?;
     let claim = Claim { min_idle_ms, just_id, ..Claim::default() };
     let count = count as usize;
-    let idle = count_idle_if_many(context, &target, min_idle_ms, (start, count));
+    let idle = count_idle_if_many(context, &target, min_idle_ms, start, count);
     sets_aside(context, idle, [key]);
     context.effects.propagate_effects_only();
     let Some(consumer) = target.consumer(context, consumer) else { return Ok(()) };
@@ -227,7 +227,7 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
     without_reply_if_long(context, |context| {
         target.with(context, |parts| {
             let mark = parts.reply.output().mark();
-            let outcome = claim_idle(parts, &claim, (start, count), consumer, now_ms);
+            let outcome = claim_idle(parts, &claim, start, count, consumer, now_ms);
             let entries = parts.reply.output().split_off(mark);
             parts.reply.array(3);
             parts.reply.bulk(&outcome.next.text());
@@ -246,7 +246,8 @@ fn count_idle_if_many(
     context: &KeyContext<'_, '_>,
     target: &GroupTarget<'_>,
     min_idle_ms: i64,
-    (start, count): (StreamId, usize),
+    start: StreamId,
+    count: usize,
 ) -> usize {
     let many = many_elements(context);
     let now_ms = now_ms(context);
@@ -265,7 +266,8 @@ fn count_idle_if_many(
 fn claim_idle(
     parts: &mut Parts<'_, '_, '_>,
     claim: &Claim,
-    (start, count): (StreamId, usize),
+    start: StreamId,
+    count: usize,
     consumer: ConsumerId,
     now_ms: i64,
 ) -> SearchOutcome {

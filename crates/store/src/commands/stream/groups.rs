@@ -93,7 +93,8 @@ fn find_stream(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, Er
 /// Changes a group and replies with a number. `edit` returns that number, or `None` if nothing has changed.
 fn edit_group(
     context: &mut KeyContext<'_, '_>,
-    (key, name): (&[u8], &[u8]),
+    key: &[u8],
+    name: &[u8],
     event: &'static str,
     edit: impl FnOnce(&mut Group) -> Option<i64>,
 ) -> Outcome {
@@ -146,7 +147,7 @@ pub(crate) fn create_consumer(context: &mut KeyContext<'_, '_>, mut arguments: A
     let name = arguments.take()?;
     let consumer = arguments.take()?;
     let now_ms = now_ms(context);
-    edit_group(context, (key, name), "xgroup-createconsumer", |group| {
+    edit_group(context, key, name, "xgroup-createconsumer", |group| {
         group.add_consumer(consumer, now_ms).map(|_| 1)
     })
 }
@@ -155,7 +156,7 @@ pub(crate) fn delete_consumer(context: &mut KeyContext<'_, '_>, mut arguments: A
     let key = arguments.take()?;
     let name = arguments.take()?;
     let consumer = arguments.take()?;
-    edit_group(context, (key, name), "xgroup-delconsumer", |group| {
+    edit_group(context, key, name, "xgroup-delconsumer", |group| {
         group.remove_consumer(consumer).map(|pending| pending as i64)
     })
 }

@@ -66,8 +66,10 @@ pub(super) fn content_digest(words: &[&[u8]]) -> [u8; 16] {
 /// Counts a repeated message. Returns the id of its entry, or `None` for a new message.
 pub(super) fn recognise(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
-    (producer, message): (&[u8], &[u8]),
+    found: Found,
+    key: &[u8],
+    producer: &[u8],
+    message: &[u8],
 ) -> Result<Option<StreamId>, ErrorReply> {
     let mut id = None;
     context.edit(found, key, |stream: &mut Stream, _| {
@@ -84,8 +86,10 @@ pub(super) fn recognise(
 /// Records the entry of a message. Returns true for the first use of idempotence in this stream.
 pub(super) fn remember(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
-    (producer, message): (&[u8], &[u8]),
+    found: Found,
+    key: &[u8],
+    producer: &[u8],
+    message: &[u8],
     id: StreamId,
 ) -> Result<bool, ErrorReply> {
     let mut is_first_use = false;
@@ -144,13 +148,8 @@ pub(crate) fn xcfgset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let mut records_max = None;
     while !arguments.is_empty() {
         let is_known =
-            take_setting(&mut arguments, ("IDMP-DURATION", "seconds"), Window::DURATIONS_S, &mut duration_s)?
-                || take_setting(
-                    &mut arguments,
-                    ("IDMP-MAXSIZE", "entries"),
-                    Window::SIZES,
-                    &mut records_max,
-                )?;
+            take_setting(&mut arguments, "IDMP-DURATION", "seconds", Window::DURATIONS_S, &mut duration_s)?
+                || take_setting(&mut arguments, "IDMP-MAXSIZE", "entries", Window::SIZES, &mut records_max)?;
         if !is_known {
             return Err(errors::SYNTAX);
         }
@@ -179,7 +178,8 @@ pub(crate) fn xcfgset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 /// Reads a setting if it is the next word. Returns false otherwise.
 fn take_setting(
     arguments: &mut Arguments<'_>,
-    (name, unit): (&str, &str),
+    name: &str,
+    unit: &str,
     range: RangeInclusive<u64>,
     setting: &mut Option<u64>,
 ) -> Result<bool, ErrorReply> {
@@ -214,7 +214,7 @@ pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         Some(known) if known == id => {}
         Some(_) if is_checked => return Err(OTHER_ENTRY),
         _ => {
-            if remember(context, (found, key), (producer, message), id)? {
+            if remember(context, found, key, producer, message, id)? {
                 propagate_window(context, key, false);
             }
             context.propagate_instead(arguments.request().iter());

@@ -279,7 +279,7 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
         };
         entries = entries.max(match position {
             After::New => count_if_many(context, found, group.last_id, options.count),
-            After::Id(id) => count_history_if_many(context, group, reader.consumer, (id, options.count)),
+            After::Id(id) => count_history_if_many(context, group, reader.consumer, id, options.count),
         });
         after.push(position);
     }
@@ -307,7 +307,8 @@ fn count_history_if_many(
     context: &KeyContext<'_, '_>,
     group: &Group,
     consumer: &[u8],
-    (after, count): (StreamId, u64),
+    after: StreamId,
+    count: u64,
 ) -> usize {
     let many = many_elements(context);
     if at_most(count).min(group.pending_len()) < many {

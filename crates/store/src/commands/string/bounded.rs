@@ -119,7 +119,7 @@ fn add_integer(
     let after = if is_applied { bounded } else { before };
     let step = after.checked_sub(before).ok_or(STEP_OVERFLOW)?;
     if is_applied {
-        store(context, (found, key), Element::Integer(after), expiry_ms, options);
+        store(context, found, key, Element::Integer(after), expiry_ms, options);
     }
     context.reply.array(2);
     context.reply.integer(after);
@@ -149,7 +149,7 @@ fn add_float(
     let step = after.plus(&before.negated()).and_then(|step| step.to_decimal());
     let (after, step) = after.to_decimal().zip(step).ok_or(INFINITE_STEP)?;
     if is_applied {
-        store(context, (found, key), Element::Bytes(after.as_bytes()), expiry_ms, options);
+        store(context, found, key, Element::Bytes(after.as_bytes()), expiry_ms, options);
     }
     context.reply.array(2);
     context.reply.double_text(after.as_bytes());
@@ -161,7 +161,8 @@ fn add_float(
 /// differently.
 fn store(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Option<Found>, &[u8]),
+    found: Option<Found>,
+    key: &[u8],
     sum: Element<'_>,
     expiry_ms: Option<u64>,
     options: &Options<'_>,
