@@ -4,7 +4,7 @@
 use crate::crc64::crc64;
 use crate::dump_payload::seal;
 use crate::rdb::string::write_string;
-use crate::rdb::{Cursor, Place, RdbString, opcode};
+use crate::rdb::{Cursor, RdbString, StringLocation, opcode};
 use std::fmt;
 
 /// The version of the payload. All servers since Redis 7.0 can read it.
@@ -67,7 +67,8 @@ pub fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, WrongFunctions> {
             Ok(opcode::FUNCTION_PREVIEW) => return Err(WrongFunctions::Preview),
             _ => return Err(WrongFunctions::Type),
         }
-        let place = Place::of_text(&mut cursor, &mut scratch, 0).map_err(|_| WrongFunctions::Text)?;
+        let place =
+            StringLocation::of_text(&mut cursor, &mut scratch, 0).map_err(|_| WrongFunctions::Text)?;
         codes.push(place.bytes(body, &scratch).to_vec());
     }
     Ok(codes)

@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use shoal_config::LogLevel;
 use shoal_config::{LogFormat, LogTimestampFormat, SyslogFacility};
 
-use line::Line;
+use line::LogLine;
 
 /// The kind of process that writes the lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,7 +112,7 @@ pub fn write(level: LogLevel, message: fmt::Arguments<'_>) {
     let message = message.to_string();
     let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
-    let line = Line { process: std::process::id(), role: log.role, time, level, message: &message };
+    let line = LogLine { process: std::process::id(), role: log.role, time, level, message: &message };
     let text = line.text(log.format.0, log.format.1);
     log.put(text.as_bytes());
     if log.has_syslog {

@@ -28,7 +28,7 @@ use memchr::memchr;
 pub use owned::OwnedRequest;
 use std::sync::Arc;
 pub use words::Request;
-use words::{Place, RANGES_MAX_BYTES, Words};
+use words::{RANGES_MAX_BYTES, WordLocation, Words};
 
 /// Bytes with several owners, for example a large argument, a value or a reply.
 pub type SharedBytes = Arc<Vec<u8>>;

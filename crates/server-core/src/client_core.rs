@@ -7,7 +7,7 @@ use crate::clients::{Clients, Handle};
 use crate::command_log::CommandLogs;
 use crate::latency::LatencyMonitor;
 use crate::names::Names;
-use crate::places::Place;
+use crate::places::Admission;
 use crate::session::{Close, Identity, Session};
 use crate::stats::Stats;
 use crate::subscriptions::Subscribers;
@@ -295,7 +295,7 @@ impl ClientCore {
         });
         let is_idle = |session: &Session| {
             session.kind == crate::ClientKind::Normal
-                && session.place != Place::Link
+                && session.place != Admission::Link
                 && !session.is_blocked
                 && session.subscriptions.is_empty()
                 && now.monotonic.ms_since(session.last_input_at) > timeout_ms

@@ -12,7 +12,7 @@
 use crate::client_core::ClientCore;
 use crate::client_line::{self, IDLE_BYTES, memory_bytes, own_bytes};
 use crate::host::{CoreHost, LogLevel};
-use crate::{ClientKind, Close, Handle, Place, Session};
+use crate::{Admission, ClientKind, Close, Handle, Session};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The smallest effective limit. With a smaller limit no client could send a command.
@@ -263,7 +263,7 @@ impl ClientCore {
             }
             let own_bytes = own_bytes(session);
             all_own_bytes += own_bytes as u64;
-            if session.place == Place::Link {
+            if session.place == Admission::Link {
                 link_bytes += own_bytes as u64;
             } else if is_evictable(session) {
                 evictable.push((if counts_data { own_bytes } else { session.memory.counted_bytes }, handle));
@@ -316,7 +316,7 @@ impl ClientMemory {
     pub(crate) fn set(&mut self, session: &mut Session, bytes: usize) {
         let before = std::mem::replace(&mut session.memory.counted_bytes, bytes);
         let data = |bytes: usize| bytes.saturating_sub(IDLE_BYTES) as u64;
-        if session.place != Place::Link {
+        if session.place != Admission::Link {
             self.total_bytes = (self.total_bytes + bytes as u64).saturating_sub(before as u64);
         }
         self.data_bytes = (self.data_bytes + data(bytes)).saturating_sub(data(before));
@@ -338,5 +338,5 @@ fn is_counted(session: &Session) -> bool {
 }
 
 fn is_evictable(session: &Session) -> bool {
-    session.place != Place::Link && !session.no_evict && session.is_limited()
+    session.place != Admission::Link && !session.no_evict && session.is_limited()
 }

@@ -1,6 +1,6 @@
 //! The table of connections.
 
-use crate::places::Place;
+use crate::places::Admission;
 use crate::session::{ClientKind, Close, Session};
 
 /// A connection's place in the table. It is used again after the connection has ended.
@@ -36,7 +36,7 @@ impl Clients {
         self.limited_count
     }
 
-    pub(crate) fn assign(&mut self, session: &mut Session, place: Place) {
+    pub(crate) fn assign(&mut self, session: &mut Session, place: Admission) {
         self.limited_count -= usize::from(session.place.is_limited());
         self.limited_count += usize::from(place.is_limited());
         session.place = place;
@@ -45,7 +45,7 @@ impl Clients {
     /// Adds a connection.
     pub fn insert(&mut self, mut session: Session) -> Handle {
         if session.kind != ClientKind::Normal {
-            session.place = Place::Link;
+            session.place = Admission::Link;
         }
         self.limited_count += usize::from(session.place.is_limited());
         self.count += usize::from(session.kind != ClientKind::Server);

@@ -39,7 +39,7 @@ pub use host::{AclHost, CoreHost, LogLevel};
 pub use latency::{LatencyEvent, LatencyMonitor};
 pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
-pub use places::Place;
+pub use places::Admission;
 pub use publish::FEED_NAME;
 pub use requests::{FinishedCommand, check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};

@@ -6,7 +6,7 @@
 use crate::client_core::ClientCore;
 use crate::client_line::ClientType;
 use crate::host::{CoreHost, LogLevel};
-use crate::{ClientKind, Close, Handle, Place, Session};
+use crate::{Admission, ClientKind, Close, Handle, Session};
 use shoal_config::{ClientClass, OutputBufferLimit};
 use shoal_protocol::request::Limits;
 use shoal_state_machine::{Monotonic, Now};
@@ -103,7 +103,7 @@ impl ClientCore {
         match limits.of(class) {
             // The requests of others cause its output. So it needs a limit, like a subscriber.
             limit if session.is_monitor && limit.hard_bytes == 0 => limits.of(ClientClass::Pubsub),
-            _ if session.place == Place::Link && class == ClientClass::Normal && !session.is_monitor => {
+            _ if session.place == Admission::Link && class == ClientClass::Normal && !session.is_monitor => {
                 OF_LINKS
             }
             limit => limit,
@@ -156,7 +156,11 @@ impl ClientCore {
 
 #[inline]
 fn least_input_bytes(session: &Session) -> u64 {
-    if session.place == Place::Link || session.choices.copy_token != 0 { LINK_BUFFER_MAX_BYTES } else { 0 }
+    if session.place == Admission::Link || session.choices.copy_token != 0 {
+        LINK_BUFFER_MAX_BYTES
+    } else {
+        0
+    }
 }
 
 #[cfg(test)]

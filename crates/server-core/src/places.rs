@@ -29,8 +29,9 @@ const LINK_FILES_MAX: u64 = 256;
 
 const TOO_MANY_CLIENTS: ErrorReply = ErrorReply::new("ERR max number of clients reached");
 
+/// The kind of place that a connection has. It decides which commands and limits apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Admission {
     Client,
     /// The client can only manage the server (`maxclients-admin-reserve`).
     Reserve,
@@ -40,7 +41,7 @@ pub enum Place {
     Link,
 }
 
-impl Place {
+impl Admission {
     /// Whether the connection can use all commands.
     #[inline]
     pub fn is_granted(self) -> bool {
@@ -81,7 +82,7 @@ impl ClientCore {
         session.identity.secret = Some(secret);
         session.user = UserId::NODE;
         session.is_authenticated = true;
-        self.assign(&mut session, Place::Link);
+        self.assign(&mut session, Admission::Link);
         self.clients.put_back(handle, session);
     }
 
@@ -97,15 +98,15 @@ impl ClientCore {
         session.name = LINK_NAME.into();
         session.user = UserId::NODE;
         session.is_authenticated = true;
-        session.place = Place::Link;
+        session.place = Admission::Link;
         self.clients.insert(session)
     }
 
-    pub(crate) fn find_place(&self, identity: &Identity) -> Result<Place, ErrorReply> {
+    pub(crate) fn find_place(&self, identity: &Identity) -> Result<Admission, ErrorReply> {
         let may_wait = self.accepts_links(identity) && identity.files_left != FilesLeft::ForData;
         if self.is_protected_from(identity) {
             let may_be_node = may_wait && !self.config.link_secrets().is_empty();
-            return if may_be_node { Ok(Place::Waiting) } else { Err(ErrorReply::new(PROTECTED_MODE)) };
+            return if may_be_node { Ok(Admission::Waiting) } else { Err(ErrorReply::new(PROTECTED_MODE)) };
         }
         let maxclients = self.config.maxclients as usize;
         let over = match identity.files_left {
@@ -115,11 +116,11 @@ impl ClientCore {
             FilesLeft::ForData => self.clients.count().checked_sub(maxclients),
         };
         match over {
-            None => Ok(Place::Client),
+            None => Ok(Admission::Client),
             Some(over) if identity.is_local && over < self.config.maxclients_admin_reserve as usize => {
-                Ok(Place::Reserve)
+                Ok(Admission::Reserve)
             }
-            Some(_) if may_wait => Ok(Place::Waiting),
+            Some(_) if may_wait => Ok(Admission::Waiting),
             Some(_) => Err(TOO_MANY_CLIENTS),
         }
     }
@@ -131,7 +132,7 @@ impl ClientCore {
     /// Whether `protected-mode` refuses a new connection unless it proves `cluster-secret`.
     #[inline]
     pub(crate) fn needs_secret(&self, session: &Session) -> bool {
-        session.place == Place::Waiting && self.is_protected_from(&session.identity)
+        session.place == Admission::Waiting && self.is_protected_from(&session.identity)
     }
 
     /// Records a new connection whose place is not granted.
@@ -167,7 +168,7 @@ impl ClientCore {
         request: &Request<'_>,
     ) -> Outcome {
         if begins_link(command, request) && self.may_link(session, command) {
-            self.assign(session, Place::Link);
+            self.assign(session, Admission::Link);
         }
         if session.place.is_granted() { Ok(()) } else { self.check_without_place(session, command) }
     }
@@ -183,7 +184,7 @@ impl ClientCore {
         if self.take_free_place(session)
             || command.id == CommandId::Ping && !self.is_admitted(session)
             || command.id == CommandId::Auth
-            || session.place == Place::Reserve && manages(command)
+            || session.place == Admission::Reserve && manages(command)
         {
             return Ok(());
         }
@@ -199,9 +200,9 @@ impl ClientCore {
         self.undecided.retain(|&other| other != handle);
         let has_quit = session.last_command.is_some_and(manages);
         let was_refused = match session.place {
-            Place::Waiting => true,
-            Place::Reserve => session.close == Close::AfterReply && !has_quit,
-            Place::Client | Place::Link => false,
+            Admission::Waiting => true,
+            Admission::Reserve => session.close == Close::AfterReply && !has_quit,
+            Admission::Client | Admission::Link => false,
         };
         self.stats.rejected_connections += u64::from(was_refused);
     }
@@ -209,7 +210,7 @@ impl ClientCore {
     fn end_wait(&mut self, handle: Handle) {
         let Some(mut session) = self.clients.take(handle) else { return };
         let is_used =
-            session.place.is_granted() || session.place == Place::Reserve && session.traffic.commands > 0;
+            session.place.is_granted() || session.place == Admission::Reserve && session.traffic.commands > 0;
         if !is_used && session.close == Close::No && !self.take_free_place(&mut session) {
             let error =
                 if self.needs_secret(&session) { ErrorReply::new(PROTECTED_MODE) } else { TOO_MANY_CLIENTS };
@@ -224,12 +225,12 @@ impl ClientCore {
         let has_file = session.identity.files_left != FilesLeft::ForLinks;
         let is_free = others < self.config.maxclients as usize && has_file && !self.needs_secret(session);
         if is_free {
-            self.assign(session, Place::Client);
+            self.assign(session, Admission::Client);
         }
         is_free
     }
 
-    fn assign(&mut self, session: &mut Session, place: Place) {
+    fn assign(&mut self, session: &mut Session, place: Admission) {
         self.client_memory.set(session, 0);
         self.clients.assign(session, place);
     }
@@ -248,7 +249,7 @@ impl ClientCore {
         let allows = |id: &Id| {
             self.users.user(session.user).is_some_and(|user| user.root().commands.allows(id.row(), || None))
         };
-        session.place != Place::Link
+        session.place != Admission::Link
             && self.accepts_links(&session.identity)
             && self.is_admitted(session)
             && !self.needs_secret(session)

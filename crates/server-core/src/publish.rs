@@ -2,7 +2,7 @@
 
 use crate::client_core::ClientCore;
 use crate::clients::Handle;
-use crate::places::Place;
+use crate::places::Admission;
 use crate::session::Session;
 use crate::subscriptions::Channel;
 use shoal_protocol::{OutputBuffer, Reply, SharedBytes};
@@ -39,7 +39,7 @@ impl News {
 }
 
 fn is_feed(session: &Session) -> bool {
-    session.place == Place::Link && session.name == FEED_NAME.as_bytes()
+    session.place == Admission::Link && session.name == FEED_NAME.as_bytes()
 }
 
 impl ClientCore {

@@ -1,6 +1,6 @@
 //! The state of a client connection, without its socket.
 
-use crate::places::Place;
+use crate::places::Admission;
 use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
@@ -262,7 +262,7 @@ pub struct Session {
     /// The client speaks RESP3.
     pub is_resp3: bool,
     pub is_authenticated: bool,
-    pub(crate) place: Place,
+    pub(crate) place: Admission,
     /// The user whose rights the client has.
     pub user: UserId,
     /// A second user that must also allow the commands of the running transaction or script.
@@ -319,7 +319,7 @@ impl Session {
             database: 0,
             is_resp3: false,
             is_authenticated: false,
-            place: Place::Client,
+            place: Admission::Client,
             user: UserId::DEFAULT,
             restriction: None,
             output: OutputBuffer::new(),
@@ -349,7 +349,7 @@ impl Session {
     }
 
     #[inline]
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> Admission {
         self.place
     }
 

@@ -1,7 +1,7 @@
 //! The I/O threads, as the main thread sees them.
 
 use super::mailbox::Mailbox;
-use super::worker::{Desk, Order, Worker};
+use super::worker::{Desk, Worker, WorkerMessage};
 use crate::connection::Connection;
 use mio::{Registry, Waker};
 use shoal_server_core::Handle;
@@ -42,9 +42,9 @@ pub(super) type Finish = Box<dyn FnOnce()>;
 struct Thread<L> {
     registry: Registry,
     waker: Waker,
-    orders: Arc<Mailbox<Order<L>>>,
-    /// The orders of this turn.
-    outgoing: Vec<Order<L>>,
+    messages: Arc<Mailbox<WorkerMessage<L>>>,
+    /// The messages of this turn.
+    outgoing: Vec<WorkerMessage<L>>,
     finish: Finish,
 }
 
@@ -75,11 +75,11 @@ impl<L: Send + 'static> Crew<L> {
     /// # Errors
     /// Returns the system's error.
     pub fn hire(&mut self) -> io::Result<()> {
-        let orders = Arc::new(Mailbox::new());
-        let (worker, registry, waker) = Worker::new(Arc::clone(&orders), Arc::clone(&self.desk))?;
+        let messages = Arc::new(Mailbox::new());
+        let (worker, registry, waker) = Worker::new(Arc::clone(&messages), Arc::clone(&self.desk))?;
         let name = format!("io-{}", self.threads.len() + 1);
         let finish = (self.spawn)(name, worker)?;
-        self.threads.push(Thread { registry, waker, orders, outgoing: Vec::new(), finish });
+        self.threads.push(Thread { registry, waker, messages, outgoing: Vec::new(), finish });
         Ok(())
     }
 
@@ -88,9 +88,9 @@ impl<L: Send + 'static> Crew<L> {
     pub fn dismiss(&mut self) -> Vec<Box<Connection<L>>> {
         let mut connections = Vec::new();
         for thread in &mut self.threads {
-            thread.outgoing.push(Order::Stop);
+            thread.outgoing.push(WorkerMessage::Stop);
         }
-        self.send_orders();
+        self.send_messages();
         let registries = self.threads.drain(..).map(|thread| {
             (thread.finish)();
             thread.registry
@@ -127,7 +127,7 @@ impl<L: Send + 'static> Crew<L> {
         post.is_some_and(|post| post.is_recalled)
     }
 
-    /// Sends a connection to its thread, or to the next one if it has none, with the other orders of this
+    /// Sends a connection to its thread, or to the next one if it has none, with the other messages of this
     /// turn.
     pub fn post(&mut self, mut connection: Box<Connection<L>>) {
         let handle = connection.handle;
@@ -144,8 +144,8 @@ impl<L: Send + 'static> Crew<L> {
             self.posts.resize(index + 1, None);
         }
         self.posts[index] = Some(Post { thread, is_recalled: false });
-        let order = if is_new { Order::Join(connection) } else { Order::Serve(connection) };
-        self.threads[thread.0 as usize].outgoing.push(order);
+        let message = if is_new { WorkerMessage::Join(connection) } else { WorkerMessage::Serve(connection) };
+        self.threads[thread.0 as usize].outgoing.push(message);
     }
 
     /// Asks for a connection. It arrives with those that have new requests.
@@ -153,7 +153,7 @@ impl<L: Send + 'static> Crew<L> {
         if let Some(Some(post)) = self.posts.get_mut(handle.0 as usize)
             && !std::mem::replace(&mut post.is_recalled, true)
         {
-            self.threads[post.thread.0 as usize].outgoing.push(Order::Recall(handle));
+            self.threads[post.thread.0 as usize].outgoing.push(WorkerMessage::Recall(handle));
         }
     }
 
@@ -163,14 +163,14 @@ impl<L: Send + 'static> Crew<L> {
             && let Some(thread) = self.threads.get_mut(thread.0 as usize)
         {
             let _ = thread.registry.deregister(connection.stream.source());
-            thread.outgoing.push(Order::Forget(connection.handle));
+            thread.outgoing.push(WorkerMessage::Forget(connection.handle));
         }
     }
 
-    /// Sends the orders of this turn.
-    pub fn send_orders(&mut self) {
+    /// Sends the messages of this turn.
+    pub fn send_messages(&mut self) {
         for thread in &mut self.threads {
-            if !thread.outgoing.is_empty() && thread.orders.send(&mut thread.outgoing) {
+            if !thread.outgoing.is_empty() && thread.messages.send(&mut thread.outgoing) {
                 // An error means that the thread has just been woken.
                 let _ = thread.waker.wake();
             }
@@ -190,8 +190,8 @@ fn spawn_thread<L: Send + 'static>(name: String, worker: Worker<L>) -> io::Resul
 impl<L> Drop for Crew<L> {
     fn drop(&mut self) {
         for thread in &mut self.threads {
-            thread.outgoing.push(Order::Stop);
-            let _ = thread.orders.send(&mut thread.outgoing);
+            thread.outgoing.push(WorkerMessage::Stop);
+            let _ = thread.messages.send(&mut thread.outgoing);
             let _ = thread.waker.wake();
         }
         for thread in self.threads.drain(..) {

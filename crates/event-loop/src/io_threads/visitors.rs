@@ -145,7 +145,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             self.crew.post(connection);
         }
         self.leaving = leaving;
-        self.crew.send_orders();
+        self.crew.send_messages();
     }
 
     /// Watches a connection here that an I/O thread has watched until now.

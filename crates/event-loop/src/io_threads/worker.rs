@@ -3,7 +3,7 @@
 //! ```text
 //!               ┌──────────── Worker::step ─────────────┐
 //! sockets ────▶ │ wait ─▶ read ─▶ hand over the requests │ ────▶ Desk (main thread)
-//! sockets ◀──── │ follow orders: send replies            │ ◀──── Mailbox<Order>
+//! sockets ◀──── │ take messages: send replies            │ ◀──── Mailbox<WorkerMessage>
 //!               └────────────────────────────────────────┘
 //! ```
 //!
@@ -44,9 +44,9 @@ const SLICES_PER_WRITE: usize = 64;
 /// output.
 const SLOW_MS: u64 = if cfg!(test) { 0 } else { 100 };
 
-/// A message from the main thread. The connections in them were at the main thread.
+/// A message from the main thread to an I/O thread. A connection in it moves to the I/O thread.
 #[derive(Debug)]
-pub(super) enum Order<L> {
+pub(super) enum WorkerMessage<L> {
     /// Watch this connection from now on.
     Join(Box<Connection<L>>),
     /// Send the output of this connection, and read it again.
@@ -67,7 +67,7 @@ pub(super) struct Desk<L> {
 }
 
 #[derive(Debug)]
-enum Place<L> {
+enum ConnectionEntry<L> {
     Vacant,
     Here(Box<Connection<L>>),
     /// The connection is at the main thread. These events have arrived in the meantime.
@@ -84,12 +84,12 @@ struct Missed {
 pub(super) struct Worker<L> {
     poll: Poll,
     events: Events,
-    orders: Arc<Mailbox<Order<L>>>,
-    /// The orders that were taken together.
-    taken: Vec<Order<L>>,
+    messages: Arc<Mailbox<WorkerMessage<L>>>,
+    /// The messages that were taken together.
+    taken: Vec<WorkerMessage<L>>,
     desk: Arc<Desk<L>>,
     /// By handle.
-    places: Vec<Place<L>>,
+    places: Vec<ConnectionEntry<L>>,
     away_count: usize,
     /// Connections with input, in the order in which they will be read.
     readable: VecDeque<Handle>,
@@ -109,14 +109,17 @@ pub(super) struct Worker<L> {
 
 impl<L> Worker<L> {
     /// Returns the worker, its registry, and the waker that ends its waiting.
-    pub fn new(orders: Arc<Mailbox<Order<L>>>, desk: Arc<Desk<L>>) -> io::Result<(Self, Registry, Waker)> {
+    pub fn new(
+        messages: Arc<Mailbox<WorkerMessage<L>>>,
+        desk: Arc<Desk<L>>,
+    ) -> io::Result<(Self, Registry, Waker)> {
         let poll = Poll::new()?;
         let registry = poll.registry().try_clone()?;
         let waker = Waker::new(&registry, WAKER)?;
         let worker = Self {
             poll,
             events: Events::with_capacity(EVENTS_PER_STEP),
-            orders,
+            messages,
             taken: Vec::new(),
             desk,
             places: Vec::new(),
@@ -162,9 +165,9 @@ impl<L> Worker<L> {
         }
         self.hand_over();
         if self.away_count > 0 {
-            self.give_way.before_sleep(|| self.orders.has_messages());
+            self.give_way.before_sleep(|| self.messages.has_messages());
         }
-        if !self.orders.can_sleep() {
+        if !self.messages.can_sleep() {
             return Some(Duration::ZERO);
         }
         (!self.slow.is_empty()).then_some(Duration::from_millis(SLOW_MS))
@@ -191,12 +194,12 @@ impl<L> Worker<L> {
             self.delays = DELAYS_MAX;
         }
         self.read();
-        self.orders.take(&mut self.taken);
-        let mut orders = std::mem::take(&mut self.taken);
-        for order in orders.drain(..) {
-            self.follow(order);
+        self.messages.take(&mut self.taken);
+        let mut messages = std::mem::take(&mut self.taken);
+        for message in messages.drain(..) {
+            self.follow(message);
         }
-        self.taken = orders;
+        self.taken = messages;
         if !self.writable.is_empty() {
             for handle in std::mem::take(&mut self.writable) {
                 self.write(handle);
@@ -208,17 +211,17 @@ impl<L> Worker<L> {
         }
     }
 
-    fn place(&mut self, handle: Handle) -> &mut Place<L> {
+    fn place(&mut self, handle: Handle) -> &mut ConnectionEntry<L> {
         let index = handle.0 as usize;
         if self.places.len() <= index {
-            self.places.resize_with(index + 1, || Place::Vacant);
+            self.places.resize_with(index + 1, || ConnectionEntry::Vacant);
         }
         &mut self.places[index]
     }
 
-    fn follow(&mut self, order: Order<L>) {
-        match order {
-            Order::Join(mut connection) => {
+    fn follow(&mut self, message: WorkerMessage<L>) {
+        match message {
+            WorkerMessage::Join(mut connection) => {
                 let token = Token(FIRST_CONNECTION + connection.handle.0 as usize);
                 let interests = Interest::READABLE | Interest::WRITABLE;
                 let registered = self.poll.registry().register(connection.stream.source(), token, interests);
@@ -226,25 +229,25 @@ impl<L> Worker<L> {
                 if registered.is_err() {
                     // No event would report its input.
                     connection.is_ended = true;
-                    *self.place(connection.handle) = Place::Away(Missed::default());
+                    *self.place(connection.handle) = ConnectionEntry::Away(Missed::default());
                     self.leaving.push(connection);
                     return;
                 }
                 self.welcome(connection, Missed::default());
             }
-            Order::Serve(connection) => {
+            WorkerMessage::Serve(connection) => {
                 let missed = match self.place(connection.handle) {
-                    Place::Away(missed) => *missed,
+                    ConnectionEntry::Away(missed) => *missed,
                     _ => Missed::default(),
                 };
                 self.welcome(connection, missed);
             }
-            Order::Recall(handle) => self.leave(handle),
-            Order::Forget(handle) => {
-                *self.place(handle) = Place::Vacant;
+            WorkerMessage::Recall(handle) => self.leave(handle),
+            WorkerMessage::Forget(handle) => {
+                *self.place(handle) = ConnectionEntry::Vacant;
                 self.away_count -= 1;
             }
-            Order::Stop => {
+            WorkerMessage::Stop => {
                 self.is_stopping = true;
                 for index in 0..self.places.len() {
                     self.leave(Handle(index as u32));
@@ -267,9 +270,9 @@ impl<L> Worker<L> {
         }
         let may_have_input = connection.may_have_input;
         self.away_count -= 1;
-        *self.place(handle) = Place::Here(connection);
+        *self.place(handle) = ConnectionEntry::Here(connection);
         self.write(handle);
-        if may_have_input && let Place::Here(connection) = self.place(handle) {
+        if may_have_input && let ConnectionEntry::Here(connection) = self.place(handle) {
             connection.is_queued = true;
             self.readable.push_back(handle);
         }
@@ -278,10 +281,12 @@ impl<L> Worker<L> {
     /// Sends a connection to the main thread, if it is here.
     fn leave(&mut self, handle: Handle) {
         let place = self.place(handle);
-        if !matches!(place, Place::Here(_)) {
+        if !matches!(place, ConnectionEntry::Here(_)) {
             return;
         }
-        if let Place::Here(mut connection) = std::mem::replace(place, Place::Away(Missed::default())) {
+        if let ConnectionEntry::Here(mut connection) =
+            std::mem::replace(place, ConnectionEntry::Away(Missed::default()))
+        {
             connection.is_queued = false;
             self.leaving.push(connection);
             self.away_count += 1;
@@ -302,7 +307,9 @@ impl<L> Worker<L> {
             && let Some(handle) = self.readable.pop_front()
         {
             // The connection may have left, or returned, since it was put into the list.
-            let Some(Place::Here(connection)) = self.places.get_mut(handle.0 as usize) else { continue };
+            let Some(ConnectionEntry::Here(connection)) = self.places.get_mut(handle.0 as usize) else {
+                continue;
+            };
             if !std::mem::take(&mut connection.is_queued) {
                 continue;
             }
@@ -335,7 +342,7 @@ impl<L> Worker<L> {
 
     /// Sends output of a connection, within the limit of one step.
     fn write(&mut self, handle: Handle) {
-        let Some(Place::Here(connection)) = self.places.get_mut(handle.0 as usize) else { return };
+        let Some(ConnectionEntry::Here(connection)) = self.places.get_mut(handle.0 as usize) else { return };
         let mut written = 0;
         while !connection.output.is_empty() && !connection.is_write_blocked {
             if written >= WRITTEN_PER_STEP_BYTES {
@@ -375,7 +382,7 @@ impl<L> Worker<L> {
         let now = Instant::now();
         for (handle, until) in std::mem::take(&mut self.slow) {
             match self.place(handle) {
-                Place::Here(connection) if !connection.output.is_empty() => {
+                ConnectionEntry::Here(connection) if !connection.output.is_empty() => {
                     if now >= until {
                         self.leave(handle);
                     } else {
@@ -388,7 +395,7 @@ impl<L> Worker<L> {
     }
 }
 
-impl<L> Place<L> {
+impl<L> ConnectionEntry<L> {
     fn note(
         &mut self,
         event: &Event,

@@ -29,7 +29,7 @@ use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
 use super::module::{self, ModuleField};
 use super::string::{RawString, read_string};
-use super::{Place, RdbProblem, ValueLayout};
+use super::{RdbProblem, StringLocation, ValueLayout};
 use crate::stream_id::{ID_BYTES, StreamId};
 
 /// Marks a list node that is a single long element.
@@ -287,7 +287,7 @@ impl ElementReader {
         &mut self,
         cursor: &mut Cursor<'_>,
         scratch: &mut [Vec<u8>; 2],
-    ) -> Result<Option<Element<Place>>, Stop> {
+    ) -> Result<Option<Element<StringLocation>>, Stop> {
         let (element, phase) = match self.phase {
             Phase::ArrayCursor { left } => {
                 (Element::ArrayCursor(array::read_cursor(cursor)?), Phase::Parts { left })
@@ -385,19 +385,19 @@ fn place(
     element: Element<Span>,
     cursor: &Cursor<'_>,
     scratch: &mut [Vec<u8>; 2],
-) -> Result<Element<Place>, Stop> {
+) -> Result<Element<StringLocation>, Stop> {
     let mut problem = None;
     let mut part = 0;
     let placed = element.map(|span| {
         let at = part;
         part += 1;
         let decoded = match span {
-            Span::Plain { start, end } => Ok(Place::Buffer { start, end }),
-            Span::Encoded { start } => Place::of_text(&mut cursor.at(start), scratch, at),
+            Span::Plain { start, end } => Ok(StringLocation::Buffer { start, end }),
+            Span::Encoded { start } => StringLocation::of_text(&mut cursor.at(start), scratch, at),
         };
         decoded.unwrap_or_else(|stop| {
             problem = Some(stop);
-            Place::Scratch(at)
+            StringLocation::Scratch(at)
         })
     });
     problem.map_or(Ok(placed), Err)

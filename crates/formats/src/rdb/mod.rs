@@ -48,7 +48,7 @@ pub use writer::{EntryNotes, RdbWriter};
 
 pub(crate) use cursor::Cursor;
 pub(crate) use element::write_element;
-pub(crate) use place::Place;
+pub(crate) use place::StringLocation;
 
 use shoal_protocol::Features;
 use std::fmt;

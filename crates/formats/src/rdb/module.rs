@@ -9,7 +9,7 @@
 use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
 use super::string::{RawString, read_string};
-use super::{Place, RdbProblem};
+use super::{RdbProblem, StringLocation};
 use shoal_protocol::value_types::ValueType;
 
 const END: u64 = 0;
@@ -163,12 +163,12 @@ fn copy_text(cursor: &mut Cursor<'_>, room_bytes: &mut usize) -> Result<Vec<u8>,
     };
     *room_bytes = room_bytes.checked_sub(length).ok_or(RdbProblem::MalformedModuleData)?;
     let mut scratch = [Vec::new(), Vec::new()];
-    let place = Place::of_text(cursor, &mut scratch, 0)?;
+    let place = StringLocation::of_text(cursor, &mut scratch, 0)?;
     Ok(place.bytes(cursor.bytes(), &scratch).to_vec())
 }
 
 /// Reads module data outside the keys. Returns its type and the place of its fields.
-pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, Place), Stop> {
+pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, StringLocation), Stop> {
     let id = ModuleId(read_length(cursor)?);
     // The data begins with the time at which the module wants to load it.
     if !matches!(read_field(cursor, read_string)?, ModuleField::Unsigned(_)) {
@@ -176,7 +176,7 @@ pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, Place), Sto
     }
     let start = cursor.position();
     while !matches!(read_field(cursor, read_string)?, ModuleField::End) {}
-    Ok((id, Place::Buffer { start, end: cursor.position() }))
+    Ok((id, StringLocation::Buffer { start, end: cursor.position() }))
 }
 
 #[cfg(test)]

@@ -5,15 +5,16 @@ use super::cursor::{Cursor, Stop};
 use super::string::{RawString, read_string};
 use crate::lzf;
 
-/// The place of a string. It is in the buffer, in the scratch buffer with this number, or an integer.
+/// The location of a string: a range of the buffer, or the scratch buffer with this number.
+/// A string that is stored as an integer has its value here.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum StringLocation {
     Buffer { start: usize, end: usize },
     Scratch(usize),
     Integer(i64),
 }
 
-impl Place {
+impl StringLocation {
     /// Reads a string that may be a number.
     pub(crate) fn of_string(
         cursor: &mut Cursor<'_>,

@@ -11,8 +11,8 @@ use super::string::read_string;
 use super::template::{self, Templates};
 use super::value_reader::value_of;
 use super::{
-    CHECKSUM_SINCE, EntryNotes, HEADER_BYTES, Place, RdbElement, RdbError, RdbProblem, RdbValue, SIGNATURES,
-    VALKEY_VERSION_MIN, ValueLayout, is_readable, opcode,
+    CHECKSUM_SINCE, EntryNotes, HEADER_BYTES, RdbElement, RdbError, RdbProblem, RdbValue, SIGNATURES,
+    StringLocation, VALKEY_VERSION_MIN, ValueLayout, is_readable, opcode,
 };
 use crate::crc64::Crc64;
 
@@ -111,18 +111,18 @@ enum State {
 #[derive(Clone, Copy, Debug)]
 enum Record {
     Begin { version: u16 },
-    Aux { name: Place, value: Place },
+    Aux { name: StringLocation, value: StringLocation },
     SelectDatabase(u64),
     Resize { keys: u64, expiring: u64 },
     SlotInfo { slot: u64, keys: u64, expiring: u64 },
-    Function(Place),
-    ModuleAux { module_id: ModuleId, data: Place },
+    Function(StringLocation),
+    ModuleAux { module_id: ModuleId, data: StringLocation },
     Note(EntryNotes),
-    Entry { key: Place, layout: ValueLayout, value: Place },
-    Open { key: Place, layout: ValueLayout, opening: Opening },
-    Element { element: Element<Place>, reader: ElementReader },
-    OpenWithTemplate { key: Place, count: u64 },
-    Field(Element<Place>),
+    Entry { key: StringLocation, layout: ValueLayout, value: StringLocation },
+    Open { key: StringLocation, layout: ValueLayout, opening: Opening },
+    Element { element: Element<StringLocation>, reader: ElementReader },
+    OpenWithTemplate { key: StringLocation, count: u64 },
+    Field(Element<StringLocation>),
     Close,
     EndOfRecords,
     End { stored: u64 },
@@ -281,11 +281,12 @@ impl RdbReader {
             return Some(self.stream_key.clone());
         }
         let key =
-            Place::of_text(&mut Cursor::new(&self.buffer, self.consumed + 1), &mut self.scratch, 0).ok()?;
+            StringLocation::of_text(&mut Cursor::new(&self.buffer, self.consumed + 1), &mut self.scratch, 0)
+                .ok()?;
         Some(self.show(key))
     }
 
-    fn show(&self, key: Place) -> String {
+    fn show(&self, key: StringLocation) -> String {
         let bytes = key.bytes(&self.buffer, &self.scratch);
         bytes[..bytes.len().min(SHOWN_KEY_BYTES)].escape_ascii().to_string()
     }
@@ -331,7 +332,7 @@ impl RdbReader {
         };
         let buffer = &self.buffer[..];
         let scratch = &self.scratch;
-        let bytes = |place: Place| place.bytes(buffer, scratch);
+        let bytes = |place: StringLocation| place.bytes(buffer, scratch);
         match record {
             Record::Begin { version } => RdbEvent::Begin { version },
             Record::Aux { name, value } => RdbEvent::Aux { name: bytes(name), value: bytes(value) },
@@ -388,8 +389,8 @@ fn read_record(
     let notes = context.notes;
     Ok(match cursor.byte()? {
         opcode::AUX => Record::Aux {
-            name: Place::of_text(cursor, scratch, 0)?,
-            value: Place::of_text(cursor, scratch, 1)?,
+            name: StringLocation::of_text(cursor, scratch, 0)?,
+            value: StringLocation::of_text(cursor, scratch, 1)?,
         },
         opcode::SELECT_DATABASE => Record::SelectDatabase(read_length(cursor)?),
         opcode::RESIZE_DATABASE => {
@@ -408,7 +409,7 @@ fn read_record(
         }
         opcode::IDLE => Record::Note(EntryNotes { idle_s: Some(read_length(cursor)?), ..notes }),
         opcode::FREQUENCY => Record::Note(EntryNotes { frequency: Some(cursor.byte()?), ..notes }),
-        opcode::FUNCTION2 => Record::Function(Place::of_text(cursor, scratch, 0)?),
+        opcode::FUNCTION2 => Record::Function(StringLocation::of_text(cursor, scratch, 0)?),
         opcode::FUNCTION_PREVIEW => read_preview_function(cursor, scratch)?,
         opcode::MODULE_AUX => {
             read_aux(cursor).map(|(module_id, data)| Record::ModuleAux { module_id, data })?
@@ -418,7 +419,7 @@ fn read_record(
             templates.define(cursor, scratch).map(|()| Record::Note(notes))?
         }
         byte if template::is_type(byte, context.version) => Record::OpenWithTemplate {
-            key: Place::of_text(cursor, scratch, 0)?,
+            key: StringLocation::of_text(cursor, scratch, 0)?,
             count: templates.open(byte, cursor, scratch)?,
         },
         byte @ (MODULE_VALUE_OLD | MODULE_VALUE) => {
@@ -453,17 +454,17 @@ fn read_entry(
     read_string(cursor)?;
     if !whole {
         let opening = Opening::read(layout, cursor)?;
-        let key = Place::of_text(&mut cursor.at(start), scratch, 0)?;
+        let key = StringLocation::of_text(&mut cursor.at(start), scratch, 0)?;
         return Ok(Record::Open { key, layout, opening });
     }
     skip_to_packed(layout, cursor)?;
     let value_start = cursor.position();
     read_string(cursor)?;
-    let key = Place::of_text(&mut cursor.at(start), scratch, 0)?;
+    let key = StringLocation::of_text(&mut cursor.at(start), scratch, 0)?;
     let value = &mut cursor.at(value_start);
     let value = match layout {
-        ValueLayout::String => Place::of_string(value, scratch, 1)?,
-        _ => Place::of_text(value, scratch, 1)?,
+        ValueLayout::String => StringLocation::of_string(value, scratch, 1)?,
+        _ => StringLocation::of_text(value, scratch, 1)?,
     };
     Ok(Record::Entry { key, layout, value })
 }
@@ -490,7 +491,7 @@ fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) ->
     let mut strings = cursor.at(start);
     let mut code = Vec::new();
     let mut text = |cursor: &mut Cursor<'_>, before: &str| -> Result<(), Stop> {
-        let place = Place::of_text(cursor, scratch, 0)?;
+        let place = StringLocation::of_text(cursor, scratch, 0)?;
         code.extend_from_slice(before.as_bytes());
         code.extend_from_slice(place.bytes(cursor.bytes(), scratch));
         Ok(())
@@ -501,7 +502,7 @@ fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) ->
     text(&mut name, " name=")?;
     text(&mut cursor.at(code_start), "\n")?;
     scratch[0] = code;
-    Ok(Record::Function(Place::Scratch(0)))
+    Ok(Record::Function(StringLocation::Scratch(0)))
 }
 
 #[cfg(test)]

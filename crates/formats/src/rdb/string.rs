@@ -197,7 +197,7 @@ fn size(length: u64) -> Result<usize, Stop> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Place;
+    use super::super::StringLocation;
     use super::*;
 
     #[test]
@@ -221,7 +221,7 @@ mod tests {
             write_string(RdbString::Bytes(text.as_bytes()), Some(&mut Compressor::new()), &mut output);
             assert_eq!(output.len(), bytes, "{text}");
             let mut scratch = [Vec::new(), Vec::new()];
-            let place = Place::of_text(&mut Cursor::new(&output, 0), &mut scratch, 1).unwrap();
+            let place = StringLocation::of_text(&mut Cursor::new(&output, 0), &mut scratch, 1).unwrap();
             assert_eq!(place.bytes(&output, &scratch), text.as_bytes());
             for cut in 0..output.len() {
                 assert_eq!(read_string(&mut Cursor::new(&output[..cut], 0)), Err(Stop::Incomplete));

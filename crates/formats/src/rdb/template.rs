@@ -16,7 +16,7 @@
 use super::cursor::{Cursor, Stop};
 use super::length::read_length;
 use super::string::read_string;
-use super::{Element, Place, RdbProblem, VALKEY_VERSION_MIN, VERSION_OF_REDIS_8_10};
+use super::{Element, RdbProblem, StringLocation, VALKEY_VERSION_MIN, VERSION_OF_REDIS_8_10};
 use crate::listpack::{self, At, Listpack};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl Templates {
         &mut self,
         cursor: &mut Cursor<'_>,
         scratch: &mut Scratch,
-    ) -> Result<Option<Element<Place>>, Stop> {
+    ) -> Result<Option<Element<StringLocation>>, Stop> {
         self.hash.take_if(|hash| hash.next_name == hash.names.len());
         let Some(hash) = &mut self.hash else { return Ok(None) };
         let value = match &mut hash.packed {
@@ -98,13 +98,13 @@ impl Templates {
                 let (value, next) = values.read(at.ok_or(MALFORMED)?);
                 value.with_text(|text| text.clone_into(&mut scratch[1]));
                 *at = next;
-                Place::Scratch(1)
+                StringLocation::Scratch(1)
             }
-            None => Place::of_text(cursor, scratch, 1)?,
+            None => StringLocation::of_text(cursor, scratch, 1)?,
         };
         scratch[0].clone_from(&hash.names[hash.next_name]);
         hash.next_name += 1;
-        Ok(Some(Element::Field { name: Place::Scratch(0), value }))
+        Ok(Some(Element::Field { name: StringLocation::Scratch(0), value }))
     }
 }
 
@@ -122,12 +122,12 @@ fn read_names(cursor: &mut Cursor<'_>, scratch: &mut Scratch) -> Result<Names, S
     let mut ahead = *cursor;
     (0..count).try_for_each(|_| read_string(&mut ahead).map(drop))?;
     (0..count)
-        .map(|_| Ok(Place::of_text(cursor, scratch, 1)?.bytes(cursor.bytes(), scratch).to_vec()))
+        .map(|_| Ok(StringLocation::of_text(cursor, scratch, 1)?.bytes(cursor.bytes(), scratch).to_vec()))
         .collect()
 }
 
 fn read_listpack(cursor: &mut Cursor<'_>, scratch: &mut Scratch) -> Result<Listpack, Stop> {
-    let place = Place::of_text(cursor, scratch, 1)?;
+    let place = StringLocation::of_text(cursor, scratch, 1)?;
     Listpack::from_bytes(place.bytes(cursor.bytes(), scratch)).map_err(|_| MALFORMED)
 }
 

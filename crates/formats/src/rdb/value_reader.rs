@@ -3,7 +3,7 @@
 use super::cursor::Cursor;
 use super::element::{ElementReader, Opening, RdbElement, skip_to_packed};
 use super::template::{self, Templates};
-use super::{Place, RdbProblem, RdbString, RdbValue, ValueLayout};
+use super::{RdbProblem, RdbString, RdbValue, StringLocation, ValueLayout};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ValueEvent<'a> {
@@ -103,9 +103,9 @@ impl<'a> ValueReader<'a> {
     fn value(&mut self, layout: ValueLayout, mut cursor: Cursor<'_>) -> Result<RdbValue<'_>, RdbProblem> {
         skip_to_packed(layout, &mut cursor).map_err(|stop| stop.into_problem())?;
         let place = if layout == ValueLayout::String {
-            Place::of_string(&mut cursor, &mut self.scratch, 0)
+            StringLocation::of_string(&mut cursor, &mut self.scratch, 0)
         } else {
-            Place::of_text(&mut cursor, &mut self.scratch, 0)
+            StringLocation::of_text(&mut cursor, &mut self.scratch, 0)
         };
         let place = place.map_err(|stop| stop.into_problem())?;
         self.at = cursor.position();
@@ -114,9 +114,11 @@ impl<'a> ValueReader<'a> {
 }
 
 /// Converts a string of the file to a value.
-pub(crate) fn value_of(layout: ValueLayout, place: Place, bytes: &[u8]) -> RdbValue<'_> {
+pub(crate) fn value_of(layout: ValueLayout, place: StringLocation, bytes: &[u8]) -> RdbValue<'_> {
     match (layout, place) {
-        (ValueLayout::String, Place::Integer(integer)) => RdbValue::String(RdbString::Integer(integer)),
+        (ValueLayout::String, StringLocation::Integer(integer)) => {
+            RdbValue::String(RdbString::Integer(integer))
+        }
         (ValueLayout::String, _) => RdbValue::String(RdbString::Bytes(bytes)),
         _ => RdbValue::Packed { layout, bytes },
     }

@@ -51,7 +51,7 @@ pub enum Relation {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum PointLocation {
     Inside,
     Border,
     Outside,
@@ -150,7 +150,8 @@ impl Shape {
                 return Ok(true);
             }
         }
-        Ok(other.place(self.rings[0][0]) == Place::Inside || self.place(other.rings[0][0]) == Place::Inside)
+        Ok(other.place(self.rings[0][0]) == PointLocation::Inside
+            || self.place(other.rings[0][0]) == PointLocation::Inside)
     }
 
     fn is_within(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
@@ -158,22 +159,27 @@ impl Shape {
             return Ok(self.rings == other.rings);
         }
         if let [point, _] = self.rings[0][..] {
-            return Ok(other.place(point) == Place::Inside);
+            return Ok(other.place(point) == PointLocation::Inside);
         }
-        if self.border_reaches(Place::Outside, other, budget)?
-            || other.border_reaches(Place::Inside, self, budget)?
+        if self.border_reaches(PointLocation::Outside, other, budget)?
+            || other.border_reaches(PointLocation::Inside, self, budget)?
         {
             return Ok(false);
         }
         // If the whole border is shared, the shape is either the other one or one of its holes.
         let is_on_outer_ring =
             |point: &Point| other.rings[0].array_windows().any(|edge| self.surface.is_on(*edge, *point));
-        Ok(self.border_reaches(Place::Inside, other, budget)?
+        Ok(self.border_reaches(PointLocation::Inside, other, budget)?
             || self.rings[0][..3].iter().all(is_on_outer_ring))
     }
 
     /// Whether a piece of the border is inside or outside the other shape.
-    fn border_reaches(&self, place: Place, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
+    fn border_reaches(
+        &self,
+        place: PointLocation,
+        other: &Self,
+        budget: &mut Budget,
+    ) -> Result<bool, Exhausted> {
         let surface = self.surface;
         let mut border = Border::of(other);
         let mut free_end = None;
@@ -206,12 +212,12 @@ impl Shape {
         Ok(false)
     }
 
-    fn place(&self, point: Point) -> Place {
+    fn place(&self, point: Point) -> PointLocation {
         if self.edges().any(|edge| self.surface.is_on(edge, point)) {
-            return Place::Border;
+            return PointLocation::Border;
         }
         let enclosing = self.rings.iter().filter(|ring| self.surface.encloses(ring, point));
-        if enclosing.count() % 2 == 1 { Place::Inside } else { Place::Outside }
+        if enclosing.count() % 2 == 1 { PointLocation::Inside } else { PointLocation::Outside }
     }
 
     fn edges(&self) -> impl Iterator<Item = Edge> {

@@ -22,7 +22,7 @@ pub struct Sweep<'m, 'a> {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct DocumentScore {
     sum: f64,
     /// The frequency of the present term, and whether a searched field has it.
     frequency: u32,
@@ -57,7 +57,7 @@ impl<'m, 'a> Sweep<'m, 'a> {
     ) -> Work {
         let index = reader.index;
         let end = reader.index.keys.end();
-        let mut places = vec![Place::default(); WINDOW.min(end as usize)];
+        let mut places = vec![DocumentScore::default(); WINDOW.min(end as usize)];
         let mut touched = Vec::new();
         for start in (0..end).step_by(WINDOW) {
             let mut matches = [0_u64; WINDOW / WORD_BITS];
@@ -75,12 +75,12 @@ impl<'m, 'a> Sweep<'m, 'a> {
                 budget.spend(touched.len() * STEP_NS)?;
                 for id in touched.drain(..) {
                     let at = id as usize % WINDOW;
-                    let Place { mut sum, frequency, is_match } = places[at];
+                    let DocumentScore { mut sum, frequency, is_match } = places[at];
                     if is_match {
                         sum += *weight * scoring.standard_term(index, id, frequency, term.rarity);
                         matches[at / WORD_BITS] |= 1 << (at % WORD_BITS);
                     }
-                    places[at] = Place { sum, ..Place::default() };
+                    places[at] = DocumentScore { sum, ..DocumentScore::default() };
                 }
             }
             for (word, mut bits) in matches.into_iter().enumerate() {

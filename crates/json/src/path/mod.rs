@@ -21,14 +21,14 @@ use walk::Walk;
 /// A parsed path.
 #[derive(Clone, Debug)]
 pub struct Path {
-    steps: Vec<Step>,
+    steps: Vec<PathSegment>,
     is_old: bool,
     /// The number of comparisons and other tests in all filters.
     conditions: usize,
 }
 
 #[derive(Clone, Debug)]
-struct Step {
+struct PathSegment {
     /// The selector applies to the value and to all containers in it.
     descends: bool,
     selector: Selector,
@@ -60,8 +60,8 @@ enum Condition {
 #[derive(Clone, Debug)]
 enum Operand {
     Literal(Value),
-    Current(Vec<Step>),
-    Root(Vec<Step>),
+    Current(Vec<PathSegment>),
+    Root(Vec<PathSegment>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +164,7 @@ impl Path {
     }
 }
 
-impl Step {
+impl PathSegment {
     fn key(&self) -> Option<Key<'_>> {
         match &self.selector {
             _ if self.descends => None,

@@ -7,7 +7,7 @@
 //!  operand    @steps  $steps  "string"  'string'  number  true  false  null
 //! ```
 
-use super::{Condition, Operand, Operator, Path, Selector, Step, is_in_name, is_old};
+use super::{Condition, Operand, Operator, Path, PathSegment, Selector, is_in_name, is_old};
 use crate::limits::{FILTER_DEPTH_MAX, PATH_MAX_BYTES};
 use crate::text::{self, unescape};
 use crate::value::{Limits, Value};
@@ -60,16 +60,16 @@ pub fn path(text: &[u8]) -> Result<Path, ErrorReply> {
 }
 
 impl<'a> Parser<'a> {
-    fn whole_path(&mut self, is_old: bool) -> Parsed<Vec<Step>> {
+    fn whole_path(&mut self, is_old: bool) -> Parsed<Vec<PathSegment>> {
         let mut steps = Vec::new();
         if is_old && !matches!(self.text, [b'.' | b'[', ..]) {
-            steps.push(Step { descends: false, selector: self.after_dot()? });
+            steps.push(PathSegment { descends: false, selector: self.after_dot()? });
         }
         let steps = self.steps(steps)?;
         if self.rest().is_empty() { Ok(steps) } else { Err("'.', '['") }
     }
 
-    fn steps(&mut self, mut steps: Vec<Step>) -> Parsed<Vec<Step>> {
+    fn steps(&mut self, mut steps: Vec<PathSegment>) -> Parsed<Vec<PathSegment>> {
         loop {
             let descends = self.take_token("..");
             let has_dot = descends || self.take(".");
@@ -78,7 +78,7 @@ impl<'a> Parser<'a> {
                 false if has_dot => self.after_dot()?,
                 false => return Ok(steps),
             };
-            steps.push(Step { descends, selector });
+            steps.push(PathSegment { descends, selector });
         }
     }
 

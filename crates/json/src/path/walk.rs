@@ -3,7 +3,7 @@
 
 use super::compare::{are_equal, order};
 use super::pattern::Patterns;
-use super::{Condition, Operand, Operator, Selector, Step, VisitMatch};
+use super::{Condition, Operand, Operator, PathSegment, Selector, VisitMatch};
 use crate::limits::{Budget, STEP_BYTES, Stop, WALK_DEPTH_MAX};
 use crate::value::{Children, Content, Key, Node};
 use std::iter::{StepBy, Take};
@@ -26,7 +26,7 @@ pub struct Walk<'a, 'b> {
 impl<'a, 'b> Walk<'a, 'b> {
     pub fn run(
         root: Node<'a>,
-        steps: &'a [Step],
+        steps: &'a [PathSegment],
         budget: &'b mut Budget,
         visit: VisitMatch<'_, 'a>,
     ) -> Result<(), Stop> {
@@ -40,7 +40,12 @@ impl<'a, 'b> Walk<'a, 'b> {
         result
     }
 
-    fn follow(&mut self, node: Node<'a>, steps: &'a [Step], visit: Visit<'_, 'a, 'b>) -> Result<(), Stop> {
+    fn follow(
+        &mut self,
+        node: Node<'a>,
+        steps: &'a [PathSegment],
+        visit: Visit<'_, 'a, 'b>,
+    ) -> Result<(), Stop> {
         let Some((step, rest)) = steps.split_first() else { return visit(self, node) };
         if node.count() == 0 {
             return Ok(());
@@ -58,7 +63,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         &mut self,
         position: usize,
         child: Node<'a>,
-        steps: &'a [Step],
+        steps: &'a [PathSegment],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
         self.budget.spend(1)?;
@@ -75,7 +80,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         &mut self,
         node: Node<'a>,
         selector: &'a Selector,
-        rest: &'a [Step],
+        rest: &'a [PathSegment],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
         match selector {
@@ -119,7 +124,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         &mut self,
         node: Node<'a>,
         key: Key<'_>,
-        rest: &'a [Step],
+        rest: &'a [PathSegment],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
         let name_bytes = if let Key::Name(name) = key { name.len() } else { 0 };

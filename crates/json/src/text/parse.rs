@@ -9,8 +9,8 @@ use std::borrow::Cow;
 /// A text with at most this many digits is the shortest one of its double.
 const EXACT_DIGITS_MAX: usize = 15;
 
-/// The reason of an error. The parser's offset is after the byte that has caused it.
-type Step<T = ()> = Result<T, &'static str>;
+/// A parsed item, or the reason of an error. The parser's offset is then after the byte that has caused it.
+type ParseResult<T = ()> = Result<T, &'static str>;
 
 pub struct Parsed {
     pub value: Value,
@@ -73,7 +73,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a value. A number gets this precision.
-    fn value(&mut self, precision: Option<Precision>) -> Step {
+    fn value(&mut self, precision: Option<Precision>) -> ParseResult {
         match self.next().ok_or("EOF while parsing a value")? {
             b'{' => self.object(),
             b'[' => self.array(),
@@ -86,7 +86,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn word(&mut self, rest: &[u8], tag: u8) -> Step {
+    fn word(&mut self, rest: &[u8], tag: u8) -> ParseResult {
         for wanted in rest {
             let byte = self.text.get(self.at).ok_or("EOF while parsing a value")?;
             self.at += 1;
@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn array(&mut self) -> Step {
+    fn array(&mut self) -> ParseResult {
         const EOF: &str = "EOF while parsing a list";
         let mut open = self.builder.open(packed::ARRAY).map_err(reason)?;
         let precision =
@@ -117,7 +117,7 @@ impl<'a> Parser<'a> {
         self.text[self.at..].iter().find(|byte| !b"0123456789.,-+eE \t\n\r".contains(byte)) == Some(&b']')
     }
 
-    fn object(&mut self) -> Step {
+    fn object(&mut self) -> ParseResult {
         const EOF: &str = "EOF while parsing an object";
         let mut open = self.builder.open(packed::OBJECT).map_err(reason)?;
         let mut has_more = self.has_first(b'}', EOF)?;
@@ -140,7 +140,7 @@ impl<'a> Parser<'a> {
 
     /// Whether a container has an entry. Otherwise, skips its end.
     #[inline]
-    fn has_first(&mut self, end: u8, at_eof: &'static str) -> Step<bool> {
+    fn has_first(&mut self, end: u8, at_eof: &'static str) -> ParseResult<bool> {
         let is_empty = self.peek().ok_or(at_eof)? == end;
         self.at += usize::from(is_empty);
         Ok(!is_empty)
@@ -148,7 +148,7 @@ impl<'a> Parser<'a> {
 
     /// Skips the comma or the end after an entry.
     #[inline]
-    fn has_next(&mut self, end: u8, at_eof: &'static str, unexpected: &'static str) -> Step<bool> {
+    fn has_next(&mut self, end: u8, at_eof: &'static str, unexpected: &'static str) -> ParseResult<bool> {
         match self.next().ok_or(at_eof)? {
             b',' if self.has_first(end, "EOF while parsing a value")? => Ok(true),
             b',' => Err("trailing comma"),
@@ -159,7 +159,7 @@ impl<'a> Parser<'a> {
 
     /// Reads a string after its first quote. The result is borrowed if the string has no escapes.
     #[inline]
-    fn string(&mut self) -> Step<Cow<'a, [u8]>> {
+    fn string(&mut self) -> ParseResult<Cow<'a, [u8]>> {
         let mut unescaped = Vec::new();
         loop {
             let rest = &self.text[self.at..];
@@ -181,7 +181,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a number whose first byte is before the offset.
-    fn number(&mut self, precision: Option<Precision>) -> Step {
+    fn number(&mut self, precision: Option<Precision>) -> ParseResult {
         let start = self.at - 1;
         self.at = start + usize::from(self.text[start] == b'-');
         let whole = self.digits()?;
@@ -215,7 +215,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn digits(&mut self) -> Step<&'a [u8]> {
+    fn digits(&mut self) -> ParseResult<&'a [u8]> {
         let rest = &self.text[self.at..];
         let count = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         self.at += count.max(1);

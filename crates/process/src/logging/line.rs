@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The maximum length of a message. Longer ones are cut off.
 const MESSAGE_MAX_BYTES: usize = 1 << 20;
 
-pub(super) struct Line<'a> {
+pub(super) struct LogLine<'a> {
     pub process: u32,
     pub role: Role,
     /// The time since 1970.
@@ -22,7 +22,7 @@ pub(super) struct Line<'a> {
     pub message: &'a str,
 }
 
-impl Line<'_> {
+impl LogLine<'_> {
     /// The line with its end.
     pub fn text(&self, format: LogFormat, time_format: LogTimestampFormat) -> String {
         let process = self.process;
@@ -81,7 +81,7 @@ fn time_text(time: Duration, format: LogTimestampFormat) -> String {
 mod tests {
     use super::*;
 
-    const LINE: Line<'_> = Line {
+    const LINE: LogLine<'_> = LogLine {
         process: 7,
         role: Role::Primary,
         time: Duration::from_millis(1_576_754_306_225),

@@ -3,12 +3,12 @@
 //! An I/O thread can do this part of the work, and prefetching needs the keys early.
 //! The command then only takes the places of the words.
 
-use super::{Place, RESERVED_ARGUMENTS, UPCOMING_WORDS, UpcomingWords, short_line};
+use super::{RESERVED_ARGUMENTS, UPCOMING_WORDS, UpcomingWords, WordLocation, short_line};
 
 /// The requests after the current one, in their order.
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
-    places: Vec<Place>,
+    places: Vec<WordLocation>,
     found: Vec<Found>,
     /// The number of requests that were taken, and of their words.
     taken: usize,
@@ -43,7 +43,7 @@ impl Ahead {
     }
 
     pub fn capacity_bytes(&self) -> usize {
-        self.places.capacity() * size_of::<Place>() + self.found.capacity() * size_of::<Found>()
+        self.places.capacity() * size_of::<WordLocation>() + self.found.capacity() * size_of::<Found>()
     }
 
     /// Finds up to `limit` complete, usual requests at the start of `bytes`, unless as many are known
@@ -64,7 +64,7 @@ impl Ahead {
 
     /// Takes the next request, and replaces the content of `places` with the places of its words.
     #[inline]
-    pub fn take(&mut self, places: &mut Vec<Place>) -> Option<Found> {
+    pub fn take(&mut self, places: &mut Vec<WordLocation>) -> Option<Found> {
         let found = *self.found.get(self.taken)?;
         let end = self.taken_words + found.words as usize;
         places.clear();
@@ -103,7 +103,11 @@ impl Ahead {
 /// Finds a complete request of the usual form at the start of `bytes`, and adds the places of its words.
 /// Without such a request, nothing changes.
 #[inline]
-pub(super) fn whole_request(bytes: &[u8], places: &mut Vec<Place>, max_word_bytes: usize) -> Option<Found> {
+pub(super) fn whole_request(
+    bytes: &[u8],
+    places: &mut Vec<WordLocation>,
+    max_word_bytes: usize,
+) -> Option<Found> {
     let (count, mut at) = short_line(bytes, b'*')?;
     if count == 0 || count > RESERVED_ARGUMENTS {
         return None;
@@ -114,7 +118,7 @@ pub(super) fn whole_request(bytes: &[u8], places: &mut Vec<Place>, max_word_byte
         let word = bytes.get(at..).and_then(|line| short_line(line, b'$'));
         let Some((length, line)) = word.filter(|&(length, _)| length <= max_word_bytes) else { break };
         let start = at + line;
-        places.push(Place { start: start as u32, end: (start + length) as u32 });
+        places.push(WordLocation { start: start as u32, end: (start + length) as u32 });
         word_bytes += length;
         at = start + length + 2;
     }

@@ -1,6 +1,6 @@
 //! Many requests in one buffer. Each costs a copy of its bytes, and no allocation.
 
-use super::{OwnedRequest, Place, RANGES_MAX_BYTES, Request, Words};
+use super::{OwnedRequest, RANGES_MAX_BYTES, Request, WordLocation, Words};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -59,8 +59,10 @@ impl RequestList {
         match &request.places[indexes.clone()] {
             places @ [first, .., last] if request.blocks.is_empty() && self.has_room(last.end as usize) => {
                 self.buffer.extend_from_slice(&request.buffer[first.start as usize..last.end as usize]);
-                let moved =
-                    |place: &Place| Place { start: place.start - first.start, end: place.end - first.start };
+                let moved = |place: &WordLocation| WordLocation {
+                    start: place.start - first.start,
+                    end: place.end - first.start,
+                };
                 self.words.places.extend(places.iter().map(moved));
             }
             _ => indexes.for_each(|index| self.push_word(start.bytes, request, index)),

@@ -1,6 +1,6 @@
 //! Requests without a connection.
 
-use super::{Place, Request, SharedBytes, Words};
+use super::{Request, SharedBytes, WordLocation, Words};
 
 /// A request that owns its words. It is used for commands queued in MULTI, for commands of scripts, and in
 /// tests.
@@ -64,7 +64,7 @@ impl OwnedRequest {
         self.buffer.clear();
         self.buffer.shrink_to(KEPT_BYTES);
         self.words.clear();
-        self.words.places.shrink_to(KEPT_BYTES / size_of::<Place>());
+        self.words.places.shrink_to(KEPT_BYTES / size_of::<WordLocation>());
     }
 
     /// Appends a word that is shared, not copied.

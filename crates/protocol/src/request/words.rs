@@ -11,12 +11,12 @@ pub(super) const RANGES_MAX_BYTES: usize = if cfg!(test) { 128 * 1024 } else { u
 /// The location of a word. Normally it is a range of the buffer, relative to the start of the request.
 /// If `end` is before `start`, the word has a block of its own, and `end` is the index of that block.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct WordLocation {
     pub start: u32,
     pub end: u32,
 }
 
-impl Place {
+impl WordLocation {
     pub fn of_block(number: usize) -> Self {
         Self { start: u32::MAX, end: number as u32 }
     }
@@ -26,7 +26,7 @@ impl Place {
 /// discard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words {
-    pub places: Vec<Place>,
+    pub places: Vec<WordLocation>,
     pub blocks: Vec<SharedBytes>,
 }
 
@@ -43,14 +43,14 @@ impl Words {
     #[inline]
     pub fn push_range(&mut self, buffer: &[u8], start: usize, end: usize) {
         if end < RANGES_MAX_BYTES {
-            self.places.push(Place { start: start as u32, end: end as u32 });
+            self.places.push(WordLocation { start: start as u32, end: end as u32 });
         } else {
             self.push_block(Arc::new(buffer[start..end].to_vec()));
         }
     }
 
     pub fn push_block(&mut self, block: SharedBytes) {
-        self.places.push(Place::of_block(self.blocks.len()));
+        self.places.push(WordLocation::of_block(self.blocks.len()));
         self.blocks.push(block);
     }
 
@@ -63,12 +63,12 @@ impl Words {
     }
 
     pub fn capacity_bytes(&self) -> usize {
-        self.places.capacity() * size_of::<Place>() + self.blocks.capacity() * size_of::<SharedBytes>()
+        self.places.capacity() * size_of::<WordLocation>() + self.blocks.capacity() * size_of::<SharedBytes>()
     }
 
     /// The memory for more places than usual requests need.
     pub fn extra_bytes(&self) -> usize {
-        self.places.capacity().saturating_sub(RESERVED_ARGUMENTS) * size_of::<Place>()
+        self.places.capacity().saturating_sub(RESERVED_ARGUMENTS) * size_of::<WordLocation>()
     }
 }
 
@@ -76,7 +76,7 @@ impl Words {
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     pub(super) buffer: &'a [u8],
-    pub(super) places: &'a [Place],
+    pub(super) places: &'a [WordLocation],
     pub(super) blocks: &'a Vec<SharedBytes>,
 }
 
@@ -90,7 +90,7 @@ impl<'a> Request<'a> {
     /// The word at `index`, or an empty slice if there is none.
     #[inline]
     pub fn argument(&self, index: usize) -> &'a [u8] {
-        let Some(&Place { start, end }) = self.places.get(index) else { return &[] };
+        let Some(&WordLocation { start, end }) = self.places.get(index) else { return &[] };
         match self.buffer.get(start as usize..end as usize) {
             Some(bytes) => bytes,
             None => self.shared(index).map_or(&[], |block| block),

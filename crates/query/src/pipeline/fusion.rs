@@ -1,6 +1,6 @@
 //! Combines the two rankings of FT.HYBRID.
 
-use super::{Row, Slot, SortKey, Step, Table, sort};
+use super::{PipelineStep, Row, Slot, SortKey, Table, sort};
 use crate::limits::Meter;
 use crate::value::Value;
 use shoal_protocol::ErrorReply;
@@ -15,7 +15,7 @@ pub struct Fusion {
     pub vector_slot: Slot,
     pub score_slot: Slot,
     /// The steps after the fusion.
-    pub steps: Vec<Step>,
+    pub steps: Vec<PipelineStep>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -68,7 +68,7 @@ pub struct Selection {
     pub query: Arc<Query>,
     /// The origin of each slot before the first GROUPBY.
     pub origins: Vec<Origin>,
-    pub steps: Vec<Step>,
+    pub steps: Vec<PipelineStep>,
 }
 
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ pub enum Origin {
 }
 
 #[derive(Debug)]
-pub enum Step {
+pub enum PipelineStep {
     Apply(Expression, Slot),
     Filter(Expression),
     Page(Page),
@@ -167,8 +167,9 @@ pub enum Shown<'a> {
 
 impl Selection {
     /// The leading steps that need only one row, and the other steps.
-    pub fn split(&self) -> (&[Step], &[Step]) {
-        let is_leading = |step: &&Step| matches!(step, Step::Apply(..) | Step::Filter(_));
+    pub fn split(&self) -> (&[PipelineStep], &[PipelineStep]) {
+        let is_leading =
+            |step: &&PipelineStep| matches!(step, PipelineStep::Apply(..) | PipelineStep::Filter(_));
         self.steps.split_at(self.steps.iter().take_while(is_leading).count())
     }
 
@@ -183,11 +184,11 @@ impl Selection {
         }
         let mut steps = self.split().1;
         match steps {
-            [Step::Group(grouping), rest @ ..] => {
+            [PipelineStep::Group(grouping), rest @ ..] => {
                 table = grouping.merge(table.rows, meter)?;
                 steps = rest;
             }
-            [Step::Page(page), ..] if !page.keys.is_empty() => {}
+            [PipelineStep::Page(page), ..] if !page.keys.is_empty() => {}
             _ => sort(&mut table.rows, &[]),
         }
         table.pass(steps, meter)
@@ -195,18 +196,18 @@ impl Selection {
 }
 
 impl Table {
-    pub fn pass(mut self, steps: &[Step], meter: &mut Meter) -> Result<Self, ErrorReply> {
+    pub fn pass(mut self, steps: &[PipelineStep], meter: &mut Meter) -> Result<Self, ErrorReply> {
         for step in steps {
             match step {
-                Step::Page(page) => page.apply(&mut self.rows, meter),
-                Step::Group(grouping) => self = grouping.apply(self.rows, meter)?,
-                Step::Apply(..) | Step::Filter(_) => {
+                PipelineStep::Page(page) => page.apply(&mut self.rows, meter),
+                PipelineStep::Group(grouping) => self = grouping.apply(self.rows, meter)?,
+                PipelineStep::Apply(..) | PipelineStep::Filter(_) => {
                     for mut row in std::mem::take(&mut self.rows) {
                         if step.keeps(&mut row, meter)? {
                             self.rows.push(row);
                         }
                     }
-                    if matches!(step, Step::Filter(_)) {
+                    if matches!(step, PipelineStep::Filter(_)) {
                         self.total = self.rows.len() as u64;
                     }
                 }
@@ -220,7 +221,7 @@ impl Table {
     }
 }
 
-impl Step {
+impl PipelineStep {
     /// Runs APPLY or FILTER. Releases the memory of a row that fails.
     pub fn keeps(&self, row: &mut Row, meter: &mut Meter) -> Result<bool, ErrorReply> {
         match self {

@@ -2,7 +2,7 @@
 
 use super::{Tree, label};
 use crate::message::Content;
-use crate::pipeline::{Selection, Step, Table};
+use crate::pipeline::{PipelineStep, Selection, Table};
 use crate::request::Listing;
 use shoal_index::Outline;
 use shoal_protocol::Reply;
@@ -79,12 +79,12 @@ fn processor(name: &str) -> Tree {
     Tree::Map(vec![("Type", Tree::word(name))])
 }
 
-fn step_name(step: &Step) -> &'static str {
+fn step_name(step: &PipelineStep) -> &'static str {
     match step {
-        Step::Apply(..) => "Projector",
-        Step::Filter(_) => "Filter",
-        Step::Page(page) if page.keys.is_empty() => "Pager/Limiter",
-        Step::Page(_) => "Sorter",
-        Step::Group(_) => "Grouper",
+        PipelineStep::Apply(..) => "Projector",
+        PipelineStep::Filter(_) => "Filter",
+        PipelineStep::Page(page) if page.keys.is_empty() => "Pager/Limiter",
+        PipelineStep::Page(_) => "Sorter",
+        PipelineStep::Group(_) => "Grouper",
     }
 }

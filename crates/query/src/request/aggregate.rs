@@ -12,7 +12,7 @@ use super::{CursorOptions, DEFAULT_COUNT, Listing, Shape};
 use crate::Kind;
 use crate::expression::Expression;
 use crate::limits::{self, ALL_EXPRESSIONS_MAX_BYTES, STEPS_MAX};
-use crate::pipeline::{Origin, Page, SCORE_NAME, Selection, Step};
+use crate::pipeline::{Origin, Page, PipelineStep, SCORE_NAME, Selection};
 use shoal_protocol::{ErrorReply, Outcome};
 
 const DEFAULT_CURSOR_COUNT: usize = 1000;
@@ -54,7 +54,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     if adds_scores {
         layout.add_shown(SCORE_NAME, Origin::Score)?;
     }
-    let mut steps = Vec::from_iter(query.nearest().map(|count| Step::Page(Page::lowest(0, count))));
+    let mut steps = Vec::from_iter(query.nearest().map(|count| PipelineStep::Page(Page::lowest(0, count))));
     steps.extend(clauses.compile(
         &mut layout,
         options,
@@ -102,7 +102,7 @@ impl<'a> Clauses<'a> {
         options: &Options<'_>,
         mut steps: Steps,
         default_count: usize,
-    ) -> Result<Vec<Step>, ErrorReply> {
+    ) -> Result<Vec<PipelineStep>, ErrorReply> {
         let mut size_bytes = 0;
         let mut parse = |text, layout: &mut Layout<'_>| {
             let expression = Expression::parse(text, &options.query.parameters, layout)?;
@@ -117,9 +117,9 @@ impl<'a> Clauses<'a> {
                 Clause::Load(list) => layout.load(list)?,
                 Clause::Apply { text, name } => {
                     let expression = parse(text, layout)?;
-                    steps.apply(Step::Apply(expression, layout.add_shown(name, Origin::Computed)?));
+                    steps.apply(PipelineStep::Apply(expression, layout.add_shown(name, Origin::Computed)?));
                 }
-                Clause::Filter(text) => steps.filter(Step::Filter(parse(text, layout)?)),
+                Clause::Filter(text) => steps.filter(PipelineStep::Filter(parse(text, layout)?)),
                 Clause::Sort { keys, max } => steps.sort(layout.sort_keys(keys)?, max)?,
                 Clause::Limit { offset, count } => steps.limit(offset, count),
                 Clause::Group(group) => steps.group(group.compile(layout, options.header.seed)?),

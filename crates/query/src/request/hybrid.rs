@@ -6,7 +6,7 @@ use super::options::Options;
 use super::steps::Steps;
 use super::words::{OUT_OF_BOUNDS, Words, string};
 use super::{DEFAULT_COUNT, Listing, Shape};
-use crate::pipeline::{Fusion, KEY_NAME, Method, Origin, Page, SCORE_NAME, Selection, Step};
+use crate::pipeline::{Fusion, KEY_NAME, Method, Origin, Page, PipelineStep, SCORE_NAME, Selection};
 use shoal_index::Query;
 use shoal_index::definition::{Definition, Kind};
 use shoal_protocol::{ErrorReply, Outcome};
@@ -81,7 +81,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let selection = |query, origin, page: Page| {
         let mut origins = layout.origins.clone();
         origins[page.keys[0].slot] = origin;
-        Selection { query, origins, steps: vec![Step::Page(page)] }
+        Selection { query, origins, steps: vec![PipelineStep::Page(page)] }
     };
     let is_euclidean = similarity.is_euclidean(layout.definition)?;
     let by_text =

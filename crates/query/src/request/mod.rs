@@ -11,7 +11,7 @@ mod words;
 
 use crate::limits::SPELLING_DISTANCE_MAX;
 use crate::message::Round;
-use crate::pipeline::{Fusion, Origin, Page, Property, Selection, Slot, Step};
+use crate::pipeline::{Fusion, Origin, Page, PipelineStep, Property, Selection, Slot};
 use crate::reply::Markup;
 use crate::wire::put_bytes;
 use crate::{Kind, Settings, Subject};
@@ -150,8 +150,11 @@ impl Listing {
     fn new(scored: Selection, shape: Shape) -> Box<Self> {
         let probe = (scored.query.is_normalised() && scored.needs_scores()).then(|| {
             let nearest = scored.query.nearest().map(|count| Page::lowest(1, count));
-            let steps =
-                nearest.into_iter().chain([Page::highest(Self::PROBED_SLOT, 1)]).map(Step::Page).collect();
+            let steps = nearest
+                .into_iter()
+                .chain([Page::highest(Self::PROBED_SLOT, 1)])
+                .map(PipelineStep::Page)
+                .collect();
             Selection {
                 query: scored.query.clone(),
                 origins: vec![Origin::Score, Origin::Distance(0)],
@@ -167,14 +170,14 @@ impl Listing {
     }
 
     /// The steps that run in the plan.
-    pub fn joining_steps(&self) -> &[Step] {
+    pub fn joining_steps(&self) -> &[PipelineStep] {
         self.fusion.as_ref().map_or(self.scored().split().1, |fusion| &fusion.steps)
     }
 
     /// Estimates the work of the plan for the rows of one answer.
     pub fn join_work_ns(&self, rows: usize, bytes: usize) -> usize {
         let steps = self.joining_steps();
-        let row_ns = JOINED_ROW_NS + steps.iter().map(Step::work_ns).sum::<usize>();
+        let row_ns = JOINED_ROW_NS + steps.iter().map(PipelineStep::work_ns).sum::<usize>();
         let byte_ns = if self.markup.is_some() { MARKED_BYTE_NS } else { steps.len().max(1) };
         rows.saturating_mul(row_ns).saturating_add(bytes.saturating_mul(byte_ns))
     }

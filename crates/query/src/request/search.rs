@@ -5,7 +5,7 @@ use super::options::{Options, take_limit};
 use super::words::{Words, without_at};
 use super::{DEFAULT_COUNT, Listing, Shape};
 use crate::limits::{self, PROPERTIES_MAX};
-use crate::pipeline::{KEY_NAME, Origin, Page, Selection, SortKey, Step};
+use crate::pipeline::{KEY_NAME, Origin, Page, PipelineStep, Selection, SortKey};
 use crate::reply::{Highlight, Markup, Summary};
 use crate::stored::{Format, Part};
 use shoal_index::Query;
@@ -168,17 +168,17 @@ impl<'a> Search<'a> {
 }
 
 /// Adds the choice of the K nearest of all shards, unless the page implies it.
-fn steps(mut page: Page, query: &Query, is_alone: bool) -> Vec<Step> {
+fn steps(mut page: Page, query: &Query, is_alone: bool) -> Vec<PipelineStep> {
     if let Some(nearest) = query.nearest()
         && !is_alone
         && page.count > 0
     {
         if !matches!(page.keys[..], [SortKey { slot: 0, is_descending: false }]) {
-            return vec![Step::Page(Page::lowest(0, nearest)), Step::Page(page)];
+            return vec![PipelineStep::Page(Page::lowest(0, nearest)), PipelineStep::Page(page)];
         }
         page.count = page.count.min(nearest.saturating_sub(page.offset));
     }
-    vec![Step::Page(page)]
+    vec![PipelineStep::Page(page)]
 }
 
 fn take_highlight(words: &mut Words<'_>, definition: &Definition) -> Result<Highlight, ErrorReply> {

@@ -5,12 +5,12 @@
 //! after it. A FILTER or a GROUPBY between two clauses keeps them apart.
 
 use crate::limits::{self, PROPERTIES_MAX};
-use crate::pipeline::{Grouping, Page, Reducer, SortKey, Step};
+use crate::pipeline::{Grouping, Page, PipelineStep, Reducer, SortKey};
 use shoal_protocol::Outcome;
 
 #[derive(Default)]
 pub struct Steps {
-    list: Vec<Step>,
+    list: Vec<PipelineStep>,
     /// The last page, and its position in the list. Only APPLY has followed it.
     page: Option<(usize, Page)>,
     /// The keys that have ordered the rows since the last GROUPBY.
@@ -26,13 +26,13 @@ impl Steps {
         Self { order: is_hybrid.then(Vec::new), is_hybrid, ..Self::default() }
     }
 
-    pub fn apply(&mut self, step: Step) {
+    pub fn apply(&mut self, step: PipelineStep) {
         self.list.push(step);
     }
 
     /// A sort without a limit moves behind the filter.
     /// The rows are the same, and the shards can drop most of them.
-    pub fn filter(&mut self, step: Step) {
+    pub fn filter(&mut self, step: PipelineStep) {
         let sort = self.page.take_if(|(_, page)| page.is_unlimited());
         self.close_page();
         self.list.push(step);
@@ -43,7 +43,7 @@ impl Steps {
         let needs_order = grouping.reducers.iter().any(|reducer| matches!(reducer, Reducer::Pick(_)));
         self.page.take_if(|(_, page)| page.is_unlimited() && !needs_order);
         self.close_page();
-        self.list.push(Step::Group(grouping));
+        self.list.push(PipelineStep::Group(grouping));
         self.order = None;
         self.has_limit = false;
     }
@@ -69,7 +69,7 @@ impl Steps {
     }
 
     /// A reply of SORTBY or FT.HYBRID has `default_count` rows, unless the command has given a limit.
-    pub fn finish(mut self, default_count: usize) -> Vec<Step> {
+    pub fn finish(mut self, default_count: usize) -> Vec<PipelineStep> {
         if !self.has_limit && (self.is_hybrid || self.order.is_some()) {
             self.limit(0, default_count);
         }
@@ -79,7 +79,7 @@ impl Steps {
 
     fn close_page(&mut self) {
         if let Some((position, page)) = self.page.take() {
-            self.list.insert(position, Step::Page(page));
+            self.list.insert(position, PipelineStep::Page(page));
         }
     }
 }

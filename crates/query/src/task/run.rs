@@ -4,7 +4,7 @@ use super::candidates::Candidates;
 use super::{Documents, EXPANSION_ERROR, Need, Stop};
 use crate::limits::Meter;
 use crate::message::Question;
-use crate::pipeline::{Groups, Origin, Page, Row, Selection, Slot, Step, Table, Top};
+use crate::pipeline::{Groups, Origin, Page, PipelineStep, Row, Selection, Slot, Table, Top};
 use crate::portion::{Mark, Portion};
 use crate::stored::{Format, Part};
 use crate::value::{Value, is_large_integer};
@@ -165,14 +165,18 @@ impl Run {
         let is_stored = |slot: &Slot| matches!(origins[*slot], Origin::Stored(_) | Origin::MatchedTerms(_));
         (self.early_slots, self.late_slots) =
             (0..origins.len()).filter(is_stored).partition(|slot| is_read[*slot]);
-        if matches!(rest, [Step::Group(_), ..]) {
+        if matches!(rest, [PipelineStep::Group(_), ..]) {
             self.late_slots.clear();
         }
         // The index alone can choose the page if it knows the order, and no filter removes rows.
         let is_known = |slot: Slot| !is_stored(&slot) && !matches!(origins[slot], Origin::Computed);
-        let is_filtered = leading.iter().any(|step| matches!(step, Step::Filter(_)));
+        let is_filtered = leading.iter().any(|step| matches!(step, PipelineStep::Filter(_)));
         let page = match rest {
-            [Step::Page(page), ..] if !is_filtered && page.keys.iter().all(|key| is_known(key.slot)) => page,
+            [PipelineStep::Page(page), ..]
+                if !is_filtered && page.keys.iter().all(|key| is_known(key.slot)) =>
+            {
+                page
+            }
             _ => &Page::ALL,
         };
         if !context.is_late {
@@ -226,8 +230,8 @@ impl Run {
         }
         self.table.total += 1;
         match rest {
-            [Step::Group(grouping), ..] => grouping.add(&mut self.groups, &row, context.meter)?,
-            [Step::Page(page), ..] => page.offer(&mut self.best, row, context.meter),
+            [PipelineStep::Group(grouping), ..] => grouping.add(&mut self.groups, &row, context.meter)?,
+            [PipelineStep::Page(page), ..] => page.offer(&mut self.best, row, context.meter),
             _ => {
                 self.kept_bytes += row.size_bytes();
                 self.table.rows.push(row);

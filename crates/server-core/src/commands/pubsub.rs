@@ -1,7 +1,7 @@
 //! Pub/Sub: subscribes clients, and lists the subscriptions.
 
 use crate::context::ConnectionContext;
-use crate::{Channel, ClientCore, Place, ReplyMode};
+use crate::{Admission, Channel, ClientCore, ReplyMode};
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::{Arguments, Outcome, Reply};
 
@@ -80,7 +80,7 @@ fn end(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Arguments<
 
 pub(super) fn channels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     // A forwarding node needs these two answers to speak for the whole cluster. Only links get them.
-    let is_question = context.session.place == Place::Link && arguments.remaining() == 2;
+    let is_question = context.session.place == Admission::Link && arguments.remaining() == 2;
     let request = arguments.request();
     match request.argument(3) {
         b"RECEIVERS" if is_question => {

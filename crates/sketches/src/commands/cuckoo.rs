@@ -23,7 +23,7 @@ const EXPANSION_ERRORS: [&str; 2] =
 
 /// The arguments of CF.RESERVE.
 #[derive(Clone, Copy)]
-struct Wish {
+struct ReserveOptions {
     capacity: u64,
     bucket_size: u64,
     iterations_max: u64,
@@ -33,24 +33,24 @@ struct Wish {
 pub(crate) fn reserve(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let capacity = bounded(arguments.take()?, 1..=CAPACITY_MAX, CAPACITY_ERRORS)?;
-    let mut wish = Wish { capacity, ..Wish::defaults(context) };
+    let mut options = ReserveOptions { capacity, ..ReserveOptions::defaults(context) };
     if !arguments.remaining().is_multiple_of(2) {
         return Err(errors::wrong_arity("cf.reserve"));
     }
     while !arguments.is_empty() {
         if arguments.take_keyword("BUCKETSIZE") {
-            wish.bucket_size = bounded(arguments.take()?, 1..=u8::MAX.into(), BUCKET_ERRORS)?;
+            options.bucket_size = bounded(arguments.take()?, 1..=u8::MAX.into(), BUCKET_ERRORS)?;
         } else if arguments.take_keyword("MAXITERATIONS") {
-            wish.iterations_max = bounded(arguments.take()?, 1..=u16::MAX.into(), ITERATION_ERRORS)?;
+            options.iterations_max = bounded(arguments.take()?, 1..=u16::MAX.into(), ITERATION_ERRORS)?;
         } else if arguments.take_keyword("EXPANSION") {
-            wish.expansion = bounded(arguments.take()?, 0..=EXPANSION_MAX, EXPANSION_ERRORS)?;
+            options.expansion = bounded(arguments.take()?, 0..=EXPANSION_MAX, EXPANSION_ERRORS)?;
         } else {
             // Redis ignores other options.
             arguments.take_many(2)?;
         }
     }
-    filter::reserve(context, key, |context| wish.create(context))?;
-    wish.propagate(context, key);
+    filter::reserve(context, key, |context| options.create(context))?;
+    options.propagate(context, key);
     Ok(())
 }
 
@@ -169,7 +169,7 @@ fn add_one(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, only_
     let found = match context.find_module_for_write::<Cuckoo>(key)? {
         Some(found) => found,
         None => {
-            let found = Wish::defaults(context).store(context, key)?;
+            let found = ReserveOptions::defaults(context).store(context, key)?;
             context.propagate_instead(arguments.request().iter());
             found
         }
@@ -188,14 +188,14 @@ fn add_one(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, only_
 
 fn add_many(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, only_new: bool) -> Outcome {
     let key = arguments.take()?;
-    let wish = parse_insert_options(context, &mut arguments)?;
+    let options = parse_insert_options(context, &mut arguments)?;
     if arguments.is_empty() {
         return Err(errors::wrong_arity(if only_new { "cf.insertnx" } else { "cf.insert" }));
     }
     let existing = context.find_module_for_write::<Cuckoo>(key)?;
     let found = match existing {
         Some(found) => found,
-        None => wish.ok_or(NOT_FOUND)?.store(context, key)?,
+        None => options.ok_or(NOT_FOUND)?.store(context, key)?,
     };
     let room = context.room();
     let layers_max = layers_max(context);
@@ -230,17 +230,17 @@ fn add_many(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, only
 fn parse_insert_options(
     context: &KeyContext<'_, '_>,
     arguments: &mut Arguments<'_>,
-) -> Result<Option<Wish>, ErrorReply> {
-    let mut wish = Wish::defaults(context);
+) -> Result<Option<ReserveOptions>, ErrorReply> {
+    let mut options = ReserveOptions::defaults(context);
     let mut must_exist = false;
     while !arguments.take_keyword("ITEMS") && !arguments.is_empty() {
         if arguments.take_option("CAPACITY") {
-            wish.capacity = bounded(arguments.take()?, 1..=CAPACITY_MAX, CAPACITY_ERRORS)?;
+            options.capacity = bounded(arguments.take()?, 1..=CAPACITY_MAX, CAPACITY_ERRORS)?;
         } else if !arguments.take_flag([("NOCREATE", &mut must_exist)]) {
             return Err("Unknown argument received".into());
         }
     }
-    Ok((!must_exist).then_some(wish))
+    Ok((!must_exist).then_some(options))
 }
 
 /// `cf-max-expansions`. A replica obeys its primary.
@@ -252,7 +252,7 @@ fn layers_max(context: &KeyContext<'_, '_>) -> usize {
     }
 }
 
-impl Wish {
+impl ReserveOptions {
     fn defaults(context: &KeyContext<'_, '_>) -> Self {
         let defaults = &context.options.filters;
         let bucket_size = defaults.cuckoo_bucket_size.into();

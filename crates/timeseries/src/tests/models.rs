@@ -14,7 +14,7 @@ type Row = (i64, Vec<f64>);
 type Rows = Vec<Row>;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum SeriesChange {
     /// A sample at this distance after the last one. A duplicate is added to the old value.
     Add(i64, f64),
     Delete(i64, i64),
@@ -41,9 +41,9 @@ impl Model {
     }
 
     /// Returns the command for the key `a`, and the start of its reply.
-    fn apply(&mut self, step: &Step) -> (String, String) {
+    fn apply(&mut self, step: &SeriesChange) -> (String, String) {
         let result = match *step {
-            Step::Add(distance, value) => {
+            SeriesChange::Add(distance, value) => {
                 let time = (self.last_ms() + distance).max(0);
                 let old = self.samples.get(&time).copied();
                 let fails = time < self.floor_ms() || old.is_some_and(|old| old.is_nan() != value.is_nan());
@@ -55,12 +55,12 @@ impl Model {
                     if fails { "-".into() } else { format!(":{time}\r") },
                 )
             }
-            Step::Delete(back, length) => {
+            SeriesChange::Delete(back, length) => {
                 let from = (self.last_ms() - back).max(0);
                 let count = self.samples.extract_if(from..=from + length, |_, _| true).count();
                 (format!("TS.DEL a {from} {}", from + length), format!(":{count}\r"))
             }
-            Step::Retention(retention_ms) => {
+            SeriesChange::Retention(retention_ms) => {
                 self.retention_ms = retention_ms;
                 (format!("TS.ALTER a RETENTION {retention_ms}"), "+OK".into())
             }
@@ -70,13 +70,13 @@ impl Model {
     }
 }
 
-fn steps(has_retention: bool) -> impl Strategy<Value = Vec<Step>> {
+fn steps(has_retention: bool) -> impl Strategy<Value = Vec<SeriesChange>> {
     let value = || prop_oneof![12 => (-8..24).prop_map(f64::from), 2 => Just(0.5), 1 => Just(f64::NAN)];
     let step = prop_oneof![
-        24 => (0..4_i64, value()).prop_map(|(distance, value)| Step::Add(distance, value)),
-        10 => (-80..25_i64, value()).prop_map(|(distance, value)| Step::Add(distance, value)),
-        2 => (0..60_i64, 0..30_i64).prop_map(|(back, length)| Step::Delete(back, length)),
-        1 => (0..120_i64).prop_map(move |time_ms| Step::Retention(time_ms * i64::from(has_retention))),
+        24 => (0..4_i64, value()).prop_map(|(distance, value)| SeriesChange::Add(distance, value)),
+        10 => (-80..25_i64, value()).prop_map(|(distance, value)| SeriesChange::Add(distance, value)),
+        2 => (0..60_i64, 0..30_i64).prop_map(|(back, length)| SeriesChange::Delete(back, length)),
+        1 => (0..120_i64).prop_map(move |time_ms| SeriesChange::Retention(time_ms * i64::from(has_retention))),
     ];
     prop::collection::vec(step, 0..120)
 }
@@ -275,7 +275,7 @@ proptest! {
         for (index, step) in steps.iter().enumerate() {
             let (line, _) = model.apply(step);
             quickly(&mut fixture, &line);
-            if index % 16 == 15 || matches!(step, Step::Delete(..)) {
+            if index % 16 == 15 || matches!(step, SeriesChange::Delete(..)) {
                 let mut expected = compacted(&model.pairs(), name, bucket, alignment);
                 assert_close(&rows(&mut fixture, "TS.RANGE b - + LATEST"), &expected, &line);
                 let open = bucket_starts(bucket, alignment, model.last_ms()).last().unwrap();

@@ -9,7 +9,7 @@ mod stored;
 pub(crate) use projection::Projection;
 pub(crate) use stored::TYPE;
 
-use order::{Order, Position};
+use order::{Position, SortedNodes};
 use records::{Record, Records};
 use shoal_hnsw::{Element, Graph, NodeId, Space, Vector};
 use shoal_protocol::size_class;
@@ -62,7 +62,7 @@ impl Normalised {
 pub(crate) struct VectorSet {
     graph: Graph,
     records: Records,
-    order: Order,
+    order: SortedNodes,
     projection: Option<Projection>,
     m: usize,
 }
@@ -70,7 +70,7 @@ pub(crate) struct VectorSet {
 impl VectorSet {
     pub fn new(space: Space, m: usize, projection: Option<Projection>) -> Self {
         let graph = Graph::new(space, m.min(USED_M_MAX), DEFAULT_EF_CONSTRUCTION);
-        Self { graph, records: Records::default(), order: Order::default(), projection, m }
+        Self { graph, records: Records::default(), order: SortedNodes::default(), projection, m }
     }
 
     pub fn graph(&self) -> &Graph {

@@ -22,11 +22,11 @@ impl Contents for Leaf {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position(usize, usize);
 
-/// Leaves that are never empty.
+/// The ids of all nodes, sorted by their names and divided into leaves. No leaf is empty.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Order(Vec<Part<Leaf>>);
+pub(super) struct SortedNodes(Vec<Part<Leaf>>);
 
-impl Order {
+impl SortedNodes {
     /// The position of the first node for which `is_before` is false.
     pub fn seek(&self, is_before: impl Fn(NodeId) -> bool) -> Position {
         let Some((_, others)) = self.0.split_last() else { return Position(0, 0) };

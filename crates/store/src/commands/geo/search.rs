@@ -48,7 +48,7 @@ impl Form {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Order {
+enum DistanceOrder {
     Nearest,
     Farthest,
 }
@@ -64,7 +64,7 @@ struct Query<'q> {
     with_distance: bool,
     with_hash: bool,
     with_point: bool,
-    order: Option<Order>,
+    order: Option<DistanceOrder>,
     count: Option<usize>,
     any: bool,
     store: Option<&'q [u8]>,
@@ -256,7 +256,8 @@ impl<'q> Query<'q> {
     }
 
     fn take_flag(&mut self, arguments: &mut Arguments<'q>) -> bool {
-        let order = arguments.take_choice([("ASC", Order::Nearest), ("DESC", Order::Farthest)]);
+        let order =
+            arguments.take_choice([("ASC", DistanceOrder::Nearest), ("DESC", DistanceOrder::Farthest)]);
         self.order = order.or(self.order);
         order.is_some()
             || arguments.take_flag([
@@ -289,7 +290,7 @@ impl<'q> Query<'q> {
     }
 
     /// The places in the area, in the requested number and order.
-    fn places<'a>(&self, set: &'a SortedSet) -> Vec<Place<'a>> {
+    fn places<'a>(&self, set: &'a SortedSet) -> Vec<AreaMatch<'a>> {
         let Some(area) = self.area() else { return Vec::new() };
         let enough = self.enough_matches();
         let mut places = Vec::new();
@@ -317,10 +318,10 @@ impl<'q> Query<'q> {
         }
         // With COUNT but without ANY, the nearest places come first by default.
         let is_limited = self.count.is_some() && !self.any;
-        let order = self.order.or(is_limited.then_some(Order::Nearest));
+        let order = self.order.or(is_limited.then_some(DistanceOrder::Nearest));
         match order {
-            Some(Order::Nearest) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
-            Some(Order::Farthest) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
+            Some(DistanceOrder::Nearest) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
+            Some(DistanceOrder::Farthest) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
             None => {}
         }
         places.truncate(self.count.unwrap_or(usize::MAX));
@@ -353,7 +354,7 @@ fn indexes_between(set: &SortedSet, first: u64, end: u64) -> Range<usize> {
 }
 
 /// A member in the area.
-struct Place<'a> {
+struct AreaMatch<'a> {
     member: Element<'a>,
     score: f64,
     point: Point,
@@ -364,12 +365,12 @@ fn find_among<'a>(
     members: impl Iterator<Item = (Element<'a>, f64)>,
     area: &Area,
     enough: usize,
-    places: &mut Vec<Place<'a>>,
+    places: &mut Vec<AreaMatch<'a>>,
 ) {
     for (member, score) in members {
         let point = Point::from_score(score);
         if let Some(distance_m) = area.distance_m(point) {
-            places.push(Place { member, score, point, distance_m });
+            places.push(AreaMatch { member, score, point, distance_m });
             if places.len() >= enough {
                 return;
             }
@@ -386,7 +387,7 @@ fn reply_with_places(context: &mut KeyContext<'_, '_>, found: Found, query: &Que
     }
 }
 
-fn write_place(reply: &mut Reply<'_>, place: &Place<'_>, query: &Query<'_>) {
+fn write_place(reply: &mut Reply<'_>, place: &AreaMatch<'_>, query: &Query<'_>) {
     let extras = [query.with_distance, query.with_hash, query.with_point];
     let extra_count = extras.into_iter().filter(|wanted| *wanted).count();
     if extra_count > 0 {

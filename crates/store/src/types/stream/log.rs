@@ -1,7 +1,7 @@
 //! The entries of a stream.
 
 use super::id_map::Range;
-use super::node::{Choice, Node, Place, StreamEntry, Walk};
+use super::node::{Choice, EntryStart, Node, StreamEntry, Walk};
 use super::packing::Packing;
 use super::tree::Tree;
 use crate::context::EncodingLimits;
@@ -58,7 +58,7 @@ impl TrimTo {
         node: &Node,
         mut length: u64,
         mut may_delete: impl FnMut(StreamId) -> bool,
-    ) -> Vec<Place> {
+    ) -> Vec<EntryStart> {
         node.choose(base, |id| match self.wants(id, length) {
             false => Choice::Stop,
             true if may_delete(id) => {

@@ -140,7 +140,11 @@ impl Node {
 
     /// The entries that `choose` wants to delete, from the first one on.
     /// Skips entries that are already deleted.
-    pub(super) fn choose(&self, base: StreamId, mut choose: impl FnMut(StreamId) -> Choice) -> Vec<Place> {
+    pub(super) fn choose(
+        &self,
+        base: StreamId,
+        mut choose: impl FnMut(StreamId) -> Choice,
+    ) -> Vec<EntryStart> {
         let mut walk = Walk::forward(self, base);
         let mut places = Vec::new();
         while let Some(entry) = walk.next_entry() {
@@ -157,7 +161,7 @@ impl Node {
     }
 
     /// Marks entries as deleted. They must not be deleted yet.
-    pub(super) fn delete_all(&mut self, places: &[Place]) {
+    pub(super) fn delete_all(&mut self, places: &[EntryStart]) {
         let marked = places.len() as u64;
         for place in places {
             // The additional bit does not change the length of the element.
@@ -271,7 +275,7 @@ fn natural(element: Option<Element<'_>>) -> Option<usize> {
 
 /// The start of an entry in its node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place(At);
+pub(super) struct EntryStart(At);
 
 #[derive(Clone, Copy, Debug)]
 pub struct StreamEntry<'a> {
@@ -286,8 +290,8 @@ pub struct StreamEntry<'a> {
 }
 
 impl<'a> StreamEntry<'a> {
-    pub(super) fn place(&self) -> Place {
-        Place(self.flags)
+    pub(super) fn place(&self) -> EntryStart {
+        EntryStart(self.flags)
     }
 
     pub fn field_count(&self) -> usize {
