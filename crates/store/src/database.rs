@@ -4,6 +4,7 @@ mod found;
 mod garbage;
 mod indexing;
 mod labels;
+mod layout;
 mod links;
 mod listing;
 mod sample;
@@ -14,6 +15,8 @@ mod walk;
 pub use found::{Found, HashedKey};
 pub use garbage::{Garbage, Lists, Removed};
 pub use indexing::{FrozenIndexes, Indexes, Indexing, Moment};
+pub use layout::Layout;
+pub(crate) use layout::slot_bits;
 pub use listing::Listing;
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
@@ -35,15 +38,6 @@ use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::sync::Arc;
 use tally::Measure;
 use walk::Walk;
-
-/// The distribution of keys over tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Layout {
-    /// One table for all keys.
-    Single,
-    /// One table per hash slot. A table is created on first use, so an empty slot costs little memory.
-    PerSlot,
-}
 
 #[derive(Debug)]
 pub struct Database {
@@ -796,17 +790,6 @@ impl Database {
     fn table_mut(&mut self, slot: u16) -> &mut Table<Entry> {
         self.tables[usize::from(slot)].get_or_insert_default()
     }
-}
-
-/// One bit for each slot, set for those in the ranges.
-pub(crate) fn slot_bits(ranges: &[(u16, u16)]) -> Vec<u64> {
-    let mut bits = vec![0; usize::from(SLOT_COUNT) / 64];
-    for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
-        if let Some(word) = bits.get_mut(usize::from(slot) / 64) {
-            *word |= 1 << (slot % 64);
-        }
-    }
-    bits
 }
 
 #[cfg(test)]
