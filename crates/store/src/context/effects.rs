@@ -213,6 +213,23 @@ impl Recorded<'_> {
         self.0.expired_fields += count as u64;
     }
 
+    /// Records an event on a key, if events are tracked.
+    #[inline]
+    pub(super) fn event(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
+        if self.track_events {
+            self.0.add_event(database, class, name, key);
+        }
+    }
+
+    /// Adds a request to those that replace the client's request in the propagation.
+    #[inline]
+    pub(super) fn propagate_instead(&mut self, request: OwnedRequest) {
+        match &mut self.0.propagation {
+            Propagation::Instead(requests) => requests.push(request),
+            Propagation::Verbatim => self.0.propagation = Propagation::Instead(vec![request]),
+        }
+    }
+
     /// Adds the changed fields to the last event of a hash.
     #[inline]
     pub(crate) fn name_fields(

@@ -545,7 +545,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     #[inline]
     fn insert_entry(&mut self, database_index: usize, key: &[u8], entry: Entry) -> Found {
-        self.event_in(database_index, EventClass::New, "new", key);
+        self.effects.event(database_index, EventClass::New, "new", key);
         let database = self.keyspace.0.database_mut(database_index);
         let place = database.hashed(key);
         database.insert(place, entry)
@@ -758,21 +758,14 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             self.effects.0.add_changed_key(database_index, key);
         }
         if let Some((class, name)) = change.event {
-            self.event_in(database_index, class, name, key);
+            self.effects.event(database_index, class, name, key);
         }
     }
 
     /// Records a further event on a key of the selected database.
     #[inline]
     pub fn event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
-        self.event_in(self.database_index, class, name, key);
-    }
-
-    #[inline]
-    fn event_in(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
-        if self.effects.track_events {
-            self.effects.0.add_event(database, class, name, key);
-        }
+        self.effects.event(self.database_index, class, name, key);
     }
 
     /// Propagates these words instead of what the client sent.
@@ -789,10 +782,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// Propagates this request instead of what the client sent.
     pub fn propagate_request_instead(&mut self, request: OwnedRequest) {
-        match &mut self.effects.0.propagation {
-            Propagation::Instead(requests) => requests.push(request),
-            Propagation::Verbatim => self.effects.0.propagation = Propagation::Instead(vec![request]),
-        }
+        self.effects.propagate_instead(request);
     }
 
     /// Replies with the value of a string.
