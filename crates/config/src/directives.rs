@@ -1,11 +1,12 @@
 //! The table of directives, with one row per directive. The struct [`Config`] has one field per row.
 //!
-//! A row has the form `field: Type = default, "name" / "alias", kind, [FLAGS] =>
-//! consequences;`. It defines a field of [`Config`] and a [`Directive`]. Fields have the name of their
-//! directive with current terms, and end with the unit. The sections are those of redis.conf, and rows are in
-//! alphabetical order within a section. Names, types, bounds and defaults are those of Redis 7.2. A test
-//! compares the defaults with the output of a real server. `without_effect.rs` lists the directives that
-//! nothing reads.
+//! A row has the form `field: Type = default, "name" / "alias", kind, [FLAGS] => consequences;`.
+//! It defines a field of [`Config`] and a [`Directive`]. Fields have the name of their directive with current
+//! terms, and end with the unit. The sections are those of redis.conf, and rows are in alphabetical order
+//! within a section.
+//!
+//! Names, types, bounds and defaults are those of Redis 7.2. A test compares the defaults with the output of
+//! a real server. `without_effect.rs` lists the directives that nothing reads.
 
 use crate::REDIS_VERSION;
 use crate::choices::*;

@@ -1,7 +1,8 @@
 //! Zipmaps, the format of small hashes before ziplists. Zipmaps are only read, never written.
 //!
 //! ```text
-//! ┌ fields 8 ┬ length, name, length, free 8, value, free bytes ┬ … ┬ FF ┐     254 fields and more: not counted
+//! ┌ fields 8 ┬ length, name, length, free 8, value, free bytes ┬ … ┬ FF ┐
+//! fields:  their number; 254 and more are not counted
 //! length:  one byte up to 253, or FE and four bytes, little endian
 //! ```
 //!

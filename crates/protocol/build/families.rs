@@ -3,13 +3,15 @@
 //! | field of a command | content |
 //! |---|---|
 //! | `name`, `summary`, `complexity`, `arity`, `flags` | as in COMMAND INFO and COMMAND DOCS |
-//! | `handler` | the path in the module `commands` of the family's crate, or of `node` if it begins with that name |
+//! | `handler` | a path in the module `commands` of the family's crate, or of `node` if it begins so |
 //! | `category` | the ACL category without `@`, if it is not the name of the family |
 //! | `is_dangerous` | optional; the command is also in `@dangerous` |
-//! | `keys` | the flags of the key at place 1, such as `"RW update"`; or a list of `{flags, first, last, step}` and `{flags, count_at}` |
+//! | `keys` | the flags of the key at position 1, such as `"RW update"`, or a list (see below) |
 //! | `syntax` | the arguments, see `syntax.rs` |
 //! | `subcommands` | instead of `handler`: rows with names such as `json.debug\|help` |
 //! | `tips`, `properties`, `targets`, `join`, `doc_flags` | optional, as in the other tables |
+//!
+//! Each item in a list of keys is `{flags, first, last, step}` or `{flags, count_at}`.
 //!
 //! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category
 //! for it.

@@ -10,7 +10,7 @@
 //!                   ◀ +FULLRESYNC id offset, $… snapshot
 //!                   ◀ -NOMASTERLINK, -LOADING             later
 //!                   ◀ -ERR                                ▶ SYNC   ◀ $… snapshot
-//! ▶ PSYNC id next FAILOVER                                asks the other node to become the primary; no SYNC after an error
+//! ▶ PSYNC id next FAILOVER             asks the other node to become the primary; no SYNC after an error
 //! ```
 //! Empty lines keep the connection alive while the primary prepares a snapshot.
 //! Tools greet the primary in their own ways, and begin at PSYNC or SYNC.

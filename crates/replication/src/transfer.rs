@@ -1,8 +1,8 @@
 //! Receives a snapshot.
 //!
 //! ```text
-//! $1024\r\n<1024 bytes>commands…                      the length is known
-//! $EOF:<mark>\r\n<bytes…><mark>commands…              the length is unknown; 40 random characters end the snapshot
+//! $1024\r\n<1024 bytes>commands…           the length is known
+//! $EOF:<mark>\r\n<bytes…><mark>commands…   the length is unknown; 40 random characters end the snapshot
 //! ```
 
 use memchr::memmem;

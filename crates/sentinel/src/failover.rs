@@ -1,8 +1,14 @@
 //! The phases of a failover.
 //!
 //! ```text
-//! None ─▶ WaitStart ─▶ SelectReplica ─▶ SendPromotion ─▶ WaitPromotion ─▶ ReconfigureReplicas ─▶ UpdateConfig ─▶ None
-//!         votes        best offset      SLAVEOF NO ONE   INFO: master     SLAVEOF new master     new address
+//! None
+//!  ─▶ WaitStart             collects votes
+//!  ─▶ SelectReplica         chooses the best offset
+//!  ─▶ SendPromotion         sends SLAVEOF NO ONE
+//!  ─▶ WaitPromotion         waits until INFO shows a master
+//!  ─▶ ReconfigureReplicas   sends SLAVEOF with the new master
+//!  ─▶ UpdateConfig          records the new address
+//!  ─▶ None
 //! ```
 //!
 //! The failover can be given up until the replica has become a master.

@@ -1,8 +1,11 @@
 //! Replaces a living master without the loss of a write.
 //!
 //! ```text
-//! master:   CLIENT PAUSE WRITE ─▶ INFO: last offset                          SLAVEOF, CLIENT KILL, CLIENT UNPAUSE
-//! replica:                                 INFO: same offset ─▶ SLAVEOF NO ONE ─▶┘
+//! 1. master    CLIENT PAUSE WRITE
+//! 2. master    INFO shows the last offset
+//! 3. replica   INFO shows the same offset
+//! 4. replica   SLAVEOF NO ONE
+//! 5. master    SLAVEOF, CLIENT KILL, CLIENT UNPAUSE
 //! ```
 //!
 //! The pause ends by itself if the Sentinel dies.

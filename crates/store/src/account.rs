@@ -5,8 +5,13 @@
 //! any thread. Large values take long to measure, so an [`Account`] watches them:
 //!
 //! ```text
-//!  frozen ── its key changes ──▶ partly shared ── its key ends ──▶ unmeasured ── Account::measure ──▶ measured
-//!  (counts as data)            (claims the parts left to it)     (claims its smallest size)         (claims its size)
+//!  frozen           counts as data
+//!    ▼  its key changes
+//!  partly shared    claims the parts left to it
+//!    ▼  its key ends
+//!  unmeasured       claims its smallest size
+//!    ▼  Account::measure
+//!  measured         claims its size
 //! ```
 
 #![allow(unsafe_code, reason = "two threads read the same entries")]

@@ -2,7 +2,8 @@
 //!
 //! | modules | concern |
 //! |---|---|
-//! | `output`, `exit`, `replies`, `syntax` | printing, the early end of a program, and replies and commands as text for people |
+//! | `output`, `exit` | printing, and the early end of a program |
+//! | `replies`, `syntax` | replies and commands as text for people |
 //! | `input`, `frontend` | passwords, questions and progress bars |
 //! | `access`, `tls`, `uri`, `repeated` | the options for connections |
 

@@ -1,8 +1,8 @@
 //! Writes the append-only file, and manages the files in its directory.
 //!
 //! ```text
-//!  executor ── bytes ──▶ file                       while the disk is not busy; the system has the bytes immediately
-//!           └─ bytes ──▶ queue ──▶ thread ──▶ file  while the disk is busy; a slow sync does not block readers
+//!  executor ── bytes ──▶ file                       if the disk is idle; the system gets the bytes at once
+//!           └─ bytes ──▶ queue ──▶ thread ──▶ file  if the disk is busy; a slow sync does not block readers
 //!                                  thread ──▶ disk  once a second (`everysec`)
 //!           ────── sync ─────────────────▶ disk     before the executor continues (`always`)
 //! ```

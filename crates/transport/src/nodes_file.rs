@@ -5,8 +5,8 @@
 //!  nodes.conf            the complete file for users, tools and Redis; replaced by renaming
 //!  nodes.conf-journal    exists only during frequent saves; has the newer texts, each after a header
 //!
-//!  save 1423 3a5c…99e0 07b1…c2d4\n      size of the text; checksum of nodes.conf; checksum of this header and the text
-//!  <text>
+//!  save 1423 3a5c…99e0 07b1…c2d4\n      size of the text; checksum of nodes.conf;
+//!  <text>                               checksum of this header and the text
 //! ```
 //!
 //! The last complete entry with the checksum of nodes.conf has the current text. Without such an entry,

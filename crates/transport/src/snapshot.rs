@@ -190,7 +190,7 @@ impl SnapshotWriter {
         let path = absolute(path)?;
         let disk = Arc::clone(&self.disk);
         let context = context.clone();
-        let paths = (temporary.clone(), path);
+        let written_path = temporary.clone();
         let memory = context.options.memory.clone();
         let work = move |batches: &mut Batches, shared: &Shared| {
             run_as(work_of(target));
@@ -204,11 +204,11 @@ impl SnapshotWriter {
                 job.write_spooled(snapshot, &mut sender, &shared.spooling)
             } else {
                 give_way();
-                job.write_file(snapshot, &*disk, &paths.0, &paths.1)
+                job.write_file(snapshot, &*disk, &written_path, &path)
             };
             if target == SnapshotTarget::AofBase {
                 let _ = shared.permit.run(|| {
-                    aof::date_child_file(&paths.1, began_at);
+                    aof::date_child_file(&path, began_at);
                     Ok(())
                 });
             }

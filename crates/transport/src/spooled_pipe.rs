@@ -2,8 +2,8 @@
 //! a file.
 //!
 //! ```text
-//!  snapshot thread ─┬─ nothing waits ──────────────────────▶ pipe ─▶ executor ─▶ replicas, or the target of slots
-//!                   └─ pipe is full, memory is short ─▶ file ─┘
+//!  snapshot thread ─┬─ nothing waits ──────────────────────▶ pipe ─▶ executor ─▶ replicas, or the
+//!                   └─ pipe is full, memory is short ─▶ file ─┘                  target of slots
 //! ```
 
 use mio::unix::pipe;

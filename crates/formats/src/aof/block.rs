@@ -1,8 +1,10 @@
 //! The checksums of an append-only file. Each write is one block, behind an annotation that Redis ignores.
 //!
 //! ```text
-//! #CRC:LENGTH:UNSYNCED:ZEROS:SUM:CHECK        hexadecimal; see BlockHead. CHECK is the checksum of the line before it
+//! #CRC:LENGTH:UNSYNCED:ZEROS:SUM:CHECK
 //! ```
+//!
+//! The numbers are hexadecimal; see `BlockHead`. CHECK is the checksum of the part of the line before it.
 //!
 //! The head comes first and has its own checksum. So no changed command runs, and a changed length does not
 //! look like a torn end. Commands outside of blocks are valid, because Redis and older versions continue the

@@ -8,7 +8,8 @@
 //! timed hash          first expiry in eight bytes, count, for each field:
 //!                         0 or 1 + expiry - first expiry, name, value
 //! its preview         count, for each field:    0 or expiry, name, value
-//! sorted set          count, for each member:   member, score (eight bytes, or text after its length in one byte)
+//! sorted set          count, for each member:   member, score
+//!                         (the score has eight bytes, or is a text after its length in one byte)
 //! array               see `array`
 //! module              see `module`
 //! quicklist           count, for each node:     ziplist

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! REDIS0011                                  nine bytes: magic and version
-//! FA name value                              AUX: an auxiliary field with information about the file, repeatable
+//! FA name value                              AUX: a field with information about the file, repeatable
 //! F5 code                                    FUNCTION2: a function library
 //! F2 id count names                          HASH_TEMPLATE: the field names of later hashes
 //! FE n                                       SELECTDB: the following keys belong to database n

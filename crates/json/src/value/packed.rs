@@ -7,10 +7,12 @@
 //! | `80`, `a0`, `b0` | null, false, true | none |
 //! | `8n` | a float | `n` bytes of its shortest text, with two characters in each |
 //! | `9n` | an integer | `n` bytes, little-endian |
-//! | `cn`, `dn` | another string; a big integer | the low byte of a length whose high bits are `n`; the text |
-//! | `en`, `fn` | an array; an object | such a length; the number of entries; the entries |
+//! | `cn`, `dn` | another string; a big integer | the length; the text |
+//! | `en`, `fn` | an array; an object | the length; the number of entries; the entries |
 //! | `a1` | a link, only in a block | the number of the link |
 //! | `a4` | a very long name, only in a block | a length of 32 bits; the name |
+//!
+//! After `cn` to `fn`, one byte holds the low bits of the length, and `n` holds its high bits.
 //!
 //! An entry of an object is a string and a value. Each scalar has only one encoding. Only this crate writes
 //! these bytes, so the functions trust them.

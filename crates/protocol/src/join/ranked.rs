@@ -2,8 +2,10 @@
 //!
 //! ```text
 //!  round 1   each shard:   [limit, [fetch request], [rank, id, rank, id, …]]
-//!  merge     the `limit` lowest ranks of all shards. Ranks are compared as bytes, and equal ones by their ids
-//!  round 2   each shard with winners gets its fetch request and their ids, and replies with one value for each
+//!  merge     the `limit` lowest ranks of all shards. Ranks are compared as bytes,
+//!            and equal ones by their ids
+//!  round 2   each shard with winners gets its fetch request and their ids,
+//!            and replies with one value for each
 //!  reply     these values, in the order of their ranks
 //! ```
 

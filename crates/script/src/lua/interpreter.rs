@@ -1,8 +1,8 @@
 //! A Lua interpreter that can suspend its scripts.
 //!
 //! ```text
-//! owner:   begin ── run(server) ──┐         ┌── Waits ── others have their turn ── run(server) ──┐           ┌── Ended ── finish
-//! script:                         └─ runs ──┘                                                    └── runs ───┘
+//! owner:   begin ─ run(server) ─┐        ┌─ Waits ─ other work ─ run(server) ─┐        ┌─ Ended ─ finish
+//! script:                       └─ runs ─┘                                    └─ runs ─┘
 //! ```
 //!
 //! Each script runs on its own stack, as a native coroutine and not as a Lua coroutine. So it can wait

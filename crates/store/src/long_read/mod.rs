@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | steps on a frozen view | replies that list elements, and DUMP | one slice |
 //! | a [`Listing`] | KEYS | some slices, and the names of changed keys |
-//! | another thread, on frozen views (`aside`) | replies that must be computed first, such as SINTER and SORT | the whole reply |
+//! | another thread, on frozen views (`aside`) | computed replies (SINTER, SORT) | the whole reply |
 //! | a [`Task`] of another crate | search | the whole reply |
 //!
 //! A handler writes the first slice itself, so most commands end without a view.

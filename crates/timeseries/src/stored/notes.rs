@@ -4,7 +4,9 @@
 //! The open bucket of a note is the interrupted one. Its name is [`PREFIX`], and nine little-endian numbers:
 //!
 //! ```text
-//!  own from   start and end of the jump   origin and two sums of the open bucket   those of the interrupted one
+//!  3 numbers   `own_from_ms`, and the start and end of the jump
+//!  3 numbers   the origin and two sums of the open bucket
+//!  3 numbers   the origin and two sums of the interrupted bucket
 //! ```
 
 use super::rules::plain_sums;

@@ -2,10 +2,12 @@
 //! Source of the rules: Redis 8.8. The conditions NX and XX are those of Valkey 9.1.
 //!
 //! ```text
-//! HSETEX  key [NX | XX] [FNX | FXX] [EX … | PX … | EXAT … | PXAT … | KEEPTTL] FIELDS number field value …    0 1
-//! HGETEX  key [EX … | PX … | EXAT … | PXAT … | PERSIST]                       FIELDS number field …          the values
-//! HGETDEL key                                                                 FIELDS number field …          the values
+//! HSETEX  key [NX | XX] [FNX | FXX] [EX … | PX … | EXAT … | PXAT … | KEEPTTL] FIELDS number field value …
+//! HGETEX  key [EX … | PX … | EXAT … | PXAT … | PERSIST]                       FIELDS number field …
+//! HGETDEL key                                                                 FIELDS number field …
 //! ```
+//!
+//! HSETEX replies with 0 or 1. The other two reply with the values.
 
 use super::expire::{edit_expiries, take_expiry, take_fields};
 use super::fields::{Fields, Syntax};

@@ -1,7 +1,8 @@
 //! INCREX, which adds to a number within bounds and changes its expiry. Source of the rules: Redis 8.8.
 //!
 //! ```text
-//! INCREX key [BYINT n | BYFLOAT x] [SATURATE] [LBOUND a] [UBOUND b] [EX … | PX … | EXAT … | PXAT … | PERSIST] [ENX]
+//! INCREX key [BYINT n | BYFLOAT x] [SATURATE] [LBOUND a] [UBOUND b]
+//!            [EX … | PX … | EXAT … | PXAT … | PERSIST] [ENX]
 //! ```
 //!
 //! The reply has the new value and the applied increment. A sum outside the bounds changes nothing, not even

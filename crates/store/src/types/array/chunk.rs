@@ -1,8 +1,8 @@
 //! Elements with neighbouring indexes.
 //!
 //! ```text
-//! dense    base 8200           cells  a b · c d        one cell for each index from `base` on; both ends have elements
-//! sparse   lows 7 900 70000    cells  a b c            `base` has the upper 32 bits of all indexes
+//! dense    base 8200          cells  a b · c d   a cell for each index from `base` on; no end is empty
+//! sparse   lows 7 900 70000   cells  a b c       `base` has the upper 32 bits of all indexes
 //! ```
 //!
 //! A dense chunk lies within one slice of [`SLICE_LEN`] indexes. A sparse one can have many slices.
