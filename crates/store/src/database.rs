@@ -464,7 +464,9 @@ impl Database {
         let Some(walk) = &mut self.walk else { return true };
         let is_over = walk.advance(&mut self.tables, budget_bytes);
         walk.take_batch().into_iter().for_each(take);
-        self.walk.take_if(|_| is_over);
+        if is_over {
+            self.walk = None;
+        }
         is_over
     }
 

@@ -182,7 +182,9 @@ impl Keyspace {
         self.abandon_walk();
         self.continue_walk(u64::MAX, &mut drop);
         let mut census = self.census();
-        census.indexes.retain(|_| slots.is_none());
+        if slots.is_some() {
+            census.indexes.clear();
+        }
         for (number, frozen) in &mut census.indexes {
             self.databases[*number].charge_snapshot(&mut **frozen, self.snapshot_memory.claim(0));
         }

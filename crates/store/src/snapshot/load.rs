@@ -278,7 +278,9 @@ impl Loader {
             rest.extend_from_slice(bytes);
             return Ok(true);
         }
-        if let Some(start) = target.options.start_decoder.take_if(|_| target.offset >= THREAD_FROM_BYTES) {
+        if target.offset >= THREAD_FROM_BYTES
+            && let Some(start) = target.options.start_decoder.take()
+        {
             match self.decoder.take().map(start) {
                 Some(Ok(thread)) => self.thread = Some(thread),
                 refused => self.decoder = refused.and_then(Result::err),
