@@ -21,7 +21,7 @@ pub struct User {
 }
 
 impl User {
-    /// A disabled user without rights.
+    /// A disabled user without permissions.
     pub fn new(has_all_channels: bool) -> Self {
         Self {
             is_enabled: false,
@@ -33,7 +33,7 @@ impl User {
         }
     }
 
-    /// The user `default` as long as no rule changes it. It has all rights and needs no password.
+    /// The user `default` as long as no rule changes it. It has all permissions and needs no password.
     pub fn unrestricted() -> Self {
         let mut user = Self::new(true);
         for rule in [b"+@all".as_slice(), b"~*", b"on", b"nopass"] {

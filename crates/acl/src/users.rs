@@ -11,7 +11,7 @@ pub struct UserId(u32);
 impl UserId {
     /// The user of clients that have not logged in. It always exists.
     pub const DEFAULT: Self = Self(0);
-    /// The user of other nodes that have proved their secret. It has all rights, and no name finds it.
+    /// The user of other nodes that have proved their secret. It has all permissions and no name.
     pub const NODE: Self = Self(u32::MAX);
 }
 
@@ -48,7 +48,7 @@ impl Default for Users {
 }
 
 impl Users {
-    /// Only the user `default`, with all rights.
+    /// Only the user `default`, with all permissions.
     pub fn new(new_have_all_channels: bool) -> Self {
         let mut users = Self {
             slots: Vec::new(),

@@ -23,7 +23,7 @@ pub struct SetContext {
 /// If that fails, [`Config::restore`] undoes the change.
 #[derive(Debug)]
 pub struct Change {
-    /// What must run, in this order, each with the first directive that needs it.
+    /// The actions that must run, in this order, each with the first directive that needs it.
     /// A directive needs its consequences if it has a new value, or if its files may have changed.
     pub consequences: BTreeMap<Consequence, &'static str>,
     /// The lines for the log about values without effect.

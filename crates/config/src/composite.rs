@@ -78,7 +78,7 @@ impl Value for SavePoints {
 /// A class of clients with separate output limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientClass {
-    /// Plain clients, also in MONITOR.
+    /// Plain clients, including those that run MONITOR.
     Normal,
     /// Replicas.
     Replica,

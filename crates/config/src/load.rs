@@ -55,7 +55,7 @@ pub struct FileDirectives {
     /// The values that the configuration file and all included files give.
     /// CONFIG REWRITE compares them with the active values. `None` means the defaults.
     pub on_disk: Option<Arc<Config>>,
-    /// Whether there was an `include` line, also on the command line.
+    /// Whether there was an `include` line, in a file or on the command line.
     pub has_includes: bool,
     /// `rename-command` lines in their order.
     pub renamed_commands: Vec<RenamedCommand>,

@@ -81,10 +81,10 @@ consequences! {
     log_level,
     /// The form of the lines in the log.
     log_format,
-    /// What the process does at a crash.
+    /// The behaviour of the process at a crash.
     crash_reports,
     /// The score for the out-of-memory killer of Linux.
     oom_score,
-    /// What SIGINT and SIGTERM do.
+    /// The effects of SIGINT and SIGTERM.
     stop_options,
 }

@@ -32,7 +32,7 @@ pub(crate) type Arrival = Result<Stream, String>;
 pub(crate) struct Door {
     registry: Registry,
     shared: Arc<Shared>,
-    /// What the thread needs for its start.
+    /// The poller, which the thread takes when it starts.
     poll: Mutex<Option<Poll>>,
 }
 

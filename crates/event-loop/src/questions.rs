@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Questions that wait for the server. Only one thread asks, and it gives up after a while.
 const WAITING_MAX: usize = 4;
 
-/// What a server says about itself.
+/// The state that a server reports about itself.
 #[derive(Clone, Debug, Default)]
 pub struct ServerState {
     /// The lines of INFO, and of CLUSTER INFO in a cluster.
@@ -36,7 +36,7 @@ pub fn questions(waker: Arc<Waker>) -> (Asker, Questions) {
 }
 
 impl Asker {
-    /// What the server says about itself. `None` if it does not answer in time.
+    /// Asks the server for its state. Returns `None` if it does not answer in time.
     pub fn ask(&self, limit: Duration) -> Option<ServerState> {
         let (sender, answer) = sync_channel(1);
         self.questions.try_send(sender).ok()?;

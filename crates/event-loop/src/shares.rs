@@ -18,18 +18,18 @@ pub(crate) const GREEDY_BYTES: usize = READ_MIN_BYTES;
 
 /// The time for all greedy clients in one turn.
 const QUEUE_US: u64 = 500;
-/// It grows to the time that the last changes needed to become safe, so that each sync of a disk is for many
-/// requests. This is its maximum.
+/// The upper limit of that time. The time grows to the duration of the last commit, so that each sync of a
+/// disk covers many requests.
 const QUEUE_MAX_US: u64 = 20_000;
 
 /// The input that busy clients share in one turn. Large arguments need less work for each byte.
 const READ_PER_TURN_BYTES: usize = 1024 * 1024;
 const READ_LARGE_PER_TURN_BYTES: usize = 2 * 1024 * 1024;
-/// The least and the most that a client can have of it.
+/// The smallest and the largest share of that input for one client.
 const READ_MIN_BYTES: usize = 16 * 1024;
 const READ_MAX_BYTES: usize = 1024 * 1024;
 
-/// What the clients can have of a turn.
+/// The time and the amount of input that clients may use in one turn.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Shares {
     time: TurnTime,

@@ -309,7 +309,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
     }
 
-    /// Serves a connection in the next turn, also without new input.
+    /// Serves a connection in the next turn, even without new input.
     pub fn queue(&mut self, handle: Handle) {
         if let Some(connection) = self.connection_mut(handle)
             && !connection.is_queued

@@ -47,7 +47,7 @@ pub enum Stop {
 
 /// The work and the reply that are left to a command.
 pub struct Budget {
-    /// The command pays for a compilation once, also if it has many keys.
+    /// The command pays for a compilation once, even if it has many keys.
     pub patterns: Patterns,
     steps: usize,
     /// The part of the steps that matches may use. Each match takes memory.

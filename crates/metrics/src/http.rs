@@ -14,7 +14,7 @@ pub const OK: &str = "200 OK";
 pub const UNAVAILABLE: &str = "503 Service Unavailable";
 pub const FORBIDDEN: &str = "403 Forbidden";
 
-/// What the pages show to a client with this address.
+/// The content of the pages for a client with this address.
 pub trait Pages: Send + 'static {
     fn metrics(&mut self, client: IpAddr) -> Answer;
     fn health(&mut self, client: IpAddr) -> Answer;

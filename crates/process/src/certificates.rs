@@ -217,7 +217,7 @@ fn settings(config: &Config) -> Result<Option<Settings>, String> {
     }))
 }
 
-/// What `tls-auth-clients` asks of clients.
+/// Whether clients must send a certificate, according to `tls-auth-clients`.
 pub fn client_certificates(directive: AuthClients) -> ClientCertificates {
     match directive {
         AuthClients::No => ClientCertificates::No,

@@ -1,4 +1,4 @@
-//! What the server and Sentinel have in common at their start: the log, random numbers, and the sockets for
+//! The steps at the start that the server and Sentinel share: the log, random numbers, and the sockets for
 //! clients.
 
 use crate::log_line;

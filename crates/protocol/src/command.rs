@@ -66,7 +66,7 @@ bit_set!(Properties {
     LABELLED = 6, "labelled";
     // It can use the keys that its own keys are linked with, which can have other slots.
     FOLLOWS_LINKS = 7, "follows_links";
-    // It uses the catalogue of search indexes. Its user needs rights on the prefixes of its index.
+    // It uses the catalogue of search indexes. Its user needs permissions on the prefixes of its index.
     INDEXED = 8, "indexed";
 });
 

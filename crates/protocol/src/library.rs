@@ -1,4 +1,4 @@
-//! What the library of a client can read.
+//! The replies that a client's library can read.
 
 /// How a client treats the fields that Redis 8.6 has added to `XINFO STREAM`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //!
 //! Each portion is a new query for the matches after the last one. A shard stops at a limit, and names its
 //! last match. The lowest of these marks ends the portion. So each document that matches all the time appears
-//! once, also while slots move.
+//! once, even while slots move.
 
 use crate::pipeline::Table;
 use crate::request::Header;

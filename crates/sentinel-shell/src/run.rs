@@ -136,7 +136,7 @@ impl Describe for Process {
     }
 }
 
-/// What the Sentinel uses at once.
+/// The services of the process that the Sentinel calls directly.
 struct ProcessHost {
     clock: Clock,
     log: ProcessLog,

@@ -175,7 +175,7 @@ impl Group {
         }
     }
 
-    /// What is stored about this group.
+    /// The state of this group that the configuration file stores.
     pub fn state(&self) -> GroupState {
         let current = self.current_address();
         let old = (current != self.master.address).then_some(&self.master.address);

@@ -23,7 +23,7 @@ impl Role {
     }
 }
 
-/// What a replica reports about itself.
+/// A replica's report about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
     /// The server that it follows.
@@ -124,7 +124,7 @@ pub(crate) fn is_id(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// What a server with `durability` reports about its shard.
+/// The report of a server with `durability` about its shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     pub is_durable: bool,

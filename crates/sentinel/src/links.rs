@@ -1,7 +1,7 @@
 //! The connections to servers and to other Sentinels.
 //!
 //! A server has two connections: one for commands and one for messages.
-//! Another Sentinel has one, also if it monitors several groups with this one.
+//! Another Sentinel has one, even if it monitors several groups with this one.
 
 use crate::interface::{Address, ConnectionId, Output};
 use shoal_state_machine::Monotonic;

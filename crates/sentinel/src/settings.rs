@@ -1,4 +1,4 @@
-//! What a Sentinel stores in its configuration file.
+//! The state that a Sentinel stores in its configuration file.
 
 use crate::interface::Address;
 use shoal_config::LogLevel;

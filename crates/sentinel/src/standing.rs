@@ -216,8 +216,8 @@ impl Group {
             return server.is_reachable(common)
                 && (is_outdated || may_refuse && self.is_followed_by(common, &own.report));
         }
-        // An empty replica copies any stranger, while the master with the only copy is away.
-        // After a restart, it has the history of that stranger.
+        // An empty replica copies any unrelated server while the master with the only copy is away.
+        // After a restart, it has the history of that server.
         let has_no_data_of_group = own.standing != Standing::Own;
         let may_have_been_empty =
             master.standing == Standing::Foreign && has_no_data_of_group && !own.was_own;
@@ -245,7 +245,7 @@ impl Group {
                 Standing::Unproven if !self.lineage.knows(&master.report) => {
                     self.has_far_more_keys(common, server)
                 }
-                // An append-only file has the confirmed writes, also if it ends before the last PING to the
+                // An append-only file has the confirmed writes, even if it ends before the last PING to the
                 // replicas.
                 Standing::Unproven => {
                     // A replica that has missed two restarts refuses too.

@@ -1,4 +1,5 @@
-//! The rights of clients: which requests their users allow, and who must leave after a change of the users.
+//! The permissions of clients: which requests their users allow, and who must leave after a change of the
+//! users.
 
 use crate::client_core::ClientCore;
 use crate::client_line::write_line;
@@ -22,7 +23,7 @@ pub(crate) fn configured_users(config: &mut Config) -> Result<Users, String> {
     users
 }
 
-/// Whether a session belongs to this server itself or to its primary. Such a session has all rights.
+/// Whether a session belongs to this server itself or to its primary. Such a session has all permissions.
 fn has_all_rights(session: &Session) -> bool {
     session.is_internal || !matches!(session.kind, ClientKind::Normal | ClientKind::Replica)
 }
@@ -64,7 +65,7 @@ impl ClientCore {
         }
     }
 
-    /// Whether no request of a client needs a check of its rights.
+    /// Whether no request of a client needs a check of its permissions.
     #[inline]
     pub fn is_unrestricted(&self, session: &Session) -> bool {
         (self.users.is_unrestricted(session.user) || has_all_rights(session)) && session.restriction.is_none()
@@ -304,7 +305,7 @@ impl ClientCore {
     }
 }
 
-/// Takes all rights from a client that is about to be disconnected.
+/// Takes all permissions from a client that is about to be disconnected.
 /// Its user may already be another one with the same id.
 fn log_out(session: &mut Session) {
     session.user = UserId::DEFAULT;

@@ -3,7 +3,7 @@
 pub use shoal_config::LogLevel;
 use shoal_state_machine::Now;
 
-/// What every program uses. All functions finish their work before they return.
+/// The services of the host that every program needs. All functions finish their work before they return.
 pub trait CoreHost {
     /// A monotonic clock in microseconds, for measuring how long commands take.
     fn stopwatch_us(&mut self) -> u64;

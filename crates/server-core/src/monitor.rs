@@ -116,7 +116,7 @@ impl ClientCore {
         command: &'static Command,
         request: &Request<'_>,
     ) {
-        // Nodes select a database for each question to each other, also without any client.
+        // Nodes select a database for each question to each other, even without any client.
         if self.monitors.is_empty() || command.id == CommandId::Select && session.name == LINK_NAME.as_bytes()
         {
             return;

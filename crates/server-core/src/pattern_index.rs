@@ -1,4 +1,4 @@
-//! Finds the patterns that match a channel, without a look at most others.
+//! Finds the patterns that match a channel, without testing most other patterns.
 //!
 //! A pattern has *anchors*: plain bytes that each matching channel has too. These are its beginning and its
 //! end, or a longer run inside. Patterns whose anchors have the same lengths share one look-up, and

@@ -76,7 +76,8 @@ impl ClientCore {
         self.clients.session(handle).is_some_and(|session| self.accepts_links(&session.identity))
     }
 
-    /// Gives all rights to a connection that has proved `cluster-secret`. No change of users concerns it.
+    /// Gives all permissions to a connection that has proved `cluster-secret`.
+    /// No change of users concerns it.
     pub fn admit_node(&mut self, handle: Handle, secret: u64) {
         let Some(mut session) = self.clients.take(handle) else { return };
         session.identity.secret = Some(secret);
@@ -86,7 +87,8 @@ impl ClientCore {
         self.clients.put_back(handle, session);
     }
 
-    /// Adds a connection without a socket, on which this node sends requests to itself. It has all rights.
+    /// Adds a connection without a socket, on which this node sends requests to itself.
+    /// It has all permissions.
     pub fn connect_myself(&mut self, now: Now) -> Handle {
         let identity = Identity {
             address: "myself:0".to_owned(),

@@ -1,4 +1,4 @@
-//! What the event loop needs to know about a program with clients.
+//! The interface between the event loop and a program with clients.
 
 use crate::client_core::ClientCore;
 use crate::clients::Handle;

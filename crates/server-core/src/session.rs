@@ -87,7 +87,8 @@ pub enum FilesLeft {
     ForData,
 }
 
-/// The user of another node for which a transaction runs. It only takes rights away, so it needs no proof.
+/// The user of another node for which a transaction runs.
+/// It only removes permissions, so it needs no authentication.
 #[derive(Debug)]
 pub struct Restriction {
     pub name: Vec<u8>,
@@ -128,7 +129,7 @@ impl Default for Transaction {
     }
 }
 
-/// What the lists of clients show about client-side caching.
+/// The state of client-side caching, as the lists of clients show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackingSummary {
     /// The letters in the field `flags`.
@@ -187,11 +188,11 @@ pub struct ClientLibrary {
     pub name: Vec<u8>,
     /// `CLIENT SETINFO lib-ver`.
     pub version: Vec<u8>,
-    /// What follows from that name and version.
+    /// The kind of library, derived from that name and version.
     pub kind: Library,
 }
 
-/// What a client has chosen for its commands. Its scripts have the same choices.
+/// The options that a client has chosen for its commands. Its scripts have the same choices.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Choices {
     /// `CLIENT NO-TOUCH`.
@@ -263,7 +264,7 @@ pub struct Session {
     pub is_resp3: bool,
     pub is_authenticated: bool,
     pub(crate) place: Admission,
-    /// The user whose rights the client has.
+    /// The user whose permissions the client has.
     pub user: UserId,
     /// A second user that must also allow the commands of the running transaction or script.
     pub restriction: Option<Arc<Restriction>>,
@@ -392,7 +393,7 @@ impl Session {
         let Self {
             kind, is_internal, place, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
             is_stopped,
-            // The node checks rights, watches and tracking in its own tables.
+            // The node checks permissions, watches and tracking in its own tables.
             is_authenticated: _, user: _, watches: _,
             tracking: _, restriction: _,
             id: _, identity: _, is_script: _, created_at: _, last_input_at: _, name: _,

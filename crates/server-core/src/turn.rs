@@ -15,7 +15,7 @@ const ACTION_ROUNDS: usize = 16;
 pub trait Service {
     /// The interface for work that must happen at once.
     type Host: ?Sized;
-    /// What the program asks the event loop to do later in the turn.
+    /// Work that the program asks the event loop to do later in the turn.
     type Action;
 
     /// Returns the new actions, in their order.
@@ -58,7 +58,7 @@ pub trait Io<S: Service> {
 #[derive(Debug)]
 pub struct Committed(());
 
-/// What to wait for after a turn.
+/// The result of a turn. It tells the event loop what to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
     pub wake_at: Option<Monotonic>,

@@ -72,7 +72,7 @@ impl KnownKeys {
         Some(self.keys[at].1)
     }
 
-    /// Like [`KnownKeys::get`], for a look-up. Goes on to the next key.
+    /// Like [`KnownKeys::get`], for a look-up. Advances to the next key.
     #[inline]
     pub fn take(&mut self, key: &[u8]) -> Option<HashedKey> {
         if self.used == self.count {

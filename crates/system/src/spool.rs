@@ -1,6 +1,6 @@
 //! Temporary files for data that would otherwise wait in memory.
 //!
-//! Such a file has no name, so the system frees it when it is closed, also after a crash.
+//! Such a file has no name, so the system frees it when it is closed, even after a crash.
 
 use std::fs::{self, File};
 use std::io;

@@ -12,7 +12,7 @@ const CURVE_MIN_BITS: usize = 224;
 /// The extension `proxyCertInfo` of RFC 3820.
 const PROXY_EXTENSION: &str = "1.3.6.1.5.5.7.1.14";
 
-/// What INFO shows about a certificate.
+/// The facts that INFO shows about a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFacts {
     pub file: String,

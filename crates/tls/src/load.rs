@@ -43,7 +43,7 @@ pub enum Trust {
     Anyone,
 }
 
-/// What a server or client wants of TLS.
+/// The TLS settings of a server or client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// The certificate that is shown to clients. Without it, this program cannot be a server.
@@ -77,7 +77,7 @@ pub struct Tls {
     pub server_certificate: Option<CertificateFacts>,
     pub client_certificate: Option<CertificateFacts>,
     pub authority: Option<CertificateFacts>,
-    /// What will not have the wanted effect.
+    /// Warnings about settings that will not have the wanted effect.
     pub warnings: Vec<String>,
 }
 

@@ -45,7 +45,7 @@ pub enum Traffic {
     Commands,
 }
 
-/// What happens to an open link.
+/// The decision about an open link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Stays,

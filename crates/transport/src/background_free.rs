@@ -14,11 +14,11 @@ use std::thread::JoinHandle;
 /// The maximum number of waiting objects. Above it, the caller frees the objects itself.
 const PENDING_MAX: usize = 100_000_000;
 
-/// The time between two looks at the used memory.
+/// The time between two checks of the used memory.
 const LOOK_INTERVAL_MS: u64 = 1000;
 /// Smaller changes of the used memory leave few unused pages.
 const CHANGE_MIN_BYTES: u64 = 256 * 1024;
-/// The number of looks after a change at which old pages are returned.
+/// The number of checks after a change at which old pages are returned.
 /// Until the second one, they are old enough.
 const LOOKS_AFTER_CHANGE: u8 = 2;
 /// The caller itself returns pages up to this size.
@@ -42,7 +42,7 @@ pub struct BackgroundFree {
     pending: Arc<AtomicUsize>,
     thread: Option<JoinHandle<()>>,
     looked_at: Monotonic,
-    /// The used memory at the last change, and the looks that are left since.
+    /// The used memory at the last change, and the checks that are left since.
     used_bytes: u64,
     looks_left: u8,
 }
@@ -109,7 +109,7 @@ impl BackgroundFree {
         }
     }
 
-    /// Lets the next looks return pages, even if the used memory stays the same.
+    /// Lets the next checks return pages, even if the used memory stays the same.
     pub fn expect_unused_pages(&mut self) {
         self.looks_left = LOOKS_AFTER_CHANGE;
     }

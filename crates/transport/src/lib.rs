@@ -1,5 +1,5 @@
-//! What only a node needs from the system: files, the bus thread, the snapshot process, and connections for
-//! MIGRATE.
+//! The services of the system that only a node needs: files, the bus thread, the snapshot process, and
+//! connections for MIGRATE.
 //!
 //! ```text
 //!            ┌────────────────────── executor thread ──────────────────────┐

@@ -42,7 +42,7 @@ struct State {
     result: Option<Result<u64, String>>,
 }
 
-/// What the executor and the thread share.
+/// The state that the executor and the thread share.
 #[derive(Debug, Default)]
 pub struct Shared {
     pub permit: Permit,

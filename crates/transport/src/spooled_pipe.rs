@@ -18,7 +18,7 @@ const READ_BYTES: u64 = 64 * 1024;
 /// The longest wait for the pipe. Afterwards, the thread checks whether it may use the file now.
 const WAIT: Duration = Duration::from_millis(5);
 
-/// What the executor and the writer of the pipe share.
+/// The state that the executor and the writer of the pipe share.
 #[derive(Debug, Default)]
 pub struct Spooling {
     is_wanted: AtomicBool,

@@ -39,7 +39,7 @@ macro_rules! directives {
             /// The address space that the limits of the process leave at its start.
             /// `None` without such a limit.
             pub address_space_bytes: Option<u64>,
-            /// The value of `maxmemory` in bytes, also if the directive has a percentage. 0 means no limit.
+            /// The value of `maxmemory` in bytes, even if the directive has a percentage. 0 means no limit.
             pub maxmemory_bytes: u64,
         }
 

@@ -18,7 +18,7 @@ impl ReplicationPlace {
     /// The annotation for an unknown position.
     pub const END: &[u8] = b"#REPL:\r\n";
 
-    /// Whether an annotation is about the position, also if the position is unknown or damaged.
+    /// Whether an annotation is about the position, even if the position is unknown or damaged.
     pub(super) fn is_stated_in(line: &[u8]) -> bool {
         line.starts_with(PREFIX)
     }

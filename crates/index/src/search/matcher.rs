@@ -136,7 +136,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// The rows of clauses as which the present match can count for nearness.
-    /// The words of a phrase are not a gap, also in a union.
+    /// The words of a phrase are not a gap, even in a union.
     fn readings(&self) -> Vec<&[Self]> {
         let mut readings = Vec::new();
         match &self.operator {

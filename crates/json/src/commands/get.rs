@@ -55,7 +55,7 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     read_keys(context, keys.clone(), |context, budget| {
         context.reply.array(keys.len());
         let mut outcome = Ok(());
-        // Each key counts as used, also if another thread will write the reply.
+        // Each key counts as used, even if another thread will write the reply.
         for key in keys {
             let found = find(context, key).unwrap_or_default();
             if outcome.is_err() || context.access.gives_up(context.reply) {

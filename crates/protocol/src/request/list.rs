@@ -81,7 +81,7 @@ impl RequestList {
         }
     }
 
-    /// About the size of the words of a request, without a look at them if all words of the list are small.
+    /// The approximate size of a request's words. It does not visit them if the list has only small words.
     #[inline]
     pub fn size_bytes(&self, listed: ListedRequest) -> usize {
         let request = self.get(listed);

@@ -97,7 +97,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Whether the first word has one of these short lengths. This is cheaper than a look at the word.
+    /// Whether the first word has one of these short lengths. This is cheaper than reading the word.
     #[inline(always)]
     pub fn has_name_of(&self, lengths: std::ops::RangeInclusive<usize>) -> bool {
         self.places
@@ -145,7 +145,7 @@ impl<'a> Request<'a> {
         crate::value::request_bytes(self.iter())
     }
 
-    /// About [`Request::encoded_bytes`], without a look at the words of a small request.
+    /// An estimate of [`Request::encoded_bytes`] that does not visit the words of a small request.
     #[inline]
     pub fn received_bytes(&self) -> usize {
         if self.is_encoded() { self.buffer.len() } else { self.encoded_bytes() }

@@ -33,7 +33,7 @@ const TERM_BYTES: usize = 64;
 pub struct Condition {
     /// The progress of an unfinished first scan, from 0 to 1.
     pub scanned: Option<f64>,
-    /// That scan waits for free memory.
+    /// The initial indexing waits for free memory.
     pub lacks_memory: bool,
     pub uses: u64,
 }

@@ -72,7 +72,7 @@ pub struct Lead {
     pub confirmed: Option<u64>,
 }
 
-/// What a primary knows about the other nodes of its shard.
+/// A primary's knowledge about the other nodes of its shard.
 #[derive(Clone, Copy, Debug)]
 pub struct Others<'a> {
     /// The last report on each open link.

@@ -198,7 +198,7 @@ impl Interpreter {
             let _scope = NativeScope::enter(&self.context);
             // SAFETY: no script is running.
             unsafe {
-                // What the last script has left in these tables is not a part of the cache.
+                // The values that the last script has left in these tables are not a part of the cache.
                 for table in &mut self.kept.argument_tables {
                     table.fill(self.state, std::iter::empty());
                 }

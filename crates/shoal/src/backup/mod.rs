@@ -219,7 +219,7 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
     }
     let shown = target.to_string();
     let newest_ms = save::run(&options, target, &status)?;
-    // The backup is whole, also if the output is closed.
+    // The backup is complete, even if the output is closed.
     _ = writeln!(std::io::stdout(), "{shown} can restore {}.", time::show(newest_ms));
     Ok(())
 }

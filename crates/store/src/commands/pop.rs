@@ -1,4 +1,4 @@
-//! What the commands that pop from lists and from sorted sets have in common.
+//! The shared code of the commands that pop from lists and from sorted sets.
 
 use crate::context::{Block, KeyContext, TimeoutReply};
 use crate::database::Found;

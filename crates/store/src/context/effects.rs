@@ -1,4 +1,4 @@
-//! What a command has done, for the node: changes, events, and the form for replicas.
+//! The effects of a command, recorded for the node: changes, events, and the form for replicas.
 
 use super::StoreOptions;
 use crate::long_read::LongRead;

@@ -85,7 +85,7 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// Searches the handler of a data command, also in the families.
+    /// Finds the handler of a data command, in this crate or in a family of commands.
     pub(crate) fn handler(&self, id: CommandId) -> Option<Handler> {
         let tables = self.families.iter().map(|family| &family.handlers);
         [&commands::HANDLERS].into_iter().chain(tables).find_map(|table| table[id as usize])

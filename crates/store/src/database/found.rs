@@ -22,7 +22,7 @@ impl HashedKey {
 
 /// The position of an entry in a database. It is valid until the database changes.
 ///
-/// It has two words, also in an `Option`, so that functions return it in registers.
+/// It has two words, even in an `Option`, so that functions return it in registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
     hash: u64,

@@ -75,7 +75,7 @@ enum Work {
     Aside(Box<Aside>),
 }
 
-/// What a step of a [`LongRead`] has achieved.
+/// The result of one step of a [`LongRead`].
 #[derive(Debug)]
 pub enum Progress {
     /// More steps must follow.

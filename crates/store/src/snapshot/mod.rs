@@ -310,7 +310,7 @@ const WITHOUT_AOF_AUX: &str = "shoal-without-aof";
 /// The auxiliary field that identifies the append-only files which were in the directory at that time.
 const OLD_AOF_AUX: &str = "shoal-old-aof";
 
-/// What a snapshot says about the append-only file, if it was saved by a server without one.
+/// The facts about the append-only file in a snapshot that a server without such a file has saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SavedWithoutAof {
     /// The time in microseconds since 1970.

@@ -85,7 +85,7 @@ const _: () = assert!(MAX_DEPTH <= CURSOR_BITS);
 
 /// The position of an item. It is valid until the table changes.
 ///
-/// It is one word, also in an `Option`, so that functions return it in a register.
+/// It is one word, even in an `Option`, so that functions return it in a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position(NonZeroU64);
 

@@ -329,7 +329,7 @@ fn update_destinations(context: &mut KeyContext<'_, '_>, key: &[u8], updates: Up
             }
             continue;
         }
-        // This search deletes an expired key, also on replicas, which would otherwise still fill it.
+        // This search deletes an expired key, even on replicas, which would otherwise still fill it.
         let Some(found) = context.find_for_write(&name) else { continue };
         if !Lookup::new(context).feeds(key, &name) {
             continue;

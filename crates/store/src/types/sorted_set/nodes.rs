@@ -80,7 +80,7 @@ pub struct ElementTarget<'a> {
     pub member: &'a [u8],
     /// True for the place after the element, false for the place before it.
     pub behind: bool,
-    /// The link of the element, if it is in the tree. A leaf then finds it without a look at other members.
+    /// The link of the element, if it is in the tree. A leaf then finds it without comparing other members.
     pub link: Option<Link>,
 }
 
