@@ -11,7 +11,8 @@ const WORDS: usize = CommandId::COUNT.div_ceil(u64::BITS as usize);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandAccess {
     allowed: [u64; WORDS],
-    /// The first arguments, in lower case, that a forbidden command may still have. The key is the row of the command.
+    /// The first arguments, in lower case, that a forbidden command may still have.
+    /// The key is the row of the command.
     first_arguments: BTreeMap<usize, BTreeSet<Vec<u8>>>,
     /// Whether the last rule about all commands was `+@all`.
     begins_with_all: bool,
@@ -82,8 +83,10 @@ impl CommandAccess {
 
     /// Applies a rule such as `+select|0`, which allows a forbidden command with one first argument.
     fn allow_first_argument(&mut self, allows: bool, name: &[u8]) -> Result<(), RuleError> {
-        let divider = name.iter().rposition(|&byte| byte == b'|').filter(|_| allows);
-        let divider = divider.ok_or(RuleError::UnknownCommand)?;
+        if !allows {
+            return Err(RuleError::UnknownCommand);
+        }
+        let divider = name.iter().rposition(|&byte| byte == b'|').ok_or(RuleError::UnknownCommand)?;
         let command = find_command(&name[..divider]).ok_or(RuleError::UnknownCommand)?;
         let argument = &name[divider + 1..];
         if command.parent.is_some() {
@@ -104,7 +107,8 @@ impl CommandAccess {
         let first = command.id as usize;
         self.first_arguments.remove(&first);
         for row in first..=first + usize::from(command.subcommand_count) {
-            let (word, bit) = (row / 64, 1 << (row % 64));
+            let word = row / 64;
+            let bit = 1 << (row % 64);
             if allows {
                 self.allowed[word] |= bit;
             } else {
@@ -136,7 +140,8 @@ impl CommandAccess {
     }
 }
 
-/// Finds `command` or `command|subcommand`, ignoring case. A server also accepts rules about the commands of Sentinel.
+/// Finds `command` or `command|subcommand`, ignoring case.
+/// A server also accepts rules about the commands of Sentinel.
 pub(crate) fn find_command(name: &[u8]) -> Option<&'static Command> {
     let mut words = name.split(|&byte| byte == b'|');
     let command = Command::lookup(words.next()?)?;

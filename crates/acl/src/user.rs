@@ -21,7 +21,7 @@ pub struct User {
 }
 
 impl User {
-    /// A disabled user without rights.
+    /// A disabled user without permissions.
     pub fn new(has_all_channels: bool) -> Self {
         Self {
             is_enabled: false,
@@ -33,7 +33,7 @@ impl User {
         }
     }
 
-    /// The user `default` as long as no rule changes it. It has all rights and needs no password.
+    /// The user `default` as long as no rule changes it. It has all permissions and needs no password.
     pub fn unrestricted() -> Self {
         let mut user = Self::new(true);
         for rule in [b"+@all".as_slice(), b"~*", b"on", b"nopass"] {
@@ -67,7 +67,8 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Whether a client can log in with this password. The duration is the same for right and wrong passwords.
+    /// Whether a client can log in with this password.
+    /// The duration is the same for right and wrong passwords.
     pub fn accepts(&self, password: &PasswordHash) -> bool {
         let matching = self.passwords.iter().filter(|known| known.matches(password)).count();
         self.is_enabled && (self.needs_no_password || matching > 0)
@@ -157,7 +158,8 @@ impl User {
     /// Whether a request without keys is allowed together with all keys that have these prefixes.
     pub fn allows_with_prefixes(
         &self,
-        (command, request): (&Command, &Request<'_>),
+        command: &Command,
+        request: &Request<'_>,
         database: usize,
         prefixes: &[Vec<u8>],
         needed: KeyAccess,
@@ -220,7 +222,8 @@ impl User {
     }
 }
 
-/// Quotes a rule that would otherwise read differently inside parentheses: one with quotes, or with a parenthesis at its end.
+/// Quotes a rule that would otherwise read differently inside parentheses: one with quotes, or with a
+/// parenthesis at its end.
 fn quote_in_selector(rule: Vec<u8>) -> Vec<u8> {
     let is_plain = !rule.ends_with(b")") && !rule.iter().any(|byte| matches!(byte, b'"' | b'\''));
     if is_plain { rule } else { quoting::quote(&rule).into_bytes() }

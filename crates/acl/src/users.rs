@@ -11,7 +11,7 @@ pub struct UserId(u32);
 impl UserId {
     /// The user of clients that have not logged in. It always exists.
     pub const DEFAULT: Self = Self(0);
-    /// The user of other nodes that have proved their secret. It has all rights, and no name finds it.
+    /// The user of other nodes that have proved their secret. It has all permissions and no name.
     pub const NODE: Self = Self(u32::MAX);
 }
 
@@ -48,7 +48,7 @@ impl Default for Users {
 }
 
 impl Users {
-    /// Only the user `default`, with all rights.
+    /// Only the user `default`, with all permissions.
     pub fn new(new_have_all_channels: bool) -> Self {
         let mut users = Self {
             slots: Vec::new(),
@@ -128,7 +128,8 @@ impl Users {
 
     /// Whether the rules of the user `default` leave `requirepass` without effect.
     pub fn ignores_default_password(&self) -> bool {
-        let (wanted, user) = (self.implicit_default.passwords().first(), self.user(UserId::DEFAULT));
+        let wanted = self.implicit_default.passwords().first();
+        let user = self.user(UserId::DEFAULT);
         wanted.zip(user).is_some_and(|(wanted, user)| !user.passwords().contains(wanted))
     }
 
@@ -144,7 +145,8 @@ impl Users {
             ));
         }
         for (name, user) in self.iter() {
-            let (name, foreign) = (String::from_utf8_lossy(name), user.foreign_names().join(" "));
+            let name = String::from_utf8_lossy(name);
+            let foreign = user.foreign_names().join(" ");
             if !foreign.is_empty() {
                 warnings
                     .push(format!("The user {name} keeps rules for commands that Shoal lacks: {foreign}"));
@@ -190,7 +192,8 @@ impl Users {
         Ok(user)
     }
 
-    /// Applies the arguments of a `user` line in a configuration file: a name and rules. They replace all earlier rules.
+    /// Applies the arguments of a `user` line in a configuration file: a name and rules.
+    /// They replace all earlier rules.
     ///
     /// # Errors
     /// The text to show. Nothing has changed.
@@ -231,7 +234,8 @@ impl Users {
         id
     }
 
-    /// Removes a user. The caller must disconnect its clients before another user is created. `default` stays.
+    /// Removes a user. The caller must disconnect its clients before another user is created.
+    /// `default` stays.
     pub fn remove(&mut self, name: &[u8]) -> Option<UserId> {
         if name == DEFAULT_NAME {
             return None;

@@ -9,7 +9,8 @@ macro_rules! consequences {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// A part of a server that follows the configuration. Each part implements only its own methods.
         ///
-        /// A method makes the part agree with the configuration. To undo a change, it is called with the previous one.
+        /// A method makes the part agree with the configuration.
+        /// To undo a change, it is called with the previous one.
         #[expect(clippy::missing_errors_doc, reason = "see `Reconfigured`")]
         pub trait Reconfigure {
             $($(#[doc = $doc])+
@@ -80,10 +81,10 @@ consequences! {
     log_level,
     /// The form of the lines in the log.
     log_format,
-    /// What the process does at a crash.
+    /// The behaviour of the process at a crash.
     crash_reports,
     /// The score for the out-of-memory killer of Linux.
     oom_score,
-    /// What SIGINT and SIGTERM do.
+    /// The effects of SIGINT and SIGTERM.
     stop_options,
 }

@@ -137,7 +137,9 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         let _ = self.registry.deregister(stream.source());
         let now = self.clock.now();
         if let Err(error) = result {
-            if let Some(address) = address.filter(|_| self.listeners().security().may_omit_secret(&error)) {
+            if let Some(address) = address
+                && self.listeners().security().may_omit_secret(&error)
+            {
                 self.open_first(service, host, link, Ok(vec![address]), false);
             } else if others.is_empty() || stream.check_connected().is_ok() {
                 service.link_failed(now, host, link, &failure(&error));
@@ -163,8 +165,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
     }
 
-    /// Closes connections to other servers, also those that are not open yet. The service has already forgotten them, so it is
-    /// not told.
+    /// Closes connections to other servers, also those that are not open yet.
+    /// The service has already forgotten them, so it is not told.
     pub fn drop_links(&mut self, is_dropped: impl Fn(L) -> bool) {
         self.drop_opening(&is_dropped);
         for place in &mut self.connections {
@@ -176,8 +178,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     }
 }
 
-/// Refuses a connection to itself. The system creates one if no process listens on a port, and it chooses this port for the new
-/// connection. All requests would come back as replies.
+/// Refuses a connection to itself. The system creates one if no process listens on a port, and it chooses
+/// this port for the new connection. All requests would come back as replies.
 ///
 /// # Errors
 /// The connection is refused, or one of the addresses is an error.

@@ -15,7 +15,8 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The time for which CONFIG SET waits for the addresses of a new name in `bind`. Its reply must tell the result.
+/// The time for which CONFIG SET waits for the addresses of a new name in `bind`.
+/// Its reply must tell the result.
 const LOOKUP_LIMIT: Duration = Duration::from_millis(500);
 
 /// The error of a server that cannot listen.
@@ -53,8 +54,8 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Listens on a port at each of the addresses. `*` means all IPv4 addresses, and `::*` means all IPv6 addresses. An address
-    /// that begins with `-` may be missing on this machine.
+    /// Listens on a port at each of the addresses. `*` means all IPv4 addresses, and `::*` means all IPv6
+    /// addresses. An address that begins with `-` may be missing on this machine.
     ///
     /// # Errors
     /// Returns an error if the server cannot listen on an address.
@@ -77,8 +78,8 @@ impl Listeners {
         Ok(())
     }
 
-    /// Listens on a Unix socket. Replaces the socket of a process that has ended. If `permissions` is 0, the umask applies.
-    /// Without a `group`, the system chooses it.
+    /// Listens on a Unix socket. Replaces the socket of a process that has ended.
+    /// If `permissions` is 0, the umask applies. Without a `group`, the system chooses it.
     ///
     /// # Errors
     /// Another process listens on the path, there is a file that is not a socket, or the group cannot be set.
@@ -140,10 +141,12 @@ impl Listeners {
         sockets.filter_map(|socket| socket.local_addr().ok()).map(|address| address.ip()).collect()
     }
 
-    /// Accepts a TCP connection, with the options of [`Stream::configure`]. Returns `None` if the socket is closed.
+    /// Accepts a TCP connection, with the options of [`Stream::configure`].
+    /// Returns `None` if the socket is closed.
     ///
-    /// Connections inherit the options of their listener, which saves five system calls. After a change, those that already
-    /// wait have the old options. So each connection is configured until the queue was empty once.
+    /// Connections inherit the options of their listener, which saves five system calls. After a change,
+    /// those that already wait have the old options. So each connection is configured until the queue was
+    /// empty once.
     pub(crate) fn accept_tcp(
         &mut self,
         index: usize,
@@ -186,7 +189,8 @@ impl Listeners {
     }
 }
 
-/// The addresses of the names in `bind`. A change of the port, or the return to the last value, needs no name server.
+/// The addresses of the names in `bind`. A change of the port, or the return to the last value, needs no name
+/// server.
 #[derive(Clone, Debug, Default)]
 struct Names {
     known: Vec<Resolved>,
@@ -236,9 +240,11 @@ fn bind(
     port: u16,
     backlog: u32,
 ) -> Result<(Vec<TcpListener>, Vec<String>), ListenError> {
-    let (mut sockets, mut used) = (Vec::new(), Vec::new());
+    let mut sockets = Vec::new();
+    let mut used = Vec::new();
     for given in addresses {
-        let (address, is_optional) = (given.strip_prefix('-').unwrap_or(given), given.starts_with('-'));
+        let address = given.strip_prefix('-').unwrap_or(given);
+        let is_optional = given.starts_with('-');
         match listen(names, address, port, backlog) {
             Ok(opened) => {
                 sockets.extend(opened);
@@ -291,7 +297,8 @@ mod tests {
         let address = listeners.tcp[0].local_addr().unwrap();
         for seconds in [300, 300, 60, 60, 0, 0, 300] {
             let _clients = [(); 2].map(|()| std::net::TcpStream::connect(address).unwrap());
-            let (mut accepted, deadline) = (0, Instant::now() + Duration::from_secs(10));
+            let mut accepted = 0;
+            let deadline = Instant::now() + Duration::from_secs(10);
             while accepted < 2 {
                 assert!(Instant::now() < deadline, "only {accepted} connections have arrived");
                 let Some(Ok(Stream::Tcp(stream))) = listeners.accept_tcp(0, seconds) else { continue };

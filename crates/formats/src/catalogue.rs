@@ -1,5 +1,5 @@
-//! The records that define search indexes, aliases, synonyms and dictionaries. Snapshots, replicas and other shards get the same
-//! form. See `docs/development/search.md`.
+//! The records that define search indexes, aliases, synonyms and dictionaries.
+//! Snapshots, replicas and other shards get the same form. See `docs/development/search.md`.
 
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::value::encode_request;
@@ -16,7 +16,8 @@ pub enum Kind {
     Index,
     /// The only word is the name of the index.
     Alias,
-    /// The owner is an index, and the part a term. The words are pairs of a group and the time from which it applies.
+    /// The owner is an index, and the part a term.
+    /// The words are pairs of a group and the time from which it applies.
     Synonym,
     /// The owner is a dictionary, and the part one of its words.
     Word,
@@ -61,7 +62,8 @@ impl Name {
 
 impl Record {
     pub fn encode(&self) -> Vec<u8> {
-        let (Name { kind, owner, part }, version) = (&self.name, self.version.to_string());
+        let Name { kind, owner, part } = &self.name;
+        let version = self.version.to_string();
         let state: &[u8] = if self.words.is_some() { b"set" } else { b"deleted" };
         let head = [KINDS[*kind as usize].1, owner, part, version.as_bytes(), state];
         join(head.into_iter().chain(self.words.iter().flatten().map(Vec::as_slice)))

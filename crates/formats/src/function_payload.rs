@@ -1,10 +1,10 @@
-//! The payload of FUNCTION DUMP and FUNCTION RESTORE. It holds the code of each library in the RDB format. Version and
-//! checksum follow, as in the payload of DUMP.
+//! The payload of FUNCTION DUMP and FUNCTION RESTORE. It holds the code of each library in the RDB format.
+//! Version and checksum follow, as in the payload of DUMP.
 
 use crate::crc64::crc64;
 use crate::dump_payload::seal;
 use crate::rdb::string::write_string;
-use crate::rdb::{Cursor, Place, RdbString, opcode};
+use crate::rdb::{Cursor, RdbString, StringLocation, opcode};
 use std::fmt;
 
 /// The version of the payload. All servers since Redis 7.0 can read it.
@@ -58,7 +58,8 @@ pub fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, WrongFunctions> {
         return Err(WrongFunctions::Payload);
     }
     let body = &payload[..end];
-    let (mut cursor, mut scratch) = (Cursor::new(body, 0), Default::default());
+    let mut cursor = Cursor::new(body, 0);
+    let mut scratch = Default::default();
     let mut codes = Vec::new();
     while cursor.position() < body.len() {
         match cursor.byte() {
@@ -66,7 +67,8 @@ pub fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, WrongFunctions> {
             Ok(opcode::FUNCTION_PREVIEW) => return Err(WrongFunctions::Preview),
             _ => return Err(WrongFunctions::Type),
         }
-        let place = Place::of_text(&mut cursor, &mut scratch, 0).map_err(|_| WrongFunctions::Text)?;
+        let place =
+            StringLocation::of_text(&mut cursor, &mut scratch, 0).map_err(|_| WrongFunctions::Text)?;
         codes.push(place.bytes(body, &scratch).to_vec());
     }
     Ok(codes)

@@ -23,15 +23,18 @@ const MATCH_MAX: usize = 264;
 const MATCH_MIN: usize = 3;
 /// The compressed size of the longest back reference.
 const MATCH_PIECE_BYTES: usize = 3;
-/// The size of the position table, as a number of hash bits. The table grows with the longest text, within these limits.
+/// The size of the position table, as a number of hash bits.
+/// The table grows with the longest text, within these limits.
 const HASH_BITS_MIN: u32 = 10;
 const HASH_BITS_MAX: u32 = 13;
-/// After this many positions without a match, a step of the search skips one position for every `SKIPPED_SHARE` further ones, but
-/// at most `SKIPPED_MAX`. So short texts have the same compressed form as in Redis, mostly.
+/// After this many positions without a match, a step of the search skips one position for every
+/// `SKIPPED_SHARE` further ones, but at most `SKIPPED_MAX`. So short texts have the same compressed form as
+/// in Redis, mostly.
 const SKIPPED_AFTER: usize = 256;
 const SKIPPED_SHARE: usize = 32;
 const SKIPPED_MAX: usize = 27;
-/// Short pieces are copied with this fixed length, and the surplus is removed. This needs neither a call nor a branch.
+/// Short pieces are copied with this fixed length, and the surplus is removed.
+/// This needs neither a call nor a branch.
 const COPY_BYTES: usize = 16;
 /// A piece of up to this length is copied word by word, without a call. It may overlap its source.
 const WORDS_MAX_BYTES: usize = 96;
@@ -44,7 +47,8 @@ const COLLECTED_BYTES: usize = 256;
 /// Compresses texts. The compressor keeps its position table, so use one compressor for many texts.
 #[derive(Debug, Default)]
 pub struct Compressor {
-    /// The lower bits of the last position of three bytes with this hash. Those of earlier texts are only wrong guesses.
+    /// The lower bits of the last position of three bytes with this hash.
+    /// Those of earlier texts are only wrong guesses.
     places: Vec<u16>,
     /// A buffer for compressed text. It is kept for the next text.
     pub(crate) scratch: Vec<u8>,
@@ -57,8 +61,8 @@ impl Compressor {
         Self { places: Vec::new(), scratch: Vec::new(), prospects: Prospects::new() }
     }
 
-    /// Appends the compressed form of `input` to `output` if it takes at most `max_bytes`. Otherwise `output` stays unchanged
-    /// and the result is false.
+    /// Appends the compressed form of `input` to `output` if it takes at most `max_bytes`.
+    /// Otherwise `output` stays unchanged and the result is false.
     pub fn compress(&mut self, input: &[u8], max_bytes: usize, output: &mut Vec<u8>) -> bool {
         let bits = (usize::BITS - input.len().leading_zeros() + 1).clamp(HASH_BITS_MIN, HASH_BITS_MAX);
         if self.places.len() < 1 << bits {
@@ -77,9 +81,12 @@ impl Compressor {
     }
 }
 
-/// Writes all pieces up to the last back reference, or until `output` is longer than `limit`. Returns the rest of the input.
+/// Writes all pieces up to the last back reference, or until `output` is longer than `limit`.
+/// Returns the rest of the input.
 fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &mut Vec<u8>) -> &'a [u8] {
-    let (mut pieces, mut filled, mut done) = ([0; COLLECTED_BYTES + 2 * COPY_BYTES], 0, 0);
+    let mut pieces = [0; COLLECTED_BYTES + 2 * COPY_BYTES];
+    let mut filled = 0;
+    let mut done = 0;
     while let Some((at, distance)) = next_match(input, done.max(1), places) {
         let count = at - done;
         match input[done..].first_chunk::<COPY_BYTES>() {
@@ -97,13 +104,15 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
             }
         }
         let length = match_length(&input[at - distance..], &input[at..]);
-        let (high, low) = (((distance - 1) >> 8) as u8, (distance - 1) as u8);
+        let high = ((distance - 1) >> 8) as u8;
+        let low = (distance - 1) as u8;
         let (piece, size) = match length - 2 {
             short @ ..7 => ([(short as u8) << 5 | high, low, 0], 2),
             long => ([7 << 5 | high, (long - 7) as u8, low], MATCH_PIECE_BYTES),
         };
         pieces[filled..][..MATCH_PIECE_BYTES].copy_from_slice(&piece);
-        (filled, done) = (filled + size, at + length);
+        filled += size;
+        done = at + length;
     }
     output.extend_from_slice(&pieces[..filled]);
     &input[done..]
@@ -111,11 +120,12 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
 
 /// The position and the distance of the first match from `at` on, which is not 0.
 ///
-/// Each step stores the two positions before `at`, which end the last match, and tries the next four. Far from the last match,
-/// the steps skip positions, so that a text that cannot be compressed costs little.
+/// Each step stores the two positions before `at`, which end the last match, and tries the next four.
+/// Far from the last match, the steps skip positions, so that a text that cannot be compressed costs little.
 #[inline]
 fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
-    let (first, shift) = (at, 32 - places.len().ilog2());
+    let first = at;
+    let shift = 32 - places.len().ilog2();
     loop {
         let word = u64::from_be_bytes(match input.get(at.wrapping_sub(2)..).and_then(<[u8]>::first_chunk) {
             Some(word) => *word,
@@ -125,7 +135,8 @@ fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize,
         });
         let bytes = |index: usize| (word >> (40 - 8 * index)) as u32 & 0xff_ffff;
         let place = |index: usize| (bytes(index).wrapping_mul(0x9e37_79b1) >> shift) as usize;
-        (places[place(0)], places[place(1)]) = (at.wrapping_sub(2) as u16, (at - 1) as u16);
+        places[place(0)] = at.wrapping_sub(2) as u16;
+        places[place(1)] = (at - 1) as u16;
         for index in 2..6 {
             if at + MATCH_MIN > input.len() {
                 return None;
@@ -148,7 +159,8 @@ fn match_length(earlier: &[u8], later: &[u8]) -> usize {
     if earlier.get(MATCH_MIN) != later.get(MATCH_MIN) {
         return MATCH_MIN;
     }
-    let (mut length, longest) = (MATCH_MIN + 1, MATCH_MAX.min(later.len()));
+    let mut length = MATCH_MIN + 1;
+    let longest = MATCH_MAX.min(later.len());
     while let (Some(left), Some(right)) =
         (earlier[length..].first_chunk(), later[length..longest].first_chunk())
     {
@@ -167,7 +179,8 @@ fn write_literals(bytes: &[u8], output: &mut Vec<u8>) {
     }
 }
 
-/// Whether `compressed_bytes` can hold a text of `length` bytes. Callers check this before they reserve memory.
+/// Whether `compressed_bytes` can hold a text of `length` bytes.
+/// Callers check this before they reserve memory.
 pub fn is_plausible(compressed_bytes: usize, length: usize) -> bool {
     length <= compressed_bytes.saturating_mul(MATCH_MAX).div_ceil(MATCH_PIECE_BYTES)
 }
@@ -191,7 +204,8 @@ pub fn decompress(input: &[u8], length: usize, output: &mut Vec<u8>) -> Result<(
     if is_whole { Ok(()) } else { Err(Malformed) }
 }
 
-/// Returns the length of the text, unless it is above `limit`. `text` has room for one more piece after the limit.
+/// Returns the length of the text, unless it is above `limit`.
+/// `text` has room for one more piece after the limit.
 fn read_pieces(mut input: &[u8], limit: usize, text: &mut [u8]) -> Option<usize> {
     let mut at = 0;
     while let [control, rest @ ..] = input {
@@ -201,7 +215,8 @@ fn read_pieces(mut input: &[u8], limit: usize, text: &mut [u8]) -> Option<usize>
                 Some(literals) => text[at..][..LITERAL_MAX].copy_from_slice(literals),
                 None => text[at..][..rest.len()].copy_from_slice(rest),
             }
-            (at, input) = (at + control + 1, rest.get(control + 1..)?);
+            input = rest.get(control + 1..)?;
+            at += control + 1;
         } else {
             let (count, low);
             (count, low, input) = match (control >> 5, rest) {

@@ -1,7 +1,8 @@
 //! Zipmaps, the format of small hashes before ziplists. Zipmaps are only read, never written.
 //!
 //! ```text
-//! ┌ fields 8 ┬ length, name, length, free 8, value, free bytes ┬ … ┬ FF ┐     254 fields and more: not counted
+//! ┌ fields 8 ┬ length, name, length, free 8, value, free bytes ┬ … ┬ FF ┐
+//! fields:  their number; 254 and more are not counted
 //! length:  one byte up to 253, or FE and four bytes, little endian
 //! ```
 //!
@@ -28,7 +29,8 @@ impl<'a> Zipmap<'a> {
     pub fn new(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let (&stored, rest) = bytes.split_first().ok_or(Malformed)?;
         let (&END, fields) = rest.split_last().ok_or(Malformed)? else { return Err(Malformed) };
-        let (mut rest, mut count) = (fields, 0);
+        let mut rest = fields;
+        let mut count = 0;
         while !rest.is_empty() {
             (_, rest) = split_field(rest).ok_or(Malformed)?;
             count += 1;

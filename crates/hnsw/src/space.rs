@@ -1,11 +1,13 @@
 //! The kinds of vectors, their bytes and their distances.
 //!
-//! A *row* has the elements of a vector in little-endian order, and then an `f32`, the scale. The scale is the inverse of the
-//! length, so the cosine needs no normalised elements. A row of [`Element::Q8`] has its range before the scale.
+//! A *row* has the elements of a vector in little-endian order, and then an `f32`, the scale. The scale is
+//! the inverse of the length, so the cosine needs no normalised elements. A row of [`Element::Q8`] has its
+//! range before the scale.
 //!
-//! A query ranks nodes by their *distance*. Links are chosen by the *gap* of two nodes. The two differ only for the inner product.
-//! There the few longest vectors are the nearest of all others, and have no room for all these links. So the gap is the
-//! Euclidean one after the mapping x → x / |x|² (Zhou et al., "Möbius Transformation for Fast Inner Product Search on Graph", 2019).
+//! A query ranks nodes by their *distance*. Links are chosen by the *gap* of two nodes. The two differ only
+//! for the inner product. There the few longest vectors are the nearest of all others, and have no room for
+//! all these links. So the gap is the Euclidean one after the mapping x → x / |x|² (Zhou et al., "Möbius
+//! Transformation for Fast Inner Product Search on Graph", 2019).
 
 use crate::kernels::{Kernel, portable};
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,7 +18,8 @@ const SCALE_BYTES: usize = size_of::<f32>();
 const RANGE_BYTES: usize = size_of::<f32>();
 /// With a product of scales outside this range, a sum in `f32` can overflow or become 0.
 const ORDINARY_SCALES: std::ops::Range<f64> = 1e-30..1e30;
-/// Lengths that differ by at most this share count as equal. It allows for the rounding of normalised vectors.
+/// Lengths that differ by at most this share count as equal.
+/// It allows for the rounding of normalised vectors.
 const LENGTH_TOLERANCE: f32 = 0.02;
 /// The largest element of [`Element::Q8`].
 const Q8_MAX: f32 = 127.0;
@@ -30,7 +33,8 @@ pub enum Element {
     BF16,
     I8,
     U8,
-    /// Bytes from -127 to 127, as shares of the largest magnitude (the *range*). The metric is always the inner product.
+    /// Bytes from -127 to 127, as shares of the largest magnitude (the *range*).
+    /// The metric is always the inner product.
     Q8,
     /// One bit for each sign, in words of 64 bits. The metric is always the cosine.
     Bin,
@@ -90,7 +94,8 @@ impl Space {
             Element::Bin => Metric::Cosine,
             _ => metric,
         };
-        let (kernel, squares) = (Kernel::new(element, metric), Kernel::new(element, Metric::L2));
+        let kernel = Kernel::new(element, metric);
+        let squares = Kernel::new(element, Metric::L2);
         let space = Self { element, metric, dimension: dimension as u32, kernel, squares };
         (1..=DIMENSION_MAX).contains(&dimension).then_some(space)
     }
@@ -225,7 +230,8 @@ impl Space {
 
     /// Whether the metric ranks one of two rows higher because of its length.
     pub(crate) fn favours_longer(&self, left: &[u8], right: &[u8]) -> bool {
-        let (left, right) = (split(left).1, split(right).1);
+        let left = split(left).1;
+        let right = split(right).1;
         self.metric == Metric::InnerProduct && (left - right).abs() > LENGTH_TOLERANCE * left
     }
 
@@ -237,7 +243,8 @@ impl Space {
     /// The distance of two rows.
     #[inline]
     pub(crate) fn between(&self, left: &[u8], right: &[u8]) -> f32 {
-        let ((left, left_scale), (right, right_scale)) = (split(left), split(right));
+        let (left, left_scale) = split(left);
+        let (right, right_scale) = split(right);
         let sum = || self.kernel.run(left, right);
         let scale = f64::from(left_scale) * f64::from(right_scale);
         let distance = match (self.element, self.metric) {
@@ -247,7 +254,8 @@ impl Space {
             (_, Metric::InnerProduct) => (1.0 - sum()) as f32,
             // The scales have single precision, which cannot tell near vectors apart.
             (Element::F64, Metric::Cosine) if scale != 0.0 => {
-                let (own, other) = (self.kernel.run(left, left), self.kernel.run(right, right));
+                let own = self.kernel.run(left, left);
+                let other = self.kernel.run(right, right);
                 // The product of two roots is not exact for equal rows, but it cannot overflow.
                 let lengths = if own == other { own } else { own.sqrt() * other.sqrt() };
                 (1.0 - sum() / lengths).clamp(0.0, 2.0) as f32
@@ -270,8 +278,10 @@ impl Space {
         if self.metric != Metric::InnerProduct {
             return self.between(left, right);
         }
-        let ((left, left_scale), (right, right_scale)) = (split(left), split(right));
-        let (left_square, right_square) = (f64::from(left_scale).powi(2), f64::from(right_scale).powi(2));
+        let (left, left_scale) = split(left);
+        let (right, right_scale) = split(right);
+        let left_square = f64::from(left_scale).powi(2);
+        let right_square = f64::from(right_scale).powi(2);
         let factor = left_square * right_square;
         let gap = if self.element == Element::Q8 {
             0.5 * (left_square + right_square) - factor * self.quantised_product(left, right)
@@ -284,7 +294,8 @@ impl Space {
     /// The inner product of elements that are followed by their ranges.
     #[inline(always)]
     fn quantised_product(&self, left: &[u8], right: &[u8]) -> f64 {
-        let ((left, left_range), (right, right_range)) = (split(left), split(right));
+        let (left, left_range) = split(left);
+        let (right, right_range) = split(right);
         let ranges = f64::from(left_range) * f64::from(right_range);
         self.kernel.run(left, right) * (ranges * (1.0 / f64::from(Q8_MAX * Q8_MAX)))
     }
@@ -294,7 +305,8 @@ impl Space {
         if scale == 0.0 { 0.0 } else { Kernel::wide(self.element, self.metric).run(left, right) }
     }
 
-    /// Returns NaN if a number is not finite. The sum uses no kernel, so that all processors give the same fingerprint.
+    /// Returns NaN if a number is not finite. The sum uses no kernel, so that all processors give the same
+    /// fingerprint.
     fn scale(&self, numbers: &[f64]) -> f32 {
         if !numbers.iter().all(|number| number.is_finite()) {
             return f32::NAN;

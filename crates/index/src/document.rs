@@ -158,8 +158,13 @@ impl Address {
         match (entry.value(), &self.path) {
             (Value::Hash(hash), _) => {
                 let name = self.identifier.as_bytes();
-                let value = hash.value(name).filter(|_| hash.expiry_ms(name).is_none_or(|at| at > now_ms));
-                value.map_or(Ok(()), |value| value.with_text(|text| visit(Raw::Bytes(text))))
+                if let Some(value) = hash.value(name)
+                    && hash.expiry_ms(name).is_none_or(|at| at > now_ms)
+                {
+                    value.with_text(|text| visit(Raw::Bytes(text)))
+                } else {
+                    Ok(())
+                }
             }
             (Value::Module(module), Some(path)) => {
                 let Some(document) = module.downcast::<shoal_json::Document>() else { return Ok(()) };
@@ -222,7 +227,9 @@ impl Values {
                 self.add_text(field, text, Source::Json)?;
             }
             (Content::Array, Kind::Vector(options)) => {
-                let (space, expected, given) = (vector::space(options), options.dimension, node.count());
+                let space = vector::space(options);
+                let expected = options.dimension;
+                let given = node.count();
                 if given != expected {
                     return Err(format!("Invalid vector length. Expected {expected}, got {given}"));
                 }
@@ -247,7 +254,8 @@ impl Values {
         match &field.kind {
             Kind::Vector(options) => {
                 let space = vector::space(options);
-                let (given, expected) = (text.len(), space.vector_bytes());
+                let given = text.len();
+                let expected = space.vector_bytes();
                 if given != expected {
                     return Err(format!(
                         "Could not add vector with blob size {given} (expected size {expected})"

@@ -96,7 +96,8 @@ impl Index {
         self.definition = definition;
     }
 
-    /// Adds a document, or changes the fields that differ. A known document keeps its stamp. Returns the work in nanoseconds.
+    /// Adds a document, or changes the fields that differ. A known document keeps its stamp.
+    /// Returns the work in nanoseconds.
     ///
     /// The caller has checked the type, the prefix and the FILTER.
     pub fn update(&mut self, entry: &Entry, now_ms: u64, stamp: u64) -> usize {
@@ -138,7 +139,8 @@ impl Index {
         work_ns
     }
 
-    /// Applies the synonyms up to this time to each older document from its next change. The order of the documents stays.
+    /// Applies the synonyms up to this time to each older document from its next change.
+    /// The order of the documents stays.
     pub fn renew_stamps_before(&mut self, stamp: u64) {
         self.synonyms_since = self.synonyms_since.max(stamp);
     }
@@ -202,7 +204,8 @@ impl Index {
 
     pub fn stamp(&self, id: DocumentId) -> u64 {
         let Some(code) = record(&self.keys, id).0.checked_sub(1) else { return 0 };
-        let (base, distance) = (self.stamp_bases.at(id / STAMP_GROUP), (code >> 1) as u64);
+        let base = self.stamp_bases.at(id / STAMP_GROUP);
+        let distance = (code >> 1) as u64;
         if code & 1 == 1 { base - distance } else { base + distance }
     }
 

@@ -207,7 +207,8 @@ pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> 
             run.start += text[run.start..].iter().position(|byte| is_in_word(*byte))?;
             run.end = run.start + escaped_length(&text[run.start..], is_in_word);
         }
-        let (start, rest) = (run.start, &text[run.clone()]);
+        let start = run.start;
+        let rest = &text[run.clone()];
         if rest.iter().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()) {
             run.start = run.end;
             return Some((start..run.end, String::from_utf8_lossy(rest)));
@@ -219,7 +220,8 @@ pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> 
     all.filter(|(_, word)| !word.is_empty())
 }
 
-/// The parts before and after the first separator that is not in ASCII. A symbol ends a word too, and is a word itself.
+/// The parts before and after the first separator that is not in ASCII.
+/// A symbol ends a word too, and is a word itself.
 pub fn split_once(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut first_bytes = text.iter().enumerate().filter(|(_, byte)| **byte >= 0xc0);
     first_bytes.find_map(|(at, byte)| {

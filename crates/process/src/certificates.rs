@@ -1,4 +1,5 @@
-//! The certificates that the configuration names: their loading, their reloading, and warnings before they expire.
+//! The certificates that the configuration names: their loading, their reloading, and warnings before they
+//! expire.
 
 use crate::log_line;
 use shoal_config::{AuthClients, Config, Reconfigured, SecretRequired};
@@ -106,7 +107,8 @@ impl Certificates {
             log_line!(Warning, "{warning}");
         }
         self.security.replace(tls.map(Arc::new));
-        (self.settings, self.changed_at) = (settings, changed_at);
+        self.settings = settings;
+        self.changed_at = changed_at;
         self.next_warning_unix_s = 0;
         Ok(())
     }
@@ -122,7 +124,8 @@ impl Certificates {
         }
     }
 
-    /// Does what is due: warns of certificates that expire soon, and loads changed files if the configuration wants that.
+    /// Does what is due: warns of certificates that expire soon, and loads changed files if the configuration
+    /// wants that.
     pub fn tick(&mut self, now: Now) {
         let now_s = now.unix_s();
         if now_s >= self.next_warning_unix_s {
@@ -214,7 +217,7 @@ fn settings(config: &Config) -> Result<Option<Settings>, String> {
     }))
 }
 
-/// What `tls-auth-clients` asks of clients.
+/// Whether clients must send a certificate, according to `tls-auth-clients`.
 pub fn client_certificates(directive: AuthClients) -> ClientCertificates {
     match directive {
         AuthClients::No => ClientCertificates::No,

@@ -1,5 +1,5 @@
-//! The log. Lines go to the log file or the standard output, and optionally to syslog. There is one log per process, and all
-//! threads use it. Commands do not log, because this would slow them down.
+//! The log. Lines go to the log file or the standard output, and optionally to syslog. There is one log per
+//! process, and all threads use it. Commands do not log, because this would slow them down.
 
 mod line;
 mod syslog;
@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use shoal_config::LogLevel;
 use shoal_config::{LogFormat, LogTimestampFormat, SyslogFacility};
 
-use line::Line;
+use line::LogLine;
 
 /// The kind of process that writes the lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,9 @@ pub fn configure(settings: LogSettings) -> io::Result<()> {
     }
     DESCRIPTOR.store(file.as_ref().map_or(1, AsRawFd::as_raw_fd), Ordering::Relaxed);
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
-    (log.path, log.file, log.has_syslog) = (settings.file, file, settings.syslog.is_some());
+    log.path = settings.file;
+    log.file = file;
+    log.has_syslog = settings.syslog.is_some();
     Ok(())
 }
 
@@ -110,7 +112,7 @@ pub fn write(level: LogLevel, message: fmt::Arguments<'_>) {
     let message = message.to_string();
     let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
-    let line = Line { process: std::process::id(), role: log.role, time, level, message: &message };
+    let line = LogLine { process: std::process::id(), role: log.role, time, level, message: &message };
     let text = line.text(log.format.0, log.format.1);
     log.put(text.as_bytes());
     if log.has_syslog {
@@ -125,7 +127,8 @@ pub fn write_raw(text: &str) {
     }
 }
 
-/// Writes text without time and level from a crashing thread. The thread may hold any lock, so this function never waits.
+/// Writes text without time and level from a crashing thread.
+/// The thread may hold any lock, so this function never waits.
 pub fn write_emergency(text: &str) {
     match LOG.try_lock() {
         Ok(mut log) => log.put(text.as_bytes()),
@@ -134,7 +137,8 @@ pub fn write_emergency(text: &str) {
     }
 }
 
-/// Writes text without time and level from a signal handler. It uses a single system call, no locks and no allocation.
+/// Writes text without time and level from a signal handler.
+/// It uses a single system call, no locks and no allocation.
 pub fn write_from_signal(text: &'static str) {
     shoal_system::write_descriptor(DESCRIPTOR.load(Ordering::Relaxed), text.as_bytes());
 }
@@ -149,7 +153,8 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 impl Log {
-    /// Writes to the file or the standard output. Errors are ignored, because no other place could report them.
+    /// Writes to the file or the standard output.
+    /// Errors are ignored, because no other place could report them.
     fn put(&mut self, bytes: &[u8]) {
         self.follow_the_name();
         let _ = match (&mut self.file, &self.path) {

@@ -1,4 +1,5 @@
-//! What the server and Sentinel have in common at their start: the log, random numbers, and the sockets for clients.
+//! The steps at the start that the server and Sentinel share: the log, random numbers, and the sockets for
+//! clients.
 
 use crate::log_line;
 use crate::logging;
@@ -51,14 +52,16 @@ pub fn listen(config: &Config, security: SharedTls) -> Result<Listeners, String>
     let mut listeners = Listeners::default();
     listeners.security = security;
     let warn = |error: &ListenError, kind: &str| {
-        let (address, reason) = (&error.address, error_text(&error.reason));
+        let address = &error.address;
+        let reason = error_text(&error.reason);
         log_line!(Warning, "Warning: Could not create server {kind} listening socket {address}: {reason}");
     };
     let failed = |error: &ListenError, port: u16, kind: &str| {
         warn(error, "TCP");
         format!("Failed listening on port {port} ({kind}), aborting.")
     };
-    let (addresses, backlog) = (&config.bind.0, config.tcp_backlog);
+    let addresses = &config.bind.0;
+    let backlog = config.tcp_backlog;
     if config.port != 0 {
         let opened = listeners.bind_tcp(addresses, config.port, backlog);
         opened.map_err(|error| failed(&error, config.port, "tcp"))?;
@@ -100,7 +103,8 @@ pub fn identity(config: &Config, prepared: &Prepared, listeners: &Listeners, see
     ServerIdentity { listeners: shown, ..process_identity(&prepared.program, &prepared.supervisor, seed) }
 }
 
-/// Like [`identity`], without the listeners. `program` is shown if the system does not know the path of the binary.
+/// Like [`identity`], without the listeners. `program` is shown if the system does not know the path of the
+/// binary.
 pub fn process_identity(program: &str, supervisor: &Supervisor, seed: u64) -> ServerIdentity {
     ServerIdentity {
         run_id: String::from_utf8_lossy(&Rng::new(seed).hex_id()).into_owned(),

@@ -1,7 +1,7 @@
 //! Status messages to the supervisor that started the server.
 //!
-//! The protocol of systemd uses datagrams with `NAME=value` lines. They go to the Unix socket that `NOTIFY_SOCKET` names
-//! (sd_notify(3)). A name that begins with `@` is in the abstract namespace.
+//! The protocol of systemd uses datagrams with `NAME=value` lines. They go to the Unix socket that
+//! `NOTIFY_SOCKET` names (sd_notify(3)). A name that begins with `@` is in the abstract namespace.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -130,7 +130,8 @@ mod tests {
     #[test]
     fn messages_reach_the_socket() {
         let directory = tempfile::tempdir().unwrap();
-        let (name, path) = (format!("shoal-notify-{}", std::process::id()), directory.path().join("notify"));
+        let name = format!("shoal-notify-{}", std::process::id());
+        let path = directory.path().join("notify");
         let by_path = UnixDatagram::bind(&path).unwrap();
         let mut sockets = vec![(by_path, path.to_str().unwrap().to_string())];
         match shoal_system::abstract_socket(&name) {

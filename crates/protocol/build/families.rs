@@ -3,15 +3,18 @@
 //! | field of a command | content |
 //! |---|---|
 //! | `name`, `summary`, `complexity`, `arity`, `flags` | as in COMMAND INFO and COMMAND DOCS |
-//! | `handler` | the path in the module `commands` of the family's crate, or of `node` if it begins with that name |
+//! | `handler` | a path in the module `commands` of the family's crate, or of `node` if it begins so |
 //! | `category` | the ACL category without `@`, if it is not the name of the family |
 //! | `is_dangerous` | optional; the command is also in `@dangerous` |
-//! | `keys` | the flags of the key at place 1, such as `"RW update"`; or a list of `{flags, first, last, step}` and `{flags, count_at}` |
+//! | `keys` | the flags of the key at position 1, such as `"RW update"`, or a list (see below) |
 //! | `syntax` | the arguments, see `syntax.rs` |
 //! | `subcommands` | instead of `handler`: rows with names such as `json.debug\|help` |
 //! | `tips`, `properties`, `targets`, `join`, `doc_flags` | optional, as in the other tables |
 //!
-//! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category for it.
+//! Each item in a list of keys is `{flags, first, last, step}` or `{flags, count_at}`.
+//!
+//! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category
+//! for it.
 
 use crate::{list, number, strings, syntax, text};
 use serde_json::{Value, json};
@@ -102,7 +105,8 @@ fn key_spec(keys: &Value) -> Value {
     let (index, find) = match keys["count_at"].as_i64() {
         Some(at) => (at, json!(["type", "keynum", "spec", ["keynumidx", 0, "firstkey", 1, "keystep", 1]])),
         None => {
-            let (first, last) = (number(&keys["first"]), last_of(keys));
+            let first = number(&keys["first"]);
+            let last = last_of(keys);
             let last = if last < 0 { last } else { last - first };
             (first, json!(["type", "range", "spec", ["lastkey", last, "keystep", step_of(keys), "limit", 0]]))
         }

@@ -1,10 +1,10 @@
 //! Glob patterns for KEYS, SCAN, PSUBSCRIBE, CONFIG GET and ACL rules.
 //!
-//! The syntax is that of Redis (`stringmatchlen` of 7.0). `*` matches any bytes, `?` one byte, and `\x` the byte `x`. The
-//! classes `[abc]` and `[a-z]` match one byte of the class, and `[^a]` one byte outside it. A class without a closing
-//! bracket extends to the end of the pattern. All elements except `*` match exactly one byte. So a failed match needs to
-//! retry only from the last `*`, and the cost is at most the product of both lengths. As in Redis, a pattern matches nothing
-//! after a thousand stars.
+//! The syntax is that of Redis (`stringmatchlen` of 7.0). `*` matches any bytes, `?` one byte, and `\x` the
+//! byte `x`. The classes `[abc]` and `[a-z]` match one byte of the class, and `[^a]` one byte outside it. A
+//! class without a closing bracket extends to the end of the pattern. All elements except `*` match exactly
+//! one byte. So a failed match needs to retry only from the last `*`, and the cost is at most the product of
+//! both lengths. As in Redis, a pattern matches nothing after a thousand stars.
 
 /// Whether the case of ASCII letters matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,8 @@ pub enum Case {
     Insensitive,
 }
 
-/// The maximum number of stars in a match, without those at the end. A pattern with more stars matches nothing.
+/// The maximum number of stars in a match, without those at the end.
+/// A pattern with more stars matches nothing.
 const STARS_MAX: usize = 1000;
 
 pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
@@ -27,9 +28,10 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     let is_plain_and_equal =
         |(own, other): &(&u8, &u8)| own == other && !matches!(own, b'*' | b'?' | b'[' | b'\\');
     let common = pattern.iter().zip(text).take_while(is_plain_and_equal).count();
-    let (mut pattern_at, mut text_at) = (common, common);
-    // The position for a retry when an element after the last star fails. It is after the star in the pattern, and one byte
-    // further in the text.
+    let mut pattern_at = common;
+    let mut text_at = common;
+    // The position for a retry when an element after the last star fails.
+    // It is after the star in the pattern, and one byte further in the text.
     let mut retry: Option<(usize, usize)> = None;
     let mut stars = 0;
     loop {
@@ -57,7 +59,8 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
         match &mut retry {
             Some((after_star, from)) if *from < text.len() => {
                 *from += 1;
-                (pattern_at, text_at) = (*after_star, *from);
+                pattern_at = *after_star;
+                text_at = *from;
             }
             _ => return false,
         }
@@ -69,8 +72,8 @@ pub fn is_pattern(pattern: &[u8]) -> bool {
     pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'['))
 }
 
-/// Matches one byte against the first element of `pattern` and returns the length of the element. `None` if it does not
-/// match or the pattern is empty.
+/// Matches one byte against the first element of `pattern` and returns the length of the element.
+/// `None` if it does not match or the pattern is empty.
 fn match_one(pattern: &[u8], byte: u8, case: Case) -> Option<usize> {
     match pattern {
         [] => None,
@@ -84,7 +87,8 @@ fn match_one(pattern: &[u8], byte: u8, case: Case) -> Option<usize> {
     }
 }
 
-/// Reads a class after its `[`. Returns whether `byte` matches, and the length of the class with the closing bracket.
+/// Reads a class after its `[`. Returns whether `byte` matches, and the length of the class with the closing
+/// bracket.
 fn match_class(class: &[u8], byte: u8, case: Case) -> (bool, usize) {
     let is_negated = class.first() == Some(&b'^');
     let mut at = usize::from(is_negated);
@@ -102,7 +106,8 @@ fn match_class(class: &[u8], byte: u8, case: Case) -> (bool, usize) {
                 at += 2;
             }
             [from, b'-', to, ..] => {
-                let (low, high) = (fold(*from.min(to), case), fold(*from.max(to), case));
+                let low = fold(*from.min(to), case);
+                let high = fold(*from.max(to), case);
                 is_member |= (low.min(high)..=low.max(high)).contains(&fold(byte, case));
                 at += 3;
             }
@@ -195,7 +200,8 @@ mod tests {
     proptest! {
         #[test]
         fn agrees_with_the_definition(pattern in "[ab*?\\[\\]^\\\\-]{0,8}", text in "[ab\\-]{0,8}") {
-            let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
+            let pattern = pattern.as_bytes();
+            let text = text.as_bytes();
             let expected = if text.is_empty() { pattern.is_empty() } else { matches_plainly(pattern, text) };
             prop_assert_eq!(matches(pattern, text, Case::Sensitive), expected);
         }

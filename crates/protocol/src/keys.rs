@@ -13,7 +13,8 @@ pub struct KeyPosition {
     pub flags: KeyFlags,
 }
 
-/// Appends the positions of all keys of `request`. False if the arguments do not match the syntax of the command.
+/// Appends the positions of all keys of `request`.
+/// False if the arguments do not match the syntax of the command.
 ///
 /// The caller provides `positions`, so the fast path needs no allocation.
 pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
@@ -33,7 +34,8 @@ pub fn find(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPos
     command.key_specs.iter().all(|spec| find_by_spec(spec, request, positions))
 }
 
-/// The key of a request whose command always has one key, as its first argument. It needs no list, unlike [`find`].
+/// The key of a request whose command always has one key, as its first argument.
+/// It needs no list, unlike [`find`].
 #[inline]
 pub fn only_key(command: &Command, request: &Request<'_>) -> Option<KeyPosition> {
     let [spec] = command.key_specs else { return None };
@@ -90,10 +92,10 @@ pub fn option_with_other_keys(command: &Command, request: &Request<'_>) -> Optio
         return None;
     }
     (2..request.len()).find_map(|at| {
-        let has_pattern = request.argument(at + 1).contains(&b'*');
-        let option =
-            ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()));
-        option.filter(|_| has_pattern)
+        if !request.argument(at + 1).contains(&b'*') {
+            return None;
+        }
+        ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()))
     })
 }
 
@@ -159,7 +161,8 @@ fn positions_of(spec: &KeySpec, request: &Request<'_>) -> Option<StepBy<Range<us
     (first >= 0 && last_key < count).then(|| (first as usize..last_key as usize + 1).step_by(step as usize))
 }
 
-/// Searches from `start_from` to the end. If `start_from` is negative, the search runs backwards from the end.
+/// Searches from `start_from` to the end. If `start_from` is negative, the search runs backwards from the
+/// end.
 fn find_keyword(request: &Request<'_>, keyword: &str, start_from: i32) -> Option<usize> {
     let matches = |index: &usize| request.argument(*index).eq_ignore_ascii_case(keyword.as_bytes());
     if start_from >= 0 {
@@ -243,8 +246,8 @@ fn find_sort(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPo
     true
 }
 
-/// Finds the keys of MIGRATE: one key, or an empty argument and a list after KEYS. A key together with a list is an error, which
-/// the command reports.
+/// Finds the keys of MIGRATE: one key, or an empty argument and a list after KEYS.
+/// A key together with a list is an error, which the command reports.
 fn find_migrate(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     let flags = flags_of(command, 0);
     let mut index = 6;
@@ -267,11 +270,12 @@ fn find_migrate(command: &Command, request: &Request<'_>, positions: &mut Vec<Ke
     true
 }
 
-/// Finds the keys of GEORADIUS and GEORADIUSBYMEMBER. These are the first argument and the destination after the last STORE
-/// or STOREDIST.
+/// Finds the keys of GEORADIUS and GEORADIUSBYMEMBER.
+/// These are the first argument and the destination after the last STORE or STOREDIST.
 fn find_store(command: &Command, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
     positions.push(KeyPosition { index: 1, flags: flags_of(command, 0) });
-    let (mut store, mut index) = (None, 5);
+    let mut store = None;
+    let mut index = 5;
     while index + 1 < request.len() {
         let word = request.argument(index);
         if word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist") {
@@ -292,7 +296,8 @@ fn find_streams(command: &Command, request: &Request<'_>, positions: &mut Vec<Ke
         let word = request.argument(index);
         index += 1;
         if word.eq_ignore_ascii_case(b"streams") {
-            let (count, flags) = ((request.len() - index) / 2, flags_of(command, 0));
+            let count = (request.len() - index) / 2;
+            let flags = flags_of(command, 0);
             positions.extend((index..index + count).map(|index| KeyPosition { index, flags }));
             break;
         }

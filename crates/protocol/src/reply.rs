@@ -21,8 +21,8 @@ impl ErrorReply {
         Self(Cow::Borrowed(text.as_bytes()))
     }
 
-    /// Creates an error that repeats words of a client. Each `{}` in the template is replaced by a word. The words may have any
-    /// bytes.
+    /// Creates an error that repeats words of a client. Each `{}` in the template is replaced by a word.
+    /// The words may have any bytes.
     pub fn with_words(template: &str, words: &[&[u8]]) -> Self {
         let mut text =
             Vec::with_capacity(template.len() + words.iter().map(|word| word.len()).sum::<usize>());
@@ -330,7 +330,8 @@ impl<'a> Reply<'a> {
     }
 
     fn finish(&mut self, deferred: &Deferred, kind: u8, length: usize) {
-        let (mut header, mut number) = ([kind; 24], itoa::Buffer::new());
+        let mut header = [kind; 24];
+        let mut number = itoa::Buffer::new();
         let digits = number.format(length).as_bytes();
         header[1..][..digits.len()].copy_from_slice(digits);
         header[1 + digits.len()..][..2].copy_from_slice(b"\r\n");

@@ -1,4 +1,5 @@
-//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ. They are all its rows, or [a portion](crate::portion).
+//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ.
+//! They are all its rows, or [a portion](crate::portion).
 
 use crate::pipeline::{Row, Table};
 use crate::reply::Rows;
@@ -40,7 +41,8 @@ pub(crate) struct Opening {
 #[derive(Clone, Debug)]
 pub(crate) struct Refill {
     pub id: u64,
-    /// The number of earlier refills. Two clients can read one cursor, and only one of them may add the portion.
+    /// The number of earlier refills. Two clients can read one cursor, and only one of them may add the
+    /// portion.
     pub earlier: u64,
     pub now_ms: u64,
     /// The cursor is not idle while a read shares this.
@@ -69,8 +71,8 @@ impl Cursors {
         Self { open: self.open.clone(), account: account.clone() }
     }
 
-    /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to later reads.
-    /// If the cursor needs its next portion, the returned plan replies instead.
+    /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to
+    /// later reads. If the cursor needs its next portion, the returned plan replies instead.
     ///
     /// # Errors
     /// The index does not have this cursor.
@@ -90,7 +92,9 @@ impl Cursors {
         if let Some(count @ 1..) = count {
             cursor.opening.options.count = count;
         }
-        if let Some(question) = cursor.rest.as_ref().filter(|_| cursor.rows.len() == 0) {
+        if cursor.rows.len() == 0
+            && let Some(question) = &cursor.rest
+        {
             return Ok(Some(Plan::refilling(
                 self.clone(),
                 Refill { id, earlier: cursor.refills, now_ms, _use: cursor.uses.clone() },
@@ -107,14 +111,18 @@ impl Cursors {
     pub(crate) fn refill(
         &self,
         refill: Refill,
-        (table, rest): (Table, Option<Question>),
+        table: Table,
+        rest: Option<Question>,
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
-        let (size_bytes, mut cursors) = (table.size_bytes(), self.lock());
+        let size_bytes = table.size_bytes();
+        let mut cursors = self.lock();
         let cursor = cursors.get_mut(&refill.id).ok_or_else(|| not_found(refill.id))?;
         if cursor.refills == refill.earlier {
-            (cursor.rows, cursor.rest, cursor.opening.now_ms) = (table.rows.into_iter(), rest, refill.now_ms);
+            cursor.rows = table.rows.into_iter();
+            cursor.rest = rest;
+            cursor.opening.now_ms = refill.now_ms;
             cursor.refills += 1;
             cursor.size_bytes += size_bytes;
             cursor.warnings.extend(warnings);
@@ -161,13 +169,14 @@ impl Cursors {
     pub(crate) fn open(
         &self,
         opening: Opening,
-        (table, rest): (Table, Option<Question>),
+        table: Table,
+        rest: Option<Question>,
         shape: Shape,
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
-        let (total, mut cursor) =
-            (table.total, Cursor { rest, ..Cursor::new(opening, table, &shape, &warnings) });
+        let total = table.total;
+        let mut cursor = Cursor { rest, ..Cursor::new(opening, table, &shape, &warnings) };
         let rows = cursor.next_rows();
         let id = if cursor.is_finished() { 0 } else { self.insert(cursor)? };
         Rows { total, rows: &rows, shape: &shape, warnings: &warnings }.write_with_cursor(id, reply);
@@ -220,7 +229,8 @@ impl Cursors {
 
 impl Cursor {
     fn new(opening: Opening, table: Table, shape: &Shape, warnings: &BTreeSet<String>) -> Self {
-        let (total, size_bytes) = (table.total, table.size_bytes() + shape.name_bytes());
+        let total = table.total;
+        let size_bytes = table.size_bytes() + shape.name_bytes();
         Self {
             opening,
             rows: table.rows.into_iter(),
@@ -257,7 +267,9 @@ impl Cursor {
     }
 
     fn next_rows(&mut self) -> Vec<Row> {
-        let (mut rows, mut bytes, name_bytes) = (Vec::new(), 0, self.shape.name_bytes());
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let name_bytes = self.shape.name_bytes();
         while rows.len() < self.opening.options.count
             && bytes + rows.len() * name_bytes < READ_MAX_BYTES
             && let Some(row) = self.rows.next()

@@ -13,8 +13,8 @@ use shoal_protocol::{ErrorReply, Outcome, Reply};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A command that reads an index. The caller passes each [`Self::question`] to the shards, and their answers to
-/// [`Self::take`].
+/// A command that reads an index. The caller passes each [`Self::question`] to the shards, and their answers
+/// to [`Self::take`].
 #[derive(Debug)]
 pub struct Plan {
     question: Question,
@@ -45,7 +45,9 @@ impl Plan {
         let header =
             Header { kind, settings, scorer: settings.default_scorer.into(), is_resp3, is_alone, seed };
         let request = Request::parse(header, words, subject)?;
-        let (mut round, mut dictionaries, mut opening) = (Round::Results, Dictionaries::default(), None);
+        let mut round = Round::Results;
+        let mut dictionaries = Dictionaries::default();
+        let mut opening = None;
         let mut portion = None;
         match &request.command {
             Command::Rows(listing) => {
@@ -207,7 +209,9 @@ impl Plan {
         if next.is_some() && tables.iter().all(|table| table.rows.is_empty()) {
             self.question.portion = next;
         } else {
-            (self.contents, self.next_portion, self.is_answered) = (contents, next, true);
+            self.contents = contents;
+            self.next_portion = next;
+            self.is_answered = true;
         }
     }
 
@@ -245,10 +249,10 @@ impl Plan {
         let rest = self.next_portion.map(|next| Question { portion: Some(next), ..self.question.clone() });
         if let Some(refill) = self.refilled {
             let refill = Refill { now_ms: refill.now_ms.saturating_add(elapsed_us / 1000), ..refill };
-            return self.cursors.refill(refill, (table, rest), self.warnings, reply);
+            return self.cursors.refill(refill, table, rest, self.warnings, reply);
         }
         if let Some(opening) = opening {
-            return self.cursors.open(opening, (table, rest), listing.shape.clone(), self.warnings, reply);
+            return self.cursors.open(opening, table, rest, listing.shape.clone(), self.warnings, reply);
         }
         // The reply repeats the names in each row.
         meter.reserve(listing.shape.name_bytes().saturating_mul(table.rows.len()))?;

@@ -1,5 +1,5 @@
-//! `shoal sentinel --check FILE`: connects to the servers and Sentinels of each group, and explains what would prevent a
-//! failover.
+//! `shoal sentinel --check FILE`: connects to the servers and Sentinels of each group, and explains what
+//! would prevent a failover.
 
 use super::state;
 use rustix::fs::Access;
@@ -89,7 +89,8 @@ impl Findings {
     }
 }
 
-/// Checks a configuration file and what it describes. Returns the exit code, which is 1 if there is a problem.
+/// Checks a configuration file and what it describes.
+/// Returns the exit code, which is 1 if there is a problem.
 pub fn run(config: &Config) -> i32 {
     // The reader of the configuration has already reported an error in these lines.
     let Ok((state, warnings)) = state::read(config) else { return 1 };
@@ -293,7 +294,8 @@ impl<'a> GroupCheck<'a> {
                 Err(reason) => self.findings.warning(format!("Sentinel {address} cannot vote: {reason}")),
             }
         }
-        let (all, quorum) = (others.len() + 1, self.group.settings.quorum as usize);
+        let all = others.len() + 1;
+        let quorum = self.group.settings.quorum as usize;
         let majority = all / 2 + 1;
         let counts = format!("Sentinels that can vote: {usable} of {all}, this one included.");
         if usable < quorum {

@@ -32,8 +32,9 @@ impl fmt::Display for NoReplica {
 }
 
 impl Group {
-    /// Of the replicas with the data, the one with the smallest priority, then the greatest offset, then the smallest run ID.
-    /// With `durability`, the newest data come before the priority, unless the master can still send its data.
+    /// Of the replicas with the data, the one with the smallest priority, then the greatest offset, then the
+    /// smallest run ID. With `durability`, the newest data come before the priority, unless the master can
+    /// still send its data.
     pub fn choose(&self, common: &Common) -> Result<Address, NoReplica> {
         let mut refused = Vec::new();
         let mut usable = Vec::new();
@@ -91,11 +92,13 @@ impl Group {
         }
     }
 
-    /// A replica with newer data than `best` that is restarting. It has `down-after-milliseconds` to answer again.
+    /// A replica with newer data than `best` that is restarting.
+    /// It has `down-after-milliseconds` to answer again.
     fn awaited(&self, common: &Common, best: &Server) -> Option<&Server> {
         self.master.down_since?;
         self.replicas.values().find(|server| {
-            let (sighting, standing) = (&server.sighting, server.sighting.standing());
+            let sighting = &server.sighting;
+            let standing = server.sighting.standing();
             let is_away = standing.has_data() && !(server.is_reachable(common) && sighting.is_current());
             (is_away || standing == Standing::Unknown)
                 && server.down_since.is_none()
@@ -104,7 +107,8 @@ impl Group {
         })
     }
 
-    /// Whether a server has continued the history at the master's address. A master from before a failover has not.
+    /// Whether a server has continued the history at the master's address.
+    /// A master from before a failover has not.
     pub fn continues_history(&self, server: &Server) -> bool {
         let master = &self.master.sighting.report().dataset;
         master.id.as_ref().is_none_or(|id| server.sighting.report().dataset.ids().any(|own| own == id))
@@ -120,7 +124,8 @@ impl Group {
 
     /// Explains why the data of a server must not become those of the group.
     pub fn reason_against_data(&self, common: &Common, server: &Server) -> Option<&'static str> {
-        let (standing, report) = (server.sighting.standing(), server.sighting.report());
+        let standing = server.sighting.standing();
+        let report = server.sighting.report();
         if server.is_same_process(&self.master) && self.master.is_reachable(common) {
             return Some("is the master under another address");
         }
@@ -155,7 +160,8 @@ impl Group {
     }
 
     fn reason_against(&self, common: &Common, server: &Server) -> Option<String> {
-        let (now, timing) = (common.now.monotonic, &common.timing);
+        let now = common.now.monotonic;
+        let timing = &common.timing;
         let Some(link) = common.links.get(server.link).filter(|link| link.is_up()) else {
             return Some("cannot be reached".to_owned());
         };
@@ -178,7 +184,9 @@ impl Group {
         // A living master can still send its data. The handover waits for them.
         let can_catch_up =
             self.is_master_alive(common) && self.is_followed_by(common, server.sighting.report());
-        if let Some(reason) = self.reason_against_data(common, server).filter(|_| !can_catch_up) {
+        if let Some(reason) = self.reason_against_data(common, server)
+            && !can_catch_up
+        {
             return Some(reason.to_owned());
         }
         let master_down_ms = self.master.down_since.map_or(0, |at| now.ms_since(at));

@@ -101,7 +101,8 @@ impl Group {
             return Some("its host refuses connections, so the process has ended".to_owned());
         }
         let role_ms = now.ms_since(master.role_since);
-        // A master that another Sentinel has demoted is still the same process. The news of that failover gets time to arrive.
+        // A master that another Sentinel has demoted is still the same process.
+        // The news of that failover gets time to arrive.
         let news_ms = if master.found_at == master.role_since {
             0
         } else {
@@ -161,8 +162,8 @@ impl Group {
         }
     }
 
-    /// Whether the last refusal is recent enough to act on it. Otherwise the host is tried again, because the process may have
-    /// started in the meantime. A long silence needs no refusal.
+    /// Whether the last refusal is recent enough to act on it. Otherwise the host is tried again, because the
+    /// process may have started in the meantime. A long silence needs no refusal.
     fn is_still_refused(&self, common: &mut Common) -> bool {
         let now = common.now.monotonic;
         let Some(link) = common.links.get_mut(self.master.link) else { return true };
@@ -185,7 +186,8 @@ impl Group {
         let candidate = if self.failover.phase == Phase::None { "*" } else { &common.settings.id };
         let epoch = if is_election { self.failover.epoch } else { common.epoch };
         let address = common.shown(&self.master.address);
-        let (port, epoch) = (address.port.to_string(), epoch.to_string());
+        let port = address.port.to_string();
+        let epoch = epoch.to_string();
         let words = ["SENTINEL", "IS-MASTER-DOWN-BY-ADDR", &address.host, &port, &epoch, candidate];
         let words = words.map(str::to_owned).to_vec();
         for peer in self.peers.values_mut() {

@@ -1,8 +1,14 @@
 //! The phases of a failover.
 //!
 //! ```text
-//! None ─▶ WaitStart ─▶ SelectReplica ─▶ SendPromotion ─▶ WaitPromotion ─▶ ReconfigureReplicas ─▶ UpdateConfig ─▶ None
-//!         votes        best offset      SLAVEOF NO ONE   INFO: master     SLAVEOF new master     new address
+//! None
+//!  ─▶ WaitStart             collects votes
+//!  ─▶ SelectReplica         chooses the best offset
+//!  ─▶ SendPromotion         sends SLAVEOF NO ONE
+//!  ─▶ WaitPromotion         waits until INFO shows a master
+//!  ─▶ ReconfigureReplicas   sends SLAVEOF with the new master
+//!  ─▶ UpdateConfig          records the new address
+//!  ─▶ None
 //! ```
 //!
 //! The failover can be given up until the replica has become a master.
@@ -25,8 +31,8 @@ const DELAY_MS: u64 = 1000;
 const RANK_DELAY_MS: u64 = 200;
 /// The time that other Sentinels have to object to a forced failover.
 const FORCED_WAIT_MS: u64 = 500;
-/// A forced failover without enough votes skips a random number of epochs, up to this one. So it does not share its epoch with
-/// an elected Sentinel.
+/// A forced failover without enough votes skips a random number of epochs, up to this one.
+/// So it does not share its epoch with an elected Sentinel.
 const FORCED_EPOCHS: u64 = 1 << 20;
 /// The time to wait for the current offsets of all replicas.
 const OFFSETS_WAIT_MS: u64 = 500;
@@ -83,7 +89,7 @@ impl Failover {
 
     /// The replica that has become the master.
     pub fn promoted(&self) -> Option<&Address> {
-        self.chosen.as_ref().filter(|_| self.phase >= Phase::ReconfigureReplicas)
+        if self.phase >= Phase::ReconfigureReplicas { self.chosen.as_ref() } else { None }
     }
 
     /// Lets the next failover wait.
@@ -114,9 +120,10 @@ impl Group {
             self.failover.is_outlived |= valid_at > self.failover.started_at;
             self.failover.has_reported_no_replica = false;
         }
-        let Some(down_since) = self.agreed_down_since.filter(|_| self.failover.phase == Phase::None) else {
+        if self.failover.phase != Phase::None {
             return;
-        };
+        }
+        let Some(down_since) = self.agreed_down_since else { return };
         let mut pause_ms = self.settings.failover_timeout_ms.saturating_mul(2);
         if self.failover.is_outlived {
             pause_ms = pause_ms.min(common.timing.election_timeout_ms);
@@ -229,7 +236,8 @@ impl Group {
         self.event(common, "+failover-state-select-slave", &Instance::Master, "the election is over");
     }
 
-    /// Moves a failover without enough votes to an epoch of its own. The majority may elect another Sentinel in the next epochs.
+    /// Moves a failover without enough votes to an epoch of its own.
+    /// The majority may elect another Sentinel in the next epochs.
     fn leave_common_epochs(&mut self, common: &mut Common) {
         let epoch = common.epoch + 1 + common.rng.below(FORCED_EPOCHS);
         raise_epoch(common, &self.settings.notification_script, epoch, "the failover has not enough votes");
@@ -261,7 +269,8 @@ impl Group {
         }
     }
 
-    /// Gives up a failover that this Sentinel leads. If no replica was told to take over, the next one need not wait.
+    /// Gives up a failover that this Sentinel leads.
+    /// If no replica was told to take over, the next one need not wait.
     fn abort(&mut self, common: &mut Common, event: &'static str, cause: &str) {
         self.event(common, event, &Instance::Master, cause);
         if self.failover.phase < Phase::WaitPromotion {
@@ -298,7 +307,8 @@ impl Group {
     }
 
     fn wait_for_promotion(&mut self, common: &mut Common) {
-        let (now, failover) = (common.now.monotonic, &self.failover);
+        let now = common.now.monotonic;
+        let failover = &self.failover;
         let chosen = failover.chosen.as_ref().and_then(|address| self.replicas.get(address));
         let is_lost =
             chosen.is_none_or(|server| server.down_since.is_some() || server.found_at > failover.changed_at);
@@ -337,8 +347,10 @@ impl Group {
         if path.is_empty() {
             return;
         }
-        let (old, new) = (common.shown(&self.master.address), common.shown(new));
-        let (old_port, new_port) = (old.port.to_string(), new.port.to_string());
+        let old = common.shown(&self.master.address);
+        let new = common.shown(new);
+        let old_port = old.port.to_string();
+        let new_port = new.port.to_string();
         let words = [path, &self.name, role, "start", &old.host, &old_port, &new.host, &new_port];
         common.scripts.schedule(words.map(str::to_owned).to_vec());
     }
@@ -358,7 +370,8 @@ impl Group {
         for address in others {
             let member = Instance::Replica(address);
             let Some(server) = self.server(&member) else { continue };
-            let (state, since) = (server.reconfiguration, server.reconfigured_at);
+            let state = server.reconfiguration;
+            let since = server.reconfigured_at;
             if server.down_since.is_some() || state == Reconfiguration::Done {
                 continue;
             }
@@ -408,15 +421,16 @@ impl Group {
         }
     }
 
-    /// Makes a server a master, or a replica of `master`. Its clients are disconnected, so that they ask for the address again.
-    /// Returns false if the link is down, or if the server must keep its data or its role.
+    /// Makes a server a master, or a replica of `master`. Its clients are disconnected, so that they ask for
+    /// the address again. Returns false if the link is down, or if the server must keep its data or its role.
     pub fn send_role(&self, common: &mut Common, member: &Instance, master: Option<&Address>) -> bool {
         let Some(server) = self.server(member) else { return false };
         let followed = master.map(|address| self.replicas.get(address).unwrap_or(&self.master));
         if followed.is_some_and(|followed| !self.may_follow(server, followed)) {
             return false;
         }
-        // A later failover may have promoted this server, because the other one has died. The group would have no master.
+        // A later failover may have promoted this server, because the other one has died.
+        // The group would have no master.
         if server.role == Role::Master && followed.is_some_and(|followed| !followed.is_reachable(common)) {
             return false;
         }
@@ -433,7 +447,8 @@ impl Group {
             &["EXEC"],
         ];
         let mut requests = requests.map(|words| self.request(words)).to_vec();
-        // Another server can take the address before the replica connects. Shoal reads the intended history from the name.
+        // Another server can take the address before the replica connects.
+        // Shoal reads the intended history from the name.
         if let Some(id) = followed.and_then(|followed| followed.sighting.report().dataset.id.as_ref())
             && server.sighting.report().is_shoal
         {

@@ -1,8 +1,11 @@
 //! Replaces a living master without the loss of a write.
 //!
 //! ```text
-//! master:   CLIENT PAUSE WRITE ─▶ INFO: last offset                          SLAVEOF, CLIENT KILL, CLIENT UNPAUSE
-//! replica:                                 INFO: same offset ─▶ SLAVEOF NO ONE ─▶┘
+//! 1. master    CLIENT PAUSE WRITE
+//! 2. master    INFO shows the last offset
+//! 3. replica   INFO shows the same offset
+//! 4. replica   SLAVEOF NO ONE
+//! 5. master    SLAVEOF, CLIENT KILL, CLIENT UNPAUSE
 //! ```
 //!
 //! The pause ends by itself if the Sentinel dies.
@@ -16,7 +19,8 @@ use shoal_state_machine::Monotonic;
 
 /// The time that the replica has to receive the last write.
 const CATCH_UP_MS: u64 = 5000;
-/// The time after which an unconfirmed promotion is given up. It leaves time to demote the master during its pause.
+/// The time after which an unconfirmed promotion is given up.
+/// It leaves time to demote the master during its pause.
 const PROMOTION_MS: u64 = 8000;
 const PAUSE_MS: u64 = 10_000;
 

@@ -23,7 +23,7 @@ impl Role {
     }
 }
 
-/// What a replica reports about itself.
+/// A replica's report about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
     /// The server that it follows.
@@ -72,7 +72,8 @@ pub struct Dataset {
     pub is_loading: bool,
     /// The process had no keys after its start. Only Shoal reports this.
     pub has_started_empty: bool,
-    /// New IDs of this server begin like its old ones. The versions of Shoal that report `started_empty` do this.
+    /// New IDs of this server begin like its old ones.
+    /// The versions of Shoal that report `started_empty` do this.
     pub keeps_prefix: bool,
 }
 
@@ -101,7 +102,10 @@ impl Dataset {
             "repl_backlog_active" => self.has_backlog = value == "1",
             "aof_enabled" => self.has_append_only_file = value == "1",
             "rdb_last_load_keys_loaded" => self.loaded_keys = value.parse().ok(),
-            "started_empty" => (self.has_started_empty, self.keeps_prefix) = (value == "1", true),
+            "started_empty" => {
+                self.has_started_empty = value == "1";
+                self.keeps_prefix = true;
+            }
             "loading" => self.is_loading = value == "1",
             _ if name.starts_with("db") => {
                 let number =
@@ -120,7 +124,7 @@ pub(crate) fn is_id(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// What a server with `durability` reports about its shard.
+/// The report of a server with `durability` about its shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     pub is_durable: bool,
@@ -156,7 +160,8 @@ impl Report {
     /// Reads the text. Unknown and malformed lines are ignored.
     pub fn read(text: &str) -> Self {
         let mut report = Self::default();
-        let (mut host, mut port) = (None, None);
+        let mut host = None;
+        let mut port = None;
         for (name, value) in info_fields(text) {
             match name {
                 "run_id" if is_id(value) => report.run_id = Some(value.to_owned()),

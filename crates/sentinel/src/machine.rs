@@ -251,7 +251,10 @@ impl Sentinel {
         let Some((key, kind)) = self.common.links.find(connection) else { return };
         self.common.links.ended(connection);
         let Self { common, groups, .. } = self;
-        let Some(link) = common.links.get_mut(key).filter(|_| kind == Kind::Commands) else { return };
+        if kind != Kind::Commands {
+            return;
+        }
+        let Some(link) = common.links.get_mut(key) else { return };
         link.refusals = if is_refused { link.refusals.saturating_add(1) } else { 0 };
         link.refused_at = is_refused.then_some(common.now.monotonic);
         if let Some((group, member)) = owner_of(groups, key) {
@@ -311,16 +314,20 @@ impl Sentinel {
     }
 
     fn take_info(&mut self, key: LinkKey, value: &Value) {
-        let Some(text) = value.as_text().filter(|_| !value.is_error()) else { return };
+        if value.is_error() {
+            return;
+        }
+        let Some(text) = value.as_text() else { return };
         let report = Report::read(&text);
         let is_claimed =
             self.groups.values().any(|group| group.lineage.knows(&report) && group.member_of(key).is_none());
         if let Some((group, member)) = owner_of(&mut self.groups, key) {
-            group.take_info(&mut self.common, &member, (text.into_owned(), report), is_claimed);
+            group.take_info(&mut self.common, &member, text.into_owned(), report, is_claimed);
         }
     }
 
-    /// Handles what arrives on the connection for messages: first the replies to the greeting, then the messages.
+    /// Handles what arrives on the connection for messages: first the replies to the greeting, then the
+    /// messages.
     fn take_message(&mut self, key: LinkKey, value: &Value) {
         let common = &mut self.common;
         let Some(link) = common.links.get_mut(key) else { return };
@@ -687,14 +694,16 @@ impl Group {
     }
 }
 
-/// Finds the group and the member that a link belongs to. It is the first group for a Sentinel of several groups.
+/// Finds the group and the member that a link belongs to.
+/// It is the first group for a Sentinel of several groups.
 fn owner_of(groups: &mut BTreeMap<String, Group>, key: LinkKey) -> Option<(&mut Group, Instance)> {
     groups.values_mut().find_map(|group| group.member_of(key).map(|member| (group, member)))
 }
 
 /// Reports the event that clients need.
 fn report_switch(common: &mut Common, group: &Group, new: &Address) {
-    let (old, new) = (common.shown(&group.master.address), common.shown(new));
+    let old = common.shown(&group.master.address);
+    let new = common.shown(new);
     let text = format!("{} {} {} {} {}", group.name, old.host, old.port, new.host, new.port);
     let cause = format!("the configuration of epoch {}", group.config_epoch);
     common.event(&group.settings.notification_script, "+switch-master", text, cause);

@@ -21,7 +21,8 @@ impl Group {
         &mut self,
         common: &mut Common,
         member: &Instance,
-        (text, report): (String, Report),
+        text: String,
+        report: Report,
         is_claimed: bool,
     ) {
         self.introduce(common, member, &report);
@@ -58,7 +59,8 @@ impl Group {
         {
             self.add_replicas(common, report.replicas);
         }
-        // The election of a new master may need a member that has joined since the last report of the old one.
+        // The election of a new master may need a member that has joined since the last report of the old
+        // one.
         if self.master.down_since.is_some()
             && self.server(member).is_some_and(|server| server.sighting.standing().has_data())
         {
@@ -77,7 +79,8 @@ impl Group {
         }
     }
 
-    /// Marks a new connection. While it lasts, Shoal lets the Sentinels decide whether a doubtful master replaces its data.
+    /// Marks a new connection. While it lasts, Shoal lets the Sentinels decide whether a doubtful master
+    /// replaces its data.
     fn introduce(&self, common: &mut Common, member: &Instance, report: &Report) {
         let Some(server) =
             self.server(member).filter(|server| report.is_shoal && !server.sighting.is_current())
@@ -116,7 +119,8 @@ impl Group {
         }
     }
 
-    /// The master reports its role. Either it has returned during its replacement, or servers wait for this confirmation.
+    /// The master reports its role. Either it has returned during its replacement, or servers wait for this
+    /// confirmation.
     fn master_confirmed(&mut self, common: &mut Common) {
         if let Some(promoted) = self.failover.promoted() {
             self.send_role(common, &Instance::Master, Some(promoted));
@@ -128,7 +132,8 @@ impl Group {
         }
     }
 
-    /// A replica with the only copy may have taken the master's address. It takes over there, so the configuration stays.
+    /// A replica with the only copy may have taken the master's address.
+    /// It takes over there, so the configuration stays.
     fn master_is_replica(&self, common: &mut Common) {
         let master = &self.master;
         let has_lasted = self
@@ -144,7 +149,8 @@ impl Group {
             && self.choose(common).is_err()
             && self.send_role(common, &Instance::Master, None)
         {
-            let (address, name) = (&master.address, &self.name);
+            let address = &master.address;
+            let name = &self.name;
             let text =
                 format!("{address} is a replica with the only copy of '{name}', and becomes its master");
             common.log(Level::Warning, text);
@@ -187,8 +193,9 @@ impl Group {
     fn replica_follows(&mut self, common: &mut Common, address: &Address) {
         let member = Instance::Replica(address.clone());
         let Some(server) = self.replicas.get(address) else { return };
-        let (state, is_link_up, is_refusing) =
-            (server.reconfiguration, server.replica.is_link_up, server.replica.is_refusing);
+        let state = server.reconfiguration;
+        let is_link_up = server.replica.is_link_up;
+        let is_refusing = server.replica.is_refusing;
         let is_own = server.sighting.standing() == Standing::Own;
         let Some(followed) = server.replica.master.clone() else { return };
         let promoted = self.failover.promoted();
@@ -225,7 +232,8 @@ impl Group {
         }
     }
 
-    /// Whether a server does not follow the master, and a failover that this Sentinel does not know cannot be the reason.
+    /// Whether a server does not follow the master, and a failover that this Sentinel does not know cannot be
+    /// the reason.
     fn needs_repair(&self, common: &Common, server: &Server) -> bool {
         let now = common.now.monotonic;
         if self.failover.phase != Phase::None || self.master.down_since.is_some() {
@@ -267,7 +275,8 @@ impl Group {
         if !self.send_role(common, &member, Some(&self.master.address)) {
             return;
         }
-        let (name, cause) = match server.replica.master.as_ref().filter(|_| server.role == Role::Replica) {
+        let followed = if server.role == Role::Replica { server.replica.master.as_ref() } else { None };
+        let (name, cause) = match followed {
             None => ("+convert-to-slave", "it was a master, but the group has another one".to_owned()),
             Some(_) if server.replica.is_refusing => {
                 ("+fix-slave-config", "its data are outdated".to_owned())
@@ -277,7 +286,8 @@ impl Group {
         self.event(common, name, &member, cause);
     }
 
-    /// Makes another server the master. The old one becomes a replica. The connections stay, with the commands on their way.
+    /// Makes another server the master. The old one becomes a replica.
+    /// The connections stay, with the commands on their way.
     pub fn switch_master(&mut self, common: &mut Common, new: &Address) {
         let now = common.now.monotonic;
         if self.master.address != *new {

@@ -1,7 +1,7 @@
 //! The order of saving and speaking.
 //!
-//! A vote and the epoch of a new configuration are on the disk before other Sentinels learn about them. So a Sentinel that restarts
-//! never contradicts itself.
+//! A vote and the epoch of a new configuration are on the disk before other Sentinels learn about them.
+//! So a Sentinel that restarts never contradicts itself.
 
 use crate::interface::{Answer, Output};
 use shoal_protocol::ErrorReply;
@@ -81,7 +81,7 @@ impl Saves {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.retry_at.filter(|_| self.is_due && !self.is_running)
+        if self.is_due && !self.is_running { self.retry_at } else { None }
     }
 
     pub fn succeeded(&mut self, version: u64, outputs: &mut Vec<Output>) {
@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn answers_wait_for_the_disk() {
-        let (mut saves, mut outputs) = (Saves::default(), Vec::new());
+        let mut saves = Saves::default();
+        let mut outputs = Vec::new();
         let failed = || Err(ErrorReply::new("ERR failed"));
         saves.answer(1, Answer::Ok, failed(), &mut outputs);
         assert_eq!(outputs.len(), 1, "nothing has changed");

@@ -1,7 +1,7 @@
 //! Compares the servers with the [`Lineage`] of their group.
 //!
-//! A master without the data is down while a replica with the data can replace it. Without such a replica, it serves clients.
-//! When none can return any more, its data become those of the group.
+//! A master without the data is down while a replica with the data can replace it. Without such a replica, it
+//! serves clients. When none can return any more, its data become those of the group.
 
 use crate::common::Common;
 use crate::group::{Group, Instance, Server};
@@ -80,8 +80,8 @@ impl Group {
             || master.standing.has_data()
                 && !master.report.dataset.has_backlog
                 && self.is_followed_by(common, report);
-        let (is_known, is_conclusive) =
-            (self.lineage.knows(report), self.lineage.is_conclusive(*member == Instance::Master));
+        let is_known = self.lineage.knows(report);
+        let is_conclusive = self.lineage.is_conclusive(*member == Instance::Master);
         let Some(Server { sighting, address, .. }) = self.server_mut(member) else { return };
         let old = sighting.standing;
         if sighting.report.run_id != report.run_id {
@@ -201,7 +201,8 @@ impl Group {
 
     /// Whether a doubted master must wait for the server at this address, or for one that may return there.
     fn may_have_better_data(&self, common: &Common, server: &Server) -> bool {
-        let (own, master) = (&server.sighting, &self.master.sighting);
+        let own = &server.sighting;
+        let master = &self.master.sighting;
         let is_outdated = !own.is_current
             || server.info_at < Some(self.master.found_at)
             || own.standing == Standing::Unknown;
@@ -215,8 +216,8 @@ impl Group {
             return server.is_reachable(common)
                 && (is_outdated || may_refuse && self.is_followed_by(common, &own.report));
         }
-        // An empty replica copies any stranger, while the master with the only copy is away. After a restart, it has
-        // the history of that stranger.
+        // An empty replica copies any unrelated server while the master with the only copy is away.
+        // After a restart, it has the history of that server.
         let has_no_data_of_group = own.standing != Standing::Own;
         let may_have_been_empty =
             master.standing == Standing::Foreign && has_no_data_of_group && !own.was_own;
@@ -244,7 +245,8 @@ impl Group {
                 Standing::Unproven if !self.lineage.knows(&master.report) => {
                     self.has_far_more_keys(common, server)
                 }
-                // An append-only file has the confirmed writes, also if it ends before the last PING to the replicas.
+                // An append-only file has the confirmed writes, even if it ends before the last PING to the
+                // replicas.
                 Standing::Unproven => {
                     // A replica that has missed two restarts refuses too.
                     let is_ahead =
@@ -271,7 +273,8 @@ impl Group {
 
     /// Whether a replica that was connected until the master restarted has more than twice its keys.
     fn has_far_more_keys(&self, common: &Common, server: &Server) -> bool {
-        let (own, master) = (&server.sighting.report, &self.master.sighting.report);
+        let own = &server.sighting.report;
+        let master = &self.master.sighting.report;
         let outage_ms =
             common.now.monotonic.ms_since(self.master.found_at).saturating_add(self.settings.down_after_ms);
         own.link_down_s >= Some(0)
@@ -291,8 +294,10 @@ impl Group {
 
     /// Whether a server can follow another one, and lose its own data.
     pub fn may_follow(&self, server: &Server, master: &Server) -> bool {
-        let (own, other) = (&server.sighting, &master.sighting);
-        let (own_data, other_data) = (&own.report.dataset, &other.report.dataset);
+        let own = &server.sighting;
+        let other = &master.sighting;
+        let own_data = &own.report.dataset;
+        let other_data = &other.report.dataset;
         if server.is_same_process(master) || !own.is_current || !other.is_current {
             return false;
         }

@@ -1,4 +1,5 @@
-//! The rights of clients: which requests their users allow, and who must leave after a change of the users.
+//! The permissions of clients: which requests their users allow, and who must leave after a change of the
+//! users.
 
 use crate::client_core::ClientCore;
 use crate::client_line::write_line;
@@ -22,7 +23,7 @@ pub(crate) fn configured_users(config: &mut Config) -> Result<Users, String> {
     users
 }
 
-/// Whether a session belongs to this server itself or to its primary. Such a session has all rights.
+/// Whether a session belongs to this server itself or to its primary. Such a session has all permissions.
 fn has_all_rights(session: &Session) -> bool {
     session.is_internal || !matches!(session.kind, ClientKind::Normal | ClientKind::Replica)
 }
@@ -64,7 +65,7 @@ impl ClientCore {
         }
     }
 
-    /// Whether no request of a client needs a check of its rights.
+    /// Whether no request of a client needs a check of its permissions.
     #[inline]
     pub fn is_unrestricted(&self, session: &Session) -> bool {
         (self.users.is_unrestricted(session.user) || has_all_rights(session)) && session.restriction.is_none()
@@ -143,7 +144,9 @@ impl ClientCore {
         writes: bool,
     ) -> bool {
         let needed = shoal_acl::KeyAccess { reads: true, writes };
-        let allows = |user: &User| user.allows_with_prefixes(call, session.database, prefixes, needed);
+        let (command, request) = call;
+        let allows =
+            |user: &User| user.allows_with_prefixes(command, request, session.database, prefixes, needed);
         self.is_unrestricted(session)
             || self.users.user(session.user).is_some_and(allows)
                 && session.restriction.as_ref().is_none_or(|restriction| allows(&restriction.user))
@@ -170,7 +173,8 @@ impl ClientCore {
         session.restriction.as_ref().map_or(self.users.name(session.user), |other| &other.name)
     }
 
-    /// Counts a refused request, and adds it to the log. `client` is the result of [`ClientCore::line_for_log`].
+    /// Counts a refused request, and adds it to the log.
+    /// `client` is the result of [`ClientCore::line_for_log`].
     pub fn record_denial(
         &mut self,
         now: Now,
@@ -233,8 +237,9 @@ impl ClientCore {
         }
     }
 
-    /// Replaces all users by those of a new configuration. Clients keep their users by name, and the clients of removed users are
-    /// disconnected. Returns the clients whose users may use other commands, keys or channels now.
+    /// Replaces all users by those of a new configuration. Clients keep their users by name, and the clients
+    /// of removed users are disconnected. Returns the clients whose users may use other commands, keys or
+    /// channels now.
     ///
     /// # Errors
     /// The text to show. The old users stay.
@@ -266,8 +271,9 @@ impl ClientCore {
         Ok(changed)
     }
 
-    /// Disconnects the clients of removed users, and the subscribers that lose one of their channels. `may_lose_channels` says
-    /// which users can have fewer channels than before. `session` belongs to the client that has changed the users.
+    /// Disconnects the clients of removed users, and the subscribers that lose one of their channels.
+    /// `may_lose_channels` says which users can have fewer channels than before. `session` belongs to the
+    /// client that has changed the users.
     pub fn enforce_users(
         &mut self,
         handle: Handle,
@@ -299,7 +305,8 @@ impl ClientCore {
     }
 }
 
-/// Takes all rights from a client that is about to be disconnected. Its user may already be another one with the same id.
+/// Takes all permissions from a client that is about to be disconnected.
+/// Its user may already be another one with the same id.
 fn log_out(session: &mut Session) {
     session.user = UserId::DEFAULT;
     session.is_authenticated = false;

@@ -153,8 +153,10 @@ pub struct PeerTraffic {
 impl ClientCore {
     /// The section Server.
     pub fn server_info(&self, now: Now, mode: &str, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
-        let (config, identity) = (&self.config, &self.identity);
-        // The uptime grows when the second of the clock does, as in Redis. Exporters subtract both to get the time of the start.
+        let config = &self.config;
+        let identity = &self.identity;
+        // The uptime grows when the second of the clock does, as in Redis.
+        // Exporters subtract both to get the time of the start.
         let elapsed_us = now.monotonic.0.saturating_sub(self.started_at.monotonic.0);
         let uptime_s = (self.started_at.unix_us % 1_000_000 + elapsed_us) / 1_000_000;
         lines.field("redis_version", &config.reported_redis_version);
@@ -228,7 +230,8 @@ impl ClientCore {
                 .filter(|at| *at <= self.io_thread_count)
                 .unwrap_or(0)] += 1;
         }
-        let (stats, threaded) = (&self.stats, self.stats.threaded());
+        let stats = &self.stats;
+        let threaded = self.stats.threaded();
         let own = ThreadStats {
             reads: stats.reads.saturating_sub(threaded.reads),
             writes: stats.writes.saturating_sub(threaded.writes),
@@ -244,7 +247,8 @@ impl ClientCore {
     pub fn traffic_info(&self, peers: &PeerTraffic, lines: &mut Lines) {
         let stats = &self.stats;
         let kilobytes = |per_second: u64| Hundredths(per_second as f64 / 1024.0, "");
-        let (from_peers, to_peers) = (peers.input_bytes, peers.output_bytes);
+        let from_peers = peers.input_bytes;
+        let to_peers = peers.output_bytes;
         lines.field("total_connections_received", stats.connections);
         lines.field("total_commands_processed", stats.total_commands);
         lines.field("instantaneous_ops_per_sec", stats.command_rate.per_second());
@@ -305,7 +309,8 @@ impl ClientCore {
                 stats.calls, stats.duration_us, stats.rejected_calls, stats.failed_calls
             );
             if let SlowCalls { count: count @ 1.., total_us, longest_us } = stats.slow {
-                let (total_ms, longest_ms) = (total_us as f64 / 1000.0, longest_us as f64 / 1000.0);
+                let total_ms = total_us as f64 / 1000.0;
+                let longest_ms = longest_us as f64 / 1000.0;
                 let _ = write!(
                     value,
                     ",slowlog_count={count},slowlog_time_ms_sum={total_ms:.2},slowlog_time_ms_max={longest_ms:.2}"
@@ -341,7 +346,8 @@ impl ClientCore {
     }
 }
 
-/// The section CPU. The times are those of the process, its finished children, and the thread that serves clients.
+/// The section CPU. The times are those of the process, its finished children, and the thread that serves
+/// clients.
 pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
     for (index, name) in ["", "_children", "_main_thread"].into_iter().enumerate() {
         for (mode, times) in [("used_cpu_sys", system_us), ("used_cpu_user", user_us)] {
@@ -351,8 +357,8 @@ pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
     }
 }
 
-/// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone. A text of a user could
-/// otherwise add fields to INFO.
+/// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone.
+/// A text of a user could otherwise add fields to INFO.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     replacing(text, breaks_line)
 }

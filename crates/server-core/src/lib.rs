@@ -1,5 +1,5 @@
-//! A server without keys: the clients and their sessions, the configuration, the statistics, and the commands that concern
-//! only them. Every program with clients is built on it.
+//! A server without keys: the clients and their sessions, the configuration, the statistics, and the commands
+//! that concern only them. Every program with clients is built on it.
 
 mod access;
 mod client_core;
@@ -39,9 +39,9 @@ pub use host::{AclHost, CoreHost, LogLevel};
 pub use latency::{LatencyEvent, LatencyMonitor};
 pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
-pub use places::Place;
+pub use places::Admission;
 pub use publish::FEED_NAME;
-pub use requests::{check_subscriber, not_for_subscribers};
+pub use requests::{FinishedCommand, check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
 pub use session::{
     ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,

@@ -1,4 +1,5 @@
-//! MONITOR: shows every command to the clients that monitor. This module also records slow and large commands.
+//! MONITOR: shows every command to the clients that monitor.
+//! This module also records slow and large commands.
 
 use crate::client_core::ClientCore;
 use crate::{Handle, LINK_NAME, LogKind, Session};
@@ -48,7 +49,7 @@ impl ClientCore {
         (command, request): (&'static Command, &Request<'_>),
         duration_us: u64,
     ) {
-        if self.log_command((LogKind::Slow, duration_us), now, session, (command, request)) {
+        if self.log_command(LogKind::Slow, duration_us, now, session, command, request) {
             self.stats.slow.add(duration_us);
             self.stats.command(command.id).slow.add(duration_us);
         }
@@ -65,24 +66,35 @@ impl ClientCore {
         if session.is_script {
             return;
         }
-        if call.1.received_bytes() as u64 >= LogKind::LargeRequest.threshold(&self.config) {
-            self.log_command((LogKind::LargeRequest, call.1.encoded_bytes() as u64), now, session, call);
+        let (command, request) = call;
+        if request.received_bytes() as u64 >= LogKind::LargeRequest.threshold(&self.config) {
+            self.log_command(
+                LogKind::LargeRequest,
+                request.encoded_bytes() as u64,
+                now,
+                session,
+                command,
+                request,
+            );
         }
-        self.log_command((LogKind::LargeReply, reply_bytes as u64), now, session, call);
+        self.log_command(LogKind::LargeReply, reply_bytes as u64, now, session, command, request);
     }
 
     /// Adds a command to a log if its amount is large enough. Returns whether it was added.
     #[inline]
     fn log_command(
         &mut self,
-        (kind, amount): (LogKind, u64),
+        kind: LogKind,
+        amount: u64,
         now: Now,
         session: &Session,
-        call: (&Command, &Request<'_>),
+        command: &Command,
+        request: &Request<'_>,
     ) -> bool {
-        let is_logged = amount >= kind.threshold(&self.config) && !call.0.flags.contains(Flags::SKIP_SLOWLOG);
+        let is_logged =
+            amount >= kind.threshold(&self.config) && !command.flags.contains(Flags::SKIP_SLOWLOG);
         if is_logged {
-            self.command_logs.add((kind, amount), &self.config, now, session, call);
+            self.command_logs.add((kind, amount), &self.config, now, session, (command, request));
         }
         is_logged
     }
@@ -104,7 +116,7 @@ impl ClientCore {
         command: &'static Command,
         request: &Request<'_>,
     ) {
-        // Nodes select a database for each question to each other, also without any client.
+        // Nodes select a database for each question to each other, even without any client.
         if self.monitors.is_empty() || command.id == CommandId::Select && session.name == LINK_NAME.as_bytes()
         {
             return;

@@ -2,14 +2,16 @@
 
 use crate::client_core::ClientCore;
 use crate::clients::Handle;
-use crate::places::Place;
+use crate::places::Admission;
 use crate::session::Session;
 use crate::subscriptions::Channel;
 use shoal_protocol::{OutputBuffer, Reply, SharedBytes};
 
-/// Subscribers share one copy of a message of this size. For shorter ones, sending many pieces costs more than copying.
+/// Subscribers share one copy of a message of this size.
+/// For shorter ones, sending many pieces costs more than copying.
 const SHARED_FROM_BYTES: usize = 1024;
-/// A subscriber with this many waiting blocks gets copies in large blocks, because measuring its memory visits each block.
+/// A subscriber with this many waiting blocks gets copies in large blocks, because measuring its memory
+/// visits each block.
 const SHARING_BLOCKS_MAX: usize = 128;
 
 /// The name of a link on which a forwarding node receives key events for all its subscribers.
@@ -37,11 +39,12 @@ impl News {
 }
 
 fn is_feed(session: &Session) -> bool {
-    session.place == Place::Link && session.name == FEED_NAME.as_bytes()
+    session.place == Admission::Link && session.name == FEED_NAME.as_bytes()
 }
 
 impl ClientCore {
-    /// Delivers a message to the subscribers. `own` is the client whose command is running. Returns the number of receivers.
+    /// Delivers a message to the subscribers. `own` is the client whose command is running.
+    /// Returns the number of receivers.
     pub fn deliver(
         &mut self,
         channel: &[u8],
@@ -112,8 +115,8 @@ impl ClientCore {
         count
     }
 
-    /// Writes a message to those of these clients that it reaches, and returns their number. It is encoded once for each
-    /// version of the protocol.
+    /// Writes a message to those of these clients that it reaches, and returns their number.
+    /// It is encoded once for each version of the protocol.
     fn push_to_all(
         &mut self,
         news: News,
@@ -125,7 +128,9 @@ impl ClientCore {
             reply.push(words.len());
             words.iter().for_each(|word| reply.bulk(word));
         };
-        let (is_alone, is_cluster, mut count) = (clients.len() == 1, self.config.cluster_enabled, 0);
+        let is_alone = clients.len() == 1;
+        let is_cluster = self.config.cluster_enabled;
+        let mut count = 0;
         let mut encoded: [Option<SharedBytes>; 2] = [None, None];
         for handle in clients {
             let session = || self.clients.session(handle).or(own.as_ref().map(|(_, session)| &**session));
@@ -161,7 +166,8 @@ impl ClientCore {
         write: impl FnOnce(&mut Reply<'_>),
     ) {
         match own {
-            // A message to the client of the running command follows the reply, so that it does not appear inside the reply.
+            // A message to the client of the running command follows the reply, so that it does not appear
+            // inside the reply.
             Some((own_handle, session)) if *own_handle == handle => {
                 // Only clients that speak RESP3 can run scripts while they have subscriptions.
                 write(&mut Reply::new(&mut self.pushes_after_reply, session.is_resp3 || session.is_script));

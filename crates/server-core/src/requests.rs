@@ -10,8 +10,19 @@ use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
 
+/// A command that has run. See [`ClientCore::complete`].
+#[derive(Clone, Copy)]
+pub struct FinishedCommand<'a> {
+    pub command: &'static Command,
+    pub request: &'a Request<'a>,
+    pub outcome: &'a Outcome,
+    /// The time that the command has taken.
+    pub duration_us: u64,
+}
+
 impl ClientCore {
-    /// Finds the command of a request, for a program without keys. `None` if the client may not run it. The reply then says why.
+    /// Finds the command of a request, for a program without keys. `None` if the client may not run it.
+    /// The reply then says why.
     pub fn admit(
         &mut self,
         now: Now,
@@ -53,12 +64,11 @@ impl ClientCore {
     pub fn complete(
         &mut self,
         now: Now,
-        (handle, session): (Handle, &mut Session),
-        command: &'static Command,
-        request: &Request<'_>,
-        outcome: &Outcome,
-        duration_us: u64,
+        handle: Handle,
+        session: &mut Session,
+        finished: FinishedCommand<'_>,
     ) {
+        let FinishedCommand { command, request, outcome, duration_us } = finished;
         if let Err(error) = outcome {
             session.reply().error(error);
             self.stats.count_error(&error.code());
@@ -72,8 +82,8 @@ impl ClientCore {
         session.traffic.commands += 1;
     }
 
-    /// Puts a session back after its command has run. `mark` is the position before the reply. Returns true if the connection
-    /// must end.
+    /// Puts a session back after its command has run. `mark` is the position before the reply.
+    /// Returns true if the connection must end.
     pub fn put_back(
         &mut self,
         now: Now,
@@ -89,8 +99,8 @@ impl ClientCore {
         self.end_request(now, host, handle, session, true)
     }
 
-    /// Like [`ClientCore::put_back`], for a client that receives all its replies. Unless `is_measured`, the memory of the client is
-    /// only recorded if it has much output.
+    /// Like [`ClientCore::put_back`], for a client that receives all its replies.
+    /// Unless `is_measured`, the memory of the client is only recorded if it has much output.
     #[inline(always)]
     pub fn end_request(
         &mut self,

@@ -1,6 +1,6 @@
 //! The state of a client connection, without its socket.
 
-use crate::places::Place;
+use crate::places::Admission;
 use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
@@ -24,7 +24,8 @@ pub enum ClientKind {
     Export,
     /// A replica that reports to this node as a member of its shard, beside the connection of its stream.
     Member,
-    /// Another server that this program has connected to. It is not a client, so lists and limits of clients leave it out.
+    /// Another server that this program has connected to.
+    /// It is not a client, so lists and limits of clients leave it out.
     Server,
 }
 
@@ -86,7 +87,8 @@ pub enum FilesLeft {
     ForData,
 }
 
-/// The user of another node for which a transaction runs. It only takes rights away, so it needs no proof.
+/// The user of another node for which a transaction runs.
+/// It only removes permissions, so it needs no authentication.
 #[derive(Debug)]
 pub struct Restriction {
     pub name: Vec<u8>,
@@ -127,12 +129,13 @@ impl Default for Transaction {
     }
 }
 
-/// What the lists of clients show about client-side caching.
+/// The state of client-side caching, as the lists of clients show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackingSummary {
     /// The letters in the field `flags`.
     pub letters: &'static str,
-    /// The id of the client that receives the messages. 0 is the client itself, and -1 means that it tracks no keys.
+    /// The id of the client that receives the messages.
+    /// 0 is the client itself, and -1 means that it tracks no keys.
     pub redirect_id: i64,
 }
 
@@ -185,20 +188,22 @@ pub struct ClientLibrary {
     pub name: Vec<u8>,
     /// `CLIENT SETINFO lib-ver`.
     pub version: Vec<u8>,
-    /// What follows from that name and version.
+    /// The kind of library, derived from that name and version.
     pub kind: Library,
 }
 
-/// What a client has chosen for its commands. Its scripts have the same choices.
+/// The options that a client has chosen for its commands. Its scripts have the same choices.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Choices {
     /// `CLIENT NO-TOUCH`.
     pub no_touch: bool,
     /// The client follows the error `REDIRECT` of a replica (`CLIENT CAPA redirect`).
     pub follows_redirects: bool,
-    /// The client is a forwarding node, which runs a script itself if it needs other shards (`CLIENT CAPA trials`).
+    /// The client is a forwarding node, which runs a script itself if it needs other shards
+    /// (`CLIENT CAPA trials`).
     pub takes_trials: bool,
-    /// The client is a forwarding node. After a request that it must repeat, no later one may run (`CLIENT CAPA order`).
+    /// The client is a forwarding node. After a request that it must repeat, no later one may run
+    /// (`CLIENT CAPA order`).
     pub keeps_order: bool,
     /// The client is a node that asks all shards itself (`CLIENT CAPA shard`).
     pub answers_for_shard: bool,
@@ -219,7 +224,8 @@ pub struct MemoryRecord {
     pub input_bytes: usize,
     /// The free space in the input buffer, in bytes. The shell updates this field.
     pub(crate) input_free_bytes: usize,
-    /// The requests of a client that was disconnected to save memory. They are freed as soon as the connection is closed.
+    /// The requests of a client that was disconnected to save memory.
+    /// They are freed as soon as the connection is closed.
     pub(crate) leaving_bytes: usize,
     /// The last recorded memory of this client, for `maxmemory-clients`.
     pub(crate) counted_bytes: usize,
@@ -243,8 +249,8 @@ pub struct Session {
     /// The addresses of the connection.
     pub identity: Identity,
     pub kind: ClientKind,
-    /// The session belongs to the server itself, which reads commands from a file. The commands do not appear in the statistics
-    /// or in MONITOR.
+    /// The session belongs to the server itself, which reads commands from a file.
+    /// The commands do not appear in the statistics or in MONITOR.
     pub is_internal: bool,
     /// The session belongs to a script. Only the script reads the output.
     pub is_script: bool,
@@ -257,8 +263,8 @@ pub struct Session {
     /// The client speaks RESP3.
     pub is_resp3: bool,
     pub is_authenticated: bool,
-    pub(crate) place: Place,
-    /// The user whose rights the client has.
+    pub(crate) place: Admission,
+    /// The user whose permissions the client has.
     pub user: UserId,
     /// A second user that must also allow the commands of the running transaction or script.
     pub restriction: Option<Arc<Restriction>>,
@@ -314,7 +320,7 @@ impl Session {
             database: 0,
             is_resp3: false,
             is_authenticated: false,
-            place: Place::Client,
+            place: Admission::Client,
             user: UserId::DEFAULT,
             restriction: None,
             output: OutputBuffer::new(),
@@ -344,7 +350,7 @@ impl Session {
     }
 
     #[inline]
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> Admission {
         self.place
     }
 
@@ -359,12 +365,14 @@ impl Session {
         Reply::new(&mut self.output, self.is_resp3)
     }
 
-    /// Whether the client can only use the commands of Pub/Sub. This is the case if it has subscriptions and speaks RESP2.
+    /// Whether the client can only use the commands of Pub/Sub.
+    /// This is the case if it has subscriptions and speaks RESP2.
     pub fn is_subscriber_only(&self) -> bool {
         !self.is_resp3 && !self.subscriptions.is_empty()
     }
 
-    /// Whether the limits of clients still apply. The memory of an unfinished reply can grow until the connection has ended.
+    /// Whether the limits of clients still apply.
+    /// The memory of an unfinished reply can grow until the connection has ended.
     pub(crate) fn is_limited(&self) -> bool {
         self.close == Close::No || self.close == Close::AfterReply && self.output.has_gap()
     }
@@ -378,13 +386,14 @@ impl Session {
             && !self.output.has_gap()
     }
 
-    /// Whether a command of this client needs no step beyond those of a node's fast path. A new field needs a decision here.
+    /// Whether a command of this client needs no step beyond those of a node's fast path.
+    /// A new field needs a decision here.
     #[rustfmt::skip]
     pub fn is_idle(&self) -> bool {
         let Self {
             kind, is_internal, place, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
             is_stopped,
-            // The node checks rights, watches and tracking in its own tables.
+            // The node checks permissions, watches and tracking in its own tables.
             is_authenticated: _, user: _, watches: _,
             tracking: _, restriction: _,
             id: _, identity: _, is_script: _, created_at: _, last_input_at: _, name: _,

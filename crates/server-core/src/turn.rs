@@ -15,7 +15,7 @@ const ACTION_ROUNDS: usize = 16;
 pub trait Service {
     /// The interface for work that must happen at once.
     type Host: ?Sized;
-    /// What the program asks the event loop to do later in the turn.
+    /// Work that the program asks the event loop to do later in the turn.
     type Action;
 
     /// Returns the new actions, in their order.
@@ -53,11 +53,12 @@ pub trait Io<S: Service> {
     fn has_more(&self, service: &S) -> bool;
 }
 
-/// Proves that [`Service::commit`] has run. Only [`run_turn`] can create it, so no reply is sent before its change is safe.
+/// Proves that [`Service::commit`] has run. Only [`run_turn`] can create it, so no reply is sent before its
+/// change is safe.
 #[derive(Debug)]
 pub struct Committed(());
 
-/// What to wait for after a turn.
+/// The result of a turn. It tells the event loop what to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
     pub wake_at: Option<Monotonic>,

@@ -26,7 +26,10 @@ pub(crate) fn tcp_address(text: &str) -> Option<Address> {
     if let Ok(port @ 1..=65_535) = text.parse() {
         return Some(Address::Tcp { host: "127.0.0.1".to_owned(), port });
     }
-    let (host, port, _) = parse_address(text).filter(|_| !text.contains("://"))?;
+    if text.contains("://") {
+        return None;
+    }
+    let (host, port, _) = parse_address(text)?;
     (!host.is_empty() && (1..=65_535).contains(&port)).then_some(Address::Tcp { host, port })
 }
 
@@ -40,7 +43,8 @@ pub(crate) fn check_address(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// The database that a URL names. A restore into another one would overwrite keys that the user wants to keep.
+/// The database that a URL names. A restore into another one would overwrite keys that the user wants to
+/// keep.
 pub(crate) fn database_in(address: &str) -> Result<Option<u64>, &'static str> {
     let rest = address.split_once("://").map_or("", |(_, rest)| rest);
     let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);

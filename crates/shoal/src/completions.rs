@@ -1,4 +1,5 @@
-//! `shoal completions SHELL`. The options come from the help texts, because the programs have different parsers.
+//! `shoal completions SHELL`. The options come from the help texts, because the programs have different
+//! parsers.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -67,7 +68,8 @@ fn cases(programs: &[Program]) -> String {
 }
 
 fn bash(programs: &[Program]) -> String {
-    let (names, cases) = (names(programs), cases(programs));
+    let names = names(programs);
+    let cases = cases(programs);
     format!(
         r#"_shoal() {{
 	local choices='' word=${{COMP_WORDS[COMP_CWORD]}}
@@ -83,7 +85,8 @@ complete -o default -F _shoal shoal
 }
 
 fn zsh(programs: &[Program]) -> String {
-    let (names, cases) = (names(programs), cases(programs));
+    let names = names(programs);
+    let cases = cases(programs);
     format!(
         "#compdef shoal
 local choices

@@ -1,11 +1,17 @@
-//! Counts the memory that belongs to no key: the old values of snapshots and long reads, and values that wait to be freed.
+//! Counts the memory that belongs to no key: the old values of snapshots and long reads, and values that wait
+//! to be freed.
 //!
 //! A [`Claim`] begins before its memory is allocated or taken over, and ends after that memory is free, on
 //! any thread. Large values take long to measure, so an [`Account`] watches them:
 //!
 //! ```text
-//!  frozen ── its key changes ──▶ partly shared ── its key ends ──▶ unmeasured ── Account::measure ──▶ measured
-//!  (counts as data)            (claims the parts left to it)     (claims its smallest size)         (claims its size)
+//!  frozen           counts as data
+//!    ▼  its key changes
+//!  partly shared    claims the parts left to it
+//!    ▼  its key ends
+//!  unmeasured       claims its smallest size
+//!    ▼  Account::measure
+//!  measured         claims its size
 //! ```
 
 #![allow(unsafe_code, reason = "two threads read the same entries")]
@@ -124,14 +130,15 @@ impl Account {
     pub(crate) fn find_view(&self, twin: &Entry) -> Option<Arc<Kept>> {
         const SEARCHED_MAX: usize = 64;
         let watched = self.watched();
-        let (recent, identity) =
-            (watched.frozen.iter().rev().take(SEARCHED_MAX), Some(twin.value_identity()?));
+        let recent = watched.frozen.iter().rev().take(SEARCHED_MAX);
+        let identity = Some(twin.value_identity()?);
         recent
             .filter(|frozen_value| frozen_value.identity == identity)
             .find_map(|frozen_value| frozen_value.watch.kept.upgrade())
     }
 
-    /// Stops watching the frozen values of keys that have none of their parts any more. The arguments are a database and a key.
+    /// Stops watching the frozen values of keys that have none of their parts any more.
+    /// The arguments are a database and a key.
     pub(crate) fn end_frozen_values(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
         let watched = &mut *self.watched();
         let ended: Vec<FrozenValue> = watched
@@ -213,12 +220,12 @@ impl Watched {
 }
 
 impl FrozenValue {
-    /// Claims the parts that changes have left to the value. Returns false if the key may have none of its parts.
+    /// Claims the parts that changes have left to the value.
+    /// Returns false if the key may have none of its parts.
     fn review(&mut self, keys: &Keyspace) -> bool {
         let database = keys.database(self.database);
-        let (Some(claim), Some(found)) = (self.watch.claim.upgrade(), database.find(&self.key)) else {
-            return false;
-        };
+        let Some(claim) = self.watch.claim.upgrade() else { return false };
+        let Some(found) = database.find(&self.key) else { return false };
         if database.entry(found).value_identity() == self.identity {
             self.since = Since::now();
             return true;

@@ -4,6 +4,7 @@ mod found;
 mod garbage;
 mod indexing;
 mod labels;
+mod layout;
 mod links;
 mod listing;
 mod sample;
@@ -14,6 +15,8 @@ mod walk;
 pub use found::{Found, HashedKey};
 pub use garbage::{Garbage, Lists, Removed};
 pub use indexing::{FrozenIndexes, Indexes, Indexing, Moment};
+pub use layout::Layout;
+pub(crate) use layout::slot_bits;
 pub use listing::Listing;
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
@@ -35,15 +38,6 @@ use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::sync::Arc;
 use tally::Measure;
 use walk::Walk;
-
-/// The distribution of keys over tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Layout {
-    /// One table for all keys.
-    Single,
-    /// One table per hash slot. A table is created on first use, so an empty slot costs little memory.
-    PerSlot,
-}
 
 #[derive(Debug)]
 pub struct Database {
@@ -71,12 +65,13 @@ pub struct Database {
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
     walk: Option<Box<Walk>>,
-    /// The running KEYS commands. Each method that adds or removes a key, or changes its expiry, informs them.
+    /// The running KEYS commands. Each method that adds or removes a key, or changes its expiry, informs
+    /// them.
     listings: Listings,
 }
 
-/// The result of the last look-up. Consecutive commands on one key then need no hash and no search. Every change that may
-/// move another key into the position clears it.
+/// The result of the last look-up. Consecutive commands on one key then need no hash and no search.
+/// Every change that may move another key into the position clears it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Recent {
     found: Option<Found>,
@@ -243,8 +238,8 @@ impl Database {
         tables.sum::<usize>() + self.tables.capacity() * size_of::<usize>()
     }
 
-    /// The memory usage of a key in bytes: its block, the data behind the block, and its share of the table. The size of a
-    /// collection is estimated from `samples` elements; 0 measures all.
+    /// The memory usage of a key in bytes: its block, the data behind the block, and its share of the table.
+    /// The size of a collection is estimated from `samples` elements; 0 measures all.
     pub fn memory_usage(&self, found: Found, samples: usize) -> usize {
         /// A bucket is a cache line of seven items.
         const BUCKET_SHARE_BYTES: usize = 64_usize.div_ceil(7);
@@ -270,16 +265,21 @@ impl Database {
     /// Like [`Database::hashed`], for a key that `other` may just have looked up.
     #[inline]
     pub fn hashed_after(&self, other: &Self, key: &[u8]) -> HashedKey {
-        let known =
-            other.known.get(key).filter(|_| other.hasher == self.hasher && self.layout == Layout::Single);
-        known.map_or_else(|| self.compute(key), |place| HashedKey { slot: 0, ..place })
+        match other.known.get(key) {
+            Some(known) if other.hasher == self.hasher && self.layout == Layout::Single => {
+                HashedKey { slot: 0, ..known }
+            }
+            _ => self.compute(key),
+        }
     }
 
     /// The hash slot of a key.
     #[inline]
     pub fn slot_of(&self, key: &[u8]) -> u16 {
-        let known = self.known.get(key).filter(|_| self.layout == Layout::PerSlot);
-        known.map_or_else(|| key_slot(key), |place| place.slot)
+        match self.known.get(key) {
+            Some(known) if self.layout == Layout::PerSlot => known.slot,
+            _ => key_slot(key),
+        }
     }
 
     fn compute(&self, key: &[u8]) -> HashedKey {
@@ -302,7 +302,8 @@ impl Database {
         }
     }
 
-    /// Prefetches the entries of the keys that will be looked up next, for at most [`KNOWN_MAX`] keys. Returns their number.
+    /// Prefetches the entries of the keys that will be looked up next, for at most [`KNOWN_MAX`] keys.
+    /// Returns their number.
     pub fn prefetch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> usize {
         let mut places = [HashedKey::default(); KNOWN_MAX];
         let mut count = 0;
@@ -316,8 +317,8 @@ impl Database {
         count
     }
 
-    /// Prefetches the entries that are probably at these places. Every step reads what the last one has prefetched, so the
-    /// processor waits for all places at the same time.
+    /// Prefetches the entries that are probably at these places. Every step reads what the last one has
+    /// prefetched, so the processor waits for all places at the same time.
     fn prefetch_entries(&self, places: &[HashedKey]) {
         if self.layout == Layout::Single {
             return self
@@ -363,8 +364,8 @@ impl Database {
         self.table(found.slot()).expect("found in this table").item(found.position())
     }
 
-    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry. The tally is right only if
-    /// [`Database::record_length`] follows.
+    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
+    /// The tally is right only if [`Database::record_length`] follows.
     #[inline]
     pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
         self.save_before_change(found);
@@ -387,7 +388,8 @@ impl Database {
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
         let collection = T::of_mut(entry.value_mut()).expect("callers have looked at the type");
-        let (before, result) = (Measure::of_collection(collection), edit(collection));
+        let before = Measure::of_collection(collection);
+        let result = edit(collection);
         self.tally.change(before, Measure::of_collection(collection));
         if self.tally.memory().is_some() {
             self.tally.remove_memory(&entry);
@@ -445,7 +447,8 @@ impl Database {
     /// Begins a walk over all keys, or over those of some slots. Returns their number.
     pub(crate) fn begin_walk(&mut self, first: Batch, ranges: Option<&[(u16, u16)]>) -> usize {
         debug_assert!(self.walk.is_none());
-        let (mut slots, mut count) = (self.occupied.clone(), self.length);
+        let mut slots = self.occupied.clone();
+        let mut count = self.length;
         if let Some(ranges) = ranges {
             slots.iter_mut().zip(slot_bits(ranges)).for_each(|(word, wanted)| *word &= wanted);
             count =
@@ -455,12 +458,15 @@ impl Database {
         count
     }
 
-    /// Continues the walk within a budget of copied bytes, and hands out what is saved. Returns true if the walk is over.
+    /// Continues the walk within a budget of copied bytes, and hands out what is saved.
+    /// Returns true if the walk is over.
     pub(crate) fn continue_walk(&mut self, budget_bytes: &mut u64, take: &mut dyn FnMut(Batch)) -> bool {
         let Some(walk) = &mut self.walk else { return true };
         let is_over = walk.advance(&mut self.tables, budget_bytes);
         walk.take_batch().into_iter().for_each(take);
-        self.walk.take_if(|_| is_over);
+        if is_over {
+            self.walk = None;
+        }
         is_over
     }
 
@@ -473,16 +479,19 @@ impl Database {
         self.walk.as_ref().map_or(0, |walk| walk.weight())
     }
 
-    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not save it first.
+    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not
+    /// save it first.
     pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<ItemMut<'_, Entry>> {
         let found = self.find(key)?;
         Some(self.table_mut(found.slot()).item_mut(found.position()))
     }
 
-    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`. Returns the place of the next one.
+    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`.
+    /// Returns the place of the next one.
     pub(crate) fn move_segment(
         &mut self,
-        (from, hash): (u16, u64),
+        from: u16,
+        hash: u64,
         mover: &mut Mover<'_>,
         visit: impl FnMut(&mut Entry, &mut Mover<'_>),
     ) -> Option<(u16, u64)> {
@@ -493,7 +502,8 @@ impl Database {
         Some(table.move_segment(hash, mover, visit).map_or((slot as u16 + 1, 0), |next| (slot as u16, next)))
     }
 
-    /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table per slot.
+    /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table
+    /// per slot.
     pub fn reserve(&mut self, keys: usize) {
         if self.layout == Layout::Single && self.length < keys / 2 {
             let hasher = self.hasher;
@@ -595,8 +605,8 @@ impl Database {
         entry
     }
 
-    /// Records the earliest field expiry of a hash. Call it after a field got an expiry, and after the removal of the first
-    /// fields to expire.
+    /// Records the earliest field expiry of a hash.
+    /// Call it after a field got an expiry, and after the removal of the first fields to expire.
     pub fn record_field_expiries(&mut self, found: Found) {
         let Self { tables, field_expiry: timed_hashes, .. } = self;
         let Some(table) = tables.get(usize::from(found.slot())).and_then(Option::as_deref) else {
@@ -607,8 +617,8 @@ impl Database {
         timed_hashes.record(found.slot(), entry.key(), first_expiry_ms, self.hasher);
     }
 
-    /// Visits up to `limit` keys of hashes that may have expired fields. Each call continues where the previous call ended.
-    /// Returns true at the end of a round.
+    /// Visits up to `limit` keys of hashes that may have expired fields.
+    /// Each call continues where the previous call ended. Returns true at the end of a round.
     pub fn find_due_hashes(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
         self.field_expiry.find_due(now_ms, limit, visit)
     }
@@ -699,7 +709,9 @@ impl Database {
 
     pub fn slot_entries(&self, slot: u16, count: usize, mut visit: impl FnMut(&Entry)) {
         let mut left = count;
-        if let Some(table) = self.table(slot).filter(|_| count > 0) {
+        if count > 0
+            && let Some(table) = self.table(slot)
+        {
             table.scan(0, count, false, |entry| {
                 if left > 0 {
                     left -= 1;
@@ -709,8 +721,9 @@ impl Database {
         }
     }
 
-    /// Searches the next `segment_budget` segments for expired keys and passes each to `visit`. Ends earlier after
-    /// [`DUE_PER_SEARCH`] keys. Returns true at the end of a round. The next call then starts a new round.
+    /// Searches the next `segment_budget` segments for expired keys and passes each to `visit`. Ends earlier
+    /// after [`DUE_PER_SEARCH`] keys. Returns true at the end of a round. The next call then starts a new
+    /// round.
     pub fn find_expired(
         &mut self,
         now_ms: u64,
@@ -779,17 +792,6 @@ impl Database {
     fn table_mut(&mut self, slot: u16) -> &mut Table<Entry> {
         self.tables[usize::from(slot)].get_or_insert_default()
     }
-}
-
-/// One bit for each slot, set for those in the ranges.
-pub(crate) fn slot_bits(ranges: &[(u16, u16)]) -> Vec<u64> {
-    let mut bits = vec![0; usize::from(SLOT_COUNT) / 64];
-    for slot in ranges.iter().flat_map(|&(first, last)| first..=last) {
-        if let Some(word) = bits.get_mut(usize::from(slot) / 64) {
-            *word |= 1 << (slot % 64);
-        }
-    }
-    bits
 }
 
 #[cfg(test)]

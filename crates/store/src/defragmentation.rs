@@ -1,6 +1,7 @@
 //! One pass of defragmentation over all keys, in short steps. The keys may change between two steps.
 //!
-//! A step takes one segment of a table, or a part of a large collection. Moving a block changes no value and no position of a key.
+//! A step takes one segment of a table, or a part of a large collection.
+//! Moving a block changes no value and no position of a key.
 
 use crate::entry::{Entry, ValueMut};
 use crate::keyspace::Keyspace;
@@ -33,7 +34,8 @@ pub struct KeyCounts {
 }
 
 impl Pass {
-    /// Runs one step. It leaves a collection after about `blocks_max` blocks. Returns false at the end of the pass.
+    /// Runs one step. It leaves a collection after about `blocks_max` blocks.
+    /// Returns false at the end of the pass.
     pub fn step(
         &mut self,
         keys: &mut Keyspace,
@@ -52,13 +54,13 @@ impl Pass {
             self.unfinished.extend(rest.map(|cursor| (key, cursor)));
             return true;
         }
-        let Some(place) = self.next.or((!self.has_begun).then_some((0, 0))) else {
+        let Some((slot, hash)) = self.next.or((!self.has_begun).then_some((0, 0))) else {
             *self = Self { database: self.database + 1, ..Self::default() };
             return true;
         };
         let limit = mover.seen().saturating_add(blocks_max);
         self.has_begun = true;
-        self.next = database.move_segment(place, mover, |entry, mover| {
+        self.next = database.move_segment(slot, hash, mover, |entry, mover| {
             let before = mover.moved;
             entry.move_blocks(mover);
             let rest = match limit.saturating_sub(mover.seen()) {

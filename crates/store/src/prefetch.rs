@@ -1,8 +1,9 @@
 //! Loads memory into the processor's cache before commands use it.
 //!
-//! With pipelining, the next requests have already arrived. Each request needs several places in memory: the bucket of its
-//! key, the entry, and the bucket of a member in a large set. Prefetching them for all requests together makes the waiting
-//! times overlap. Small data stays in the processor's cache, so prefetching it would only cost time.
+//! With pipelining, the next requests have already arrived. Each request needs several places in memory: the
+//! bucket of its key, the entry, and the bucket of a member in a large set. Prefetching them for all requests
+//! together makes the waiting times overlap. Small data stays in the processor's cache, so prefetching it
+//! would only cost time.
 
 use crate::context::KeyContext;
 use crate::database::Database;
@@ -36,11 +37,13 @@ pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]
     are_for_elements(first, second) && has_many_elements(database, first[0])
 }
 
-/// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The first word of
-/// each request is its key, and `last` is the command before them. Returns false if there was nothing to gain.
+/// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The
+/// first word of each request is its key, and `last` is the command before them. Returns false if there was
+/// nothing to gain.
 pub fn prefetch(database: &mut Database, last: Option<&Command>, requests: &[UpcomingWords<'_>]) -> bool {
     let [first, second, ..] = requests else { return false };
-    let (for_keys, for_elements) = (has_many_keys(database), are_for_elements(first, second));
+    let for_keys = has_many_keys(database);
+    let for_elements = are_for_elements(first, second);
     if for_keys {
         database.prefetch(requests.iter().map(|words| words[0]));
         if last.is_some_and(is_for_collections) {
@@ -90,13 +93,15 @@ fn is_for_collections(command: &Command) -> bool {
 /// Prefetches the blocks behind the entries. A hash with a few long values has three levels of them.
 #[inline(never)]
 fn prefetch_values(database: &Database, requests: &[UpcomingWords<'_>]) {
-    let (mut entries, mut last_key) = ([None; REQUESTS_MAX], &[][..]);
+    let mut entries = [None; REQUESTS_MAX];
+    let mut last_key = &[][..];
     let keys = requests.iter().map(|words| words[0]).filter(|key| !key.is_empty());
     let keys = keys.filter(|key| std::mem::replace(&mut last_key, key) != *key);
     let mut count = 0;
     for (place, found) in entries.iter_mut().zip(keys.filter_map(|key| database.find(key))) {
         database.entry(found).value().prefetch();
-        (*place, count) = (Some(found), count + 1);
+        *place = Some(found);
+        count += 1;
     }
     for (level, step) in [Fields::prefetch_few_buckets, Fields::prefetch_few_fields].into_iter().enumerate() {
         for &found in entries[..count].iter().flatten() {

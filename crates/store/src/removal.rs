@@ -13,7 +13,8 @@ const MEASURED_MAX: usize = 64;
 #[derive(Debug)]
 pub struct Removal<T> {
     parts: Vec<T>,
-    /// The allocations and the bytes of the collected parts that were measured. Without such parts, those of the freed ones.
+    /// The allocations and the bytes of the collected parts that were measured.
+    /// Without such parts, those of the freed ones.
     measured: (usize, usize),
 }
 
@@ -42,7 +43,8 @@ impl<T: Debug + Send + 'static> Removal<T> {
     /// The collected parts, if there are any.
     #[inline]
     pub fn finish(self) -> Option<Removed> {
-        let (count, (effort, bytes)) = (self.parts.len(), self.measured);
+        let count = self.parts.len();
+        let (effort, bytes) = self.measured;
         let estimate = |sum: usize| sum.saturating_mul(count) / count.min(MEASURED_MAX);
         (count > 0).then(|| Removed::new(self.parts, estimate(effort), estimate(bytes)))
     }

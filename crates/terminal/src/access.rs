@@ -20,7 +20,8 @@ const SENTINEL_USER: &[u8] = b"--sentinel-user";
 const SENTINEL_PASSWORD: &[u8] = b"--sentinel-pass";
 const SENTINEL_PASSWORD_VARIABLE: &str = "SHOAL_SENTINEL_AUTH";
 
-/// The connection options of the programs other than the client. Each is its name, with its value if it has one.
+/// The connection options of the programs other than the client.
+/// Each is its name, with its value if it has one.
 pub struct AccessOptions(Vec<Vec<Vec<u8>>>);
 
 impl AccessOptions {
@@ -43,14 +44,16 @@ If the Sentinels have another login than the servers:
         (common, others)
     }
 
-    /// Like [`Self::split`], for a program with several sets of servers. `--SIDE-NAME` is the option `--NAME` of one side.
+    /// Like [`Self::split`], for a program with several sets of servers.
+    /// `--SIDE-NAME` is the option `--NAME` of one side.
     pub fn split_by_sides<const N: usize>(
         arguments: Vec<OsString>,
         sides: [&str; N],
     ) -> (Self, [Self; N], Vec<String>) {
         let words: Vec<Vec<u8>> = arguments.into_iter().map(OsString::into_encoded_bytes).collect();
-        let (mut common, mut own, mut others) =
-            (Self(Vec::new()), sides.map(|_| Self(Vec::new())), Vec::new());
+        let mut common = Self(Vec::new());
+        let mut own = sides.map(|_| Self(Vec::new()));
+        let mut others = Vec::new();
         let mut rest = words.as_slice();
         while let [word, ..] = rest {
             let of_side = sides.iter().zip(&mut own).find_map(|(side, own)| {
@@ -69,8 +72,8 @@ If the Sentinels have another login than the servers:
         (common, own, others)
     }
 
-    /// The access to one side, whose options these are. They replace those for all sides. So does a password in the URL or in the
-    /// environment's `variable`. The TLS of the program stays as it is.
+    /// The access to one side, whose options these are. They replace those for all sides. So does a password
+    /// in the URL or in the environment's `variable`. The TLS of the program stays as it is.
     ///
     /// # Errors
     /// An option is wrong. The message has been printed.
@@ -90,7 +93,8 @@ If the Sentinels have another login than the servers:
         Ok((Access { encryption: tls.load()?, ..access }, address))
     }
 
-    /// Applies the options to this program. `url` is a `redis://` or `rediss://` address. Also returns its host and port.
+    /// Applies the options to this program. `url` is a `redis://` or `rediss://` address.
+    /// Also returns its host and port.
     ///
     /// # Errors
     /// An option is wrong. The message has been printed.
@@ -108,7 +112,8 @@ If the Sentinels have another login than the servers:
         let mut sentinel = Login::default();
         let mut flags = Vec::new();
         let words = self.0.concat();
-        let (mut given, mut rest) = (Given::default(), words.as_slice());
+        let mut given = Given::default();
+        let mut rest = words.as_slice();
         while let [name, tail @ ..] = rest {
             if let Some(count) = tls.take(rest, &mut given) {
                 rest = &rest[count..];

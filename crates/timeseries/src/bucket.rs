@@ -47,7 +47,10 @@ impl Bucket {
     /// Adds a closed chunk through its summary. Returns whether it does.
     fn add_chunk(&mut self, chunk: &Chunk) -> bool {
         let keeps_mean = self.accumulator.aggregator == Aggregator::Avg && self.accumulator.other != 0.0;
-        let Some(rest) = chunk.summary().filter(|_| !keeps_mean) else { return false };
+        if keeps_mean {
+            return false;
+        }
+        let Some(rest) = chunk.summary() else { return false };
         self.add(chunk.first());
         let state = &mut self.accumulator;
         let count = chunk.len() as u64 - 1;
@@ -104,8 +107,9 @@ impl Bucket {
         is_possible
     }
 
-    /// Replaces a value, if the result needs no other samples. Returns whether it does. A sum may be rounded differently,
-    /// unless it `prefers_samples` and the value shrinks. The rounding of the old value could then outweigh the new one.
+    /// Replaces a value, if the result needs no other samples. Returns whether it does. A sum may be rounded
+    /// differently, unless it `prefers_samples` and the value shrinks. The rounding of the old value could
+    /// then outweigh the new one.
     pub fn replace(&mut self, old: f64, new: f64, prefers_samples: bool) -> bool {
         let must_be_exact = prefers_samples && new.abs() < old.abs();
         let state = &mut self.accumulator;

@@ -57,7 +57,8 @@ impl Rule {
         self.open?.result(None)
     }
 
-    /// Follows a sample that is later than `previous`, the last one so far. The retention now begins at `floor_ms`.
+    /// Follows a sample that is later than `previous`, the last one so far.
+    /// The retention now begins at `floor_ms`.
     #[inline]
     pub fn append(&mut self, sample: Sample, previous: Option<Sample>, floor_ms: i64) -> Option<Update> {
         if let Some(open) = self.open.as_mut().filter(|open| open.span.contains(sample.time_ms)) {
@@ -70,7 +71,7 @@ impl Rule {
         {
             return self.resume(interruption.bucket, sample);
         }
-        let before = previous.filter(|_| self.open.is_some());
+        let before = if self.open.is_some() { previous } else { None };
         let mut bucket = Bucket::new(self.aggregator, self.grid.span(sample.time_ms), before);
         bucket.add(sample);
         let closed = self.open.replace(bucket).filter(|closed| closed.span.last_ms < sample.time_ms)?;
@@ -91,7 +92,8 @@ impl Rule {
         }
         let next = Bucket::new(self.aggregator, self.grid.span(sample.time_ms), interrupted.curve.last);
         self.open.insert(next).add(sample);
-        interrupted.result(Some(sample)).filter(|_| self.aggregator == Aggregator::Twa).map(Update::Corrected)
+        let result = interrupted.result(Some(sample))?;
+        (self.aggregator == Aggregator::Twa).then_some(Update::Corrected(result))
     }
 
     /// The interrupted bucket, if this first sample of an empty series would come before its end.
@@ -123,8 +125,8 @@ impl Rule {
         self.adjusted(samples, sample, old).is_some()
     }
 
-    /// Whether the bucket of a time has lost no samples, so that it can be computed again. `aggregate_at` reads
-    /// the destination.
+    /// Whether the bucket of a time has lost no samples, so that it can be computed again.
+    /// `aggregate_at` reads the destination.
     pub fn is_whole(
         &self,
         samples: &Samples,
@@ -143,8 +145,8 @@ impl Rule {
         known.is_none_or(|known| Evidence::new(self.aggregator, span, samples, known).covers_tail(after))
     }
 
-    /// The aggregate for a bucket that has closed, if the destination already has the value `known`. `None` keeps
-    /// that value. It can cover samples that the source lacks after a restore.
+    /// The aggregate for a bucket that has closed, if the destination already has the value `known`.
+    /// `None` keeps that value. It can cover samples that the source lacks after a restore.
     pub fn replacement(&self, samples: &Samples, closed: Sample, known: f64) -> Option<Sample> {
         let span = self.grid.span(closed.time_ms);
         let evidence = (span.time_ms() >= samples.floor_ms())

@@ -28,7 +28,8 @@ const TLS13_CIPHERS: [Cipher; 3] = [
     ("TLS_CHACHA20_POLY1305_SHA256", suites::TLS13_CHACHA20_POLY1305_SHA256),
 ];
 
-/// The groups of openssl-ciphers(1) that have ciphers of this program, each with the text that their names contain.
+/// The groups of openssl-ciphers(1) that have ciphers of this program, each with the text that their names
+/// contain.
 const GROUPS: [(&[&str], &str); 7] = [
     (
         &[
@@ -53,7 +54,8 @@ const GROUPS: [(&[&str], &str); 7] = [
     (&["aECDSA", "ECDSA"], "ECDSA"),
 ];
 
-/// The chosen ciphers, strongest first or in the order of the user. Words without effect are added to `warnings`.
+/// The chosen ciphers, strongest first or in the order of the user.
+/// Words without effect are added to `warnings`.
 pub(crate) fn cipher_suites(
     ciphers: &str,
     ciphersuites: &str,
@@ -73,7 +75,8 @@ fn security_level(list: &str) -> Option<u32> {
 }
 
 /// Whether a cipher meets all conditions of a word such as `EECDH+AESGCM`.
-fn is_named((name, suite): &Cipher, word: &str) -> bool {
+fn is_named(cipher: &Cipher, word: &str) -> bool {
+    let (name, suite) = cipher;
     word.split('+').all(|part| {
         part == *name
             || Some(part) == suite.suite().as_str()
@@ -85,7 +88,9 @@ fn choose(directive: &str, list: &str, known: &[Cipher], warnings: &mut Vec<Stri
     if list.is_empty() {
         return known.to_vec();
     }
-    let (mut chosen, mut available, mut unknown) = (Vec::new(), known.to_vec(), Vec::new());
+    let mut chosen = Vec::new();
+    let mut available = known.to_vec();
+    let mut unknown = Vec::new();
     let list = list.replace('@', ":@").replace('!', ":!");
     for word in list.split([':', ' ', ',', ';']).filter(|word| !word.is_empty()) {
         let (operator, name) = word.split_at(usize::from(word.starts_with(['-', '!', '+', '@'])));

@@ -1,16 +1,16 @@
 //! Writes the append-only file, and manages the files in its directory.
 //!
 //! ```text
-//!  executor ── bytes ──▶ file                       while the disk is not busy; the system has the bytes immediately
-//!           └─ bytes ──▶ queue ──▶ thread ──▶ file  while the disk is busy; a slow sync does not block readers
+//!  executor ── bytes ──▶ file                       if the disk is idle; the system gets the bytes at once
+//!           └─ bytes ──▶ queue ──▶ thread ──▶ file  if the disk is busy; a slow sync does not block readers
 //!                                  thread ──▶ disk  once a second (`everysec`)
 //!           ────── sync ─────────────────▶ disk     before the executor continues (`always`)
 //! ```
 //!
-//! Either the executor or the thread uses the file, never both. The executor uses it while the thread is idle and the queue
-//! is empty. A failed sync is final for the file, because the system may have discarded data that was not on disk. A later
-//! successful sync does not prove that this data is safe. So nothing more is written to such a file, and the node begins
-//! another one.
+//! Either the executor or the thread uses the file, never both. The executor uses it while the thread is idle
+//! and the queue is empty. A failed sync is final for the file, because the system may have discarded data
+//! that was not on disk. A later successful sync does not prove that this data is safe. So nothing more is
+//! written to such a file, and the node begins another one.
 
 use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
 use shoal_config::AppendFsync;
@@ -92,7 +92,10 @@ impl State {
     }
 
     fn sync_due_in(&self, now: Instant) -> Option<Duration> {
-        let since = self.unsynced_since.filter(|_| self.sync_error.is_none())?;
+        if self.sync_error.is_some() {
+            return None;
+        }
+        let since = self.unsynced_since?;
         if self.is_sync_wanted {
             return Some(Duration::ZERO);
         }
@@ -173,8 +176,8 @@ pub struct AofFiles {
 }
 
 impl AofFiles {
-    /// Creates the object without an open file. `directory` is `appenddirname`, in the working directory. It is created when it
-    /// is needed.
+    /// Creates the object without an open file. `directory` is `appenddirname`, in the working directory.
+    /// It is created when it is needed.
     pub fn new(disk: SharedDisk, directory: PathBuf, snapshot_name: String) -> Self {
         Self {
             snapshot_name,
@@ -203,7 +206,8 @@ impl AofFiles {
         })
     }
 
-    /// Writes to the file from the executor. The thread is idle, and cannot begin any work while the lock is held.
+    /// Writes to the file from the executor. The thread is idle, and cannot begin any work while the lock is
+    /// held.
     fn write_directly(&self, state: &mut State, file: &dyn DiskFile, bytes: &[u8]) {
         let (written, failure) = write_as_possible(file, bytes);
         let was_unsynced = state.unsynced_since.is_some();
@@ -268,12 +272,11 @@ impl AppendOnlyFiles for AofFiles {
         }
         if !bytes.is_empty() {
             let is_direct = !state.is_busy && state.queue.is_empty();
-            match state.file.clone().filter(|_| is_direct) {
-                Some(file) => self.write_directly(&mut state, &*file, bytes),
-                None => {
-                    state.enqueue(bytes);
-                    self.shared.work.notify_one();
-                }
+            if is_direct && let Some(file) = state.file.clone() {
+                self.write_directly(&mut state, &*file, bytes);
+            } else {
+                state.enqueue(bytes);
+                self.shared.work.notify_one();
             }
         }
         while state.queue.len() > QUEUE_MAX_BYTES && !state.has_failed() {
@@ -300,7 +303,8 @@ impl AppendOnlyFiles for AofFiles {
     fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {
         self.make_directory()?;
         self.start_thread()?;
-        // The old file must be complete on disk before the manifest names the new one. So the old file is synced first.
+        // The old file must be complete on disk before the manifest names the new one.
+        // So the old file is synced first.
         let state = self.settle(self.shared.lock());
         if let Some(error) = state.sync_error.as_ref().or(state.error.as_ref()) {
             return Err(error.clone());
@@ -344,19 +348,21 @@ impl AppendOnlyFiles for AofFiles {
     ) -> Result<u64, String> {
         let path = self.prepare(name)?;
         let temporary = disk::temporary_beside(&path);
-        crate::snapshot::write_now(&*self.disk, keyspace, context, (&temporary, &path))
+        crate::snapshot::write_now(&*self.disk, keyspace, context, &temporary, &path)
     }
 
     fn adopt_base(&mut self, process_id: u32, name: &str) -> Result<u64, String> {
         self.make_directory()?;
-        let (from, to) = (child_file(process_id), self.path(name));
+        let from = child_file(process_id);
+        let to = self.path(name);
         let attempt = || -> io::Result<u64> {
             self.disk.rename(&from, &to)?;
             self.disk.sync_directory(&self.directory)?;
             self.disk.size(&to)
         };
         attempt().map_err(|error| {
-            let (from, to) = (from.display(), to.display());
+            let from = from.display();
+            let to = to.display();
             format!(
                 "Error trying to rename the temporary AOF base file {from} into {to}: {}",
                 error_text(&error)
@@ -390,8 +396,8 @@ impl AppendOnlyFiles for AofFiles {
 
     fn remove(&mut self, name: &str) {
         let path = self.path(name);
-        // The name is removed immediately, because a new file may get it. Freeing a large file takes long, so another thread
-        // does it. A file that remains does no harm.
+        // The name is removed immediately, because a new file may get it.
+        // Freeing a large file takes long, so another thread does it. A file that remains does no harm.
         let file = self.disk.open(&path);
         let _ = self.disk.remove(&path);
         let free = move || {
@@ -503,8 +509,8 @@ pub fn child_file(process_id: u32) -> PathBuf {
     PathBuf::from(format!("temp-rewriteaof-bg-{process_id}.aof"))
 }
 
-/// Gives the file of a rewriting child the time of its data. The order of files by time decides which of them is outdated, and
-/// the system's own times can be some milliseconds too early.
+/// Gives the file of a rewriting child the time of its data. The order of files by time decides which of them
+/// is outdated, and the system's own times can be some milliseconds too early.
 pub fn date_child_file(path: &Path, time_of_data: SystemTime) {
     let file = fs::File::options().append(true).open(path);
     // Without the right time, the file is still complete.

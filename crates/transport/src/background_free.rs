@@ -1,4 +1,5 @@
-//! Frees memory in a separate thread, so that the executor does not have to. The thread also returns unused pages to the system.
+//! Frees memory in a separate thread, so that the executor does not have to.
+//! The thread also returns unused pages to the system.
 
 use crate::process_stats;
 use shoal_state_machine::Monotonic;
@@ -13,13 +14,15 @@ use std::thread::JoinHandle;
 /// The maximum number of waiting objects. Above it, the caller frees the objects itself.
 const PENDING_MAX: usize = 100_000_000;
 
-/// The time between two looks at the used memory.
+/// The time between two checks of the used memory.
 const LOOK_INTERVAL_MS: u64 = 1000;
 /// Smaller changes of the used memory leave few unused pages.
 const CHANGE_MIN_BYTES: u64 = 256 * 1024;
-/// The number of looks after a change at which old pages are returned. Until the second one, they are old enough.
+/// The number of checks after a change at which old pages are returned.
+/// Until the second one, they are old enough.
 const LOOKS_AFTER_CHANGE: u8 = 2;
-/// The caller itself returns pages up to this size. On a busy core, the thread gets too little time to keep up with writers.
+/// The caller itself returns pages up to this size.
+/// On a busy core, the thread gets too little time to keep up with writers.
 const DIRECT_PURGE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 #[derive(Debug)]
@@ -39,7 +42,7 @@ pub struct BackgroundFree {
     pending: Arc<AtomicUsize>,
     thread: Option<JoinHandle<()>>,
     looked_at: Monotonic,
-    /// The used memory at the last change, and the looks that are left since.
+    /// The used memory at the last change, and the checks that are left since.
     used_bytes: u64,
     looks_left: u8,
 }
@@ -77,8 +80,8 @@ impl BackgroundFree {
         }
     }
 
-    /// Returns unused pages to the system if the used memory has changed lately. Call it regularly. Waits until no objects are
-    /// left to free, so that few tasks queue up.
+    /// Returns unused pages to the system if the used memory has changed lately. Call it regularly.
+    /// Waits until no objects are left to free, so that few tasks queue up.
     pub fn return_pages(&mut self, now: Monotonic, used_bytes: u64) {
         if now.ms_since(self.looked_at) < LOOK_INTERVAL_MS || self.pending() > 0 {
             return;
@@ -99,12 +102,14 @@ impl BackgroundFree {
         if empty_bytes <= DIRECT_PURGE_MAX_BYTES {
             return process_stats::purge();
         }
-        if let Some(sender) = self.sender.as_ref().filter(|_| Arc::strong_count(&self.purge_ticket) == 1) {
+        if let Some(sender) = &self.sender
+            && Arc::strong_count(&self.purge_ticket) == 1
+        {
             let _ = sender.send(Task::Purge(Arc::clone(&self.purge_ticket)));
         }
     }
 
-    /// Lets the next looks return pages, even if the used memory stays the same.
+    /// Lets the next checks return pages, even if the used memory stays the same.
     pub fn expect_unused_pages(&mut self) {
         self.looks_left = LOOKS_AFTER_CHANGE;
     }
@@ -117,7 +122,9 @@ impl BackgroundFree {
     /// Frees objects in the thread, if possible.
     pub fn free(&self, garbage: Vec<Garbage>) {
         let objects = garbage.iter().map(Garbage::objects).sum::<usize>();
-        if let Some(sender) = self.sender.as_ref().filter(|_| self.pending() + objects <= PENDING_MAX) {
+        if let Some(sender) = &self.sender
+            && self.pending() + objects <= PENDING_MAX
+        {
             self.pending.fetch_add(objects, Ordering::Relaxed);
             if sender.send(Task::Free(garbage)).is_err() {
                 self.pending.fetch_sub(objects, Ordering::Relaxed);

@@ -54,7 +54,8 @@ pub struct ShellHost {
     pub exchanges: Exchanges,
     pub bus: Option<BusHandle>,
     pub listeners: SharedListeners,
-    /// The addresses and the port at which CONFIG SET has last opened the listeners without TLS, and those with it.
+    /// The addresses and the port at which CONFIG SET has last opened the listeners without TLS, and those
+    /// with it.
     pub bound: [Option<(Vec<String>, u16)>; 2],
     pub registry: Registry,
     /// The parts of the program that follow CONFIG SET.
@@ -65,7 +66,8 @@ pub struct ShellHost {
 impl ShellHost {
     /// Replaces the listeners of one kind, unless another directive of the same CONFIG SET has done that.
     fn listen(&mut self, config: &Config, port: u16, is_tls: bool) -> Reconfigured {
-        let (bound, wanted) = (&mut self.bound[usize::from(is_tls)], (config.bind.0.clone(), port));
+        let bound = &mut self.bound[usize::from(is_tls)];
+        let wanted = (config.bind.0.clone(), port);
         if bound.take().as_ref() != Some(&wanted) {
             let replace = if is_tls { SharedListeners::replace_tls } else { SharedListeners::replace_tcp };
             let ports: Vec<u16> =
@@ -413,7 +415,7 @@ impl Process for ShellHost {
     }
 
     fn sleep_us(&mut self, duration_us: u64, counts_as_alive: bool) {
-        let hang = self.bus.as_ref().filter(|_| !counts_as_alive).map(|bus| bus.pretend_to_hang());
+        let hang = if counts_as_alive { None } else { self.bus.as_ref().map(|bus| bus.pretend_to_hang()) };
         std::thread::sleep(Duration::from_micros(duration_us));
         drop(hang);
     }

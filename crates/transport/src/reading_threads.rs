@@ -1,4 +1,5 @@
-//! The threads that compute long reads. They take turns, so they use one core, and a short read does not wait for a long one.
+//! The threads that compute long reads. They take turns, so they use one core, and a short read does not wait
+//! for a long one.
 
 use mio::Waker;
 use shoal_event_loop::Courtesy;
@@ -88,7 +89,8 @@ impl Shared {
 
     fn run(&self, job: Job) {
         let began = self.turns.begin();
-        let (mut turn_began, mut courtesy) = (began, Courtesy::default());
+        let mut turn_began = began;
+        let mut courtesy = Courtesy::default();
         (self.memory.count)(true);
         job.run(|| {
             let now = Instant::now();

@@ -6,8 +6,9 @@
 //!      └──────────── pipe ───────────┘   stream: the snapshot's bytes; file: a child's reason of a failure
 //! ```
 //!
-//! The child has only one thread, and a copy of the whole memory. This includes locks that other threads held. So the child
-//! takes no locks, logs nothing and runs no destructors. The allocator makes itself usable after a fork.
+//! The child has only one thread, and a copy of the whole memory. This includes locks that other threads
+//! held. So the child takes no locks, logs nothing and runs no destructors. The allocator makes itself usable
+//! after a fork.
 
 use crate::aof;
 use crate::child_report::{ChildReport, Reporter};
@@ -35,7 +36,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The buffer between snapshot and file.
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
-/// The number of bytes after which the disk gets the file. That keeps the number of dirty pages in the system's cache small.
+/// The number of bytes after which the disk gets the file.
+/// That keeps the number of dirty pages in the system's cache small.
 const SYNC_EVERY_BYTES: usize = 4 * 1024 * 1024;
 /// The maximum length of an error text from a child.
 const REASON_MAX_BYTES: usize = 4096;
@@ -104,7 +106,7 @@ impl SnapshotWriter {
     pub fn save_as(&self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
         let path = Path::new(name);
         let temporary = temporary_of(std::process::id(), SnapshotTarget::File, path);
-        write_now(&*self.disk, keyspace, context, (&temporary, path))
+        write_now(&*self.disk, keyspace, context, &temporary, path)
     }
 
     /// Passes the file to `take` piece by piece, until `take` returns true.
@@ -132,21 +134,24 @@ impl SnapshotWriter {
         self.report = ChildReport::new().ok();
         let path = PathBuf::from(&self.file_name);
         let parent = std::process::id();
-        let (began, forked_at) = (Instant::now(), SystemTime::now());
-        // The child only does what is allowed after a fork of a process with several threads. See the comment of this module.
+        let began = Instant::now();
+        let forked_at = SystemTime::now();
+        // The child only does what is allowed after a fork of a process with several threads.
+        // See the comment of this module.
         match fork().map_err(|error| error.to_string())? {
             Fork::Child => {
                 drop(receiver);
                 close_sockets();
                 end_with(parent);
                 run_as(work_of(target));
-                // A replica or another node waits for a stream, so a child that writes one keeps its priority.
+                // A replica or another node waits for a stream, so a child that writes one keeps its
+                // priority.
                 if !is_piped(target) {
                     give_way();
                 }
                 // The pipe stays open until the system has freed the child's memory.
                 let report = self.report.as_ref();
-                let code = run_child(&*self.disk, keyspace, context, (target, &path), &mut sender, report);
+                let code = run_child(&*self.disk, keyspace, context, target, &path, &mut sender, report);
                 if target == SnapshotTarget::AofBase {
                     aof::date_child_file(&aof::child_file(std::process::id()), forked_at);
                 }
@@ -171,8 +176,9 @@ impl SnapshotWriter {
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String> {
         let (mut sender, receiver) = self.new_pipe(registry)?;
-        let (process_id, began_at, path) =
-            (std::process::id(), SystemTime::now(), Path::new(&self.file_name));
+        let process_id = std::process::id();
+        let began_at = SystemTime::now();
+        let path = Path::new(&self.file_name);
         let (temporary, path) = match target {
             SnapshotTarget::AofBase => (temporary_of(process_id, target, path), aof::child_file(process_id)),
             // DEBUG RELOAD can save under the usual name meanwhile.
@@ -180,8 +186,11 @@ impl SnapshotWriter {
         };
         // CONFIG SET can change the working directory meanwhile.
         let absolute = |path| std::path::absolute(path).map_err(|error| error.to_string());
-        let (temporary, path) = (absolute(temporary)?, absolute(path)?);
-        let (disk, context, paths) = (Arc::clone(&self.disk), context.clone(), (temporary.clone(), path));
+        let temporary = absolute(temporary)?;
+        let path = absolute(path)?;
+        let disk = Arc::clone(&self.disk);
+        let context = context.clone();
+        let written_path = temporary.clone();
         let memory = context.options.memory.clone();
         let work = move |batches: &mut Batches, shared: &Shared| {
             run_as(work_of(target));
@@ -195,11 +204,11 @@ impl SnapshotWriter {
                 job.write_spooled(snapshot, &mut sender, &shared.spooling)
             } else {
                 give_way();
-                job.write_file(snapshot, &*disk, (&paths.0, &paths.1))
+                job.write_file(snapshot, &*disk, &written_path, &path)
             };
             if target == SnapshotTarget::AofBase {
                 let _ = shared.permit.run(|| {
-                    aof::date_child_file(&paths.1, began_at);
+                    aof::date_child_file(&path, began_at);
                     Ok(())
                 });
             }
@@ -318,8 +327,8 @@ impl SnapshotWriter {
         self.sends.push(FileSend { handle, file: self.disk.open(Path::new(&self.file_name)).ok() });
     }
 
-    /// Passes more of the file to replicas that have little waiting output. Adds replicas to `ended` if they have the whole
-    /// file, or if reading has failed.
+    /// Passes more of the file to replicas that have little waiting output.
+    /// Adds replicas to `ended` if they have the whole file, or if reading has failed.
     pub fn poll_file_sends(&mut self, node: &mut Node, ended: &mut Vec<(Handle, Result<(), String>)>) {
         let mut buffer = vec![0; FILE_CHUNK_BYTES];
         self.sends.retain_mut(|send| {
@@ -373,28 +382,32 @@ fn run_child(
     disk: &dyn Disk,
     keyspace: &Keyspace,
     context: &SnapshotContext,
-    (target, path): (SnapshotTarget, &Path),
+    target: SnapshotTarget,
+    path: &Path,
     pipe: &mut pipe::Sender,
     report: Option<&ChildReport>,
 ) -> i32 {
     let mut reporter = report.map(Reporter::new);
     let progress =
         &mut |chunk: Chunk<'_>| reporter.iter_mut().for_each(|reporter| reporter.wrote(chunk.keys));
-    // The child does not handle the signals of the executor. SIGUSR1 has its default effect and ends the child.
+    // The child does not handle the signals of the executor.
+    // SIGUSR1 has its default effect and ends the child.
     let process_id = std::process::id();
     let temporary = temporary_of(process_id, target, path);
-    let (job, snapshot) =
-        (Job { context, permit: &Permit::default(), progress }, Snapshot::new(keyspace, &context.options));
+    let job = Job { context, permit: &Permit::default(), progress };
+    let snapshot = Snapshot::new(keyspace, &context.options);
     let written = match target {
         SnapshotTarget::Stream | SnapshotTarget::Slots => job.write_stream(snapshot, pipe),
-        SnapshotTarget::File => job.write_file(snapshot, disk, (&temporary, path)),
-        SnapshotTarget::AofBase => job.write_file(snapshot, disk, (&temporary, &aof::child_file(process_id))),
+        SnapshotTarget::File => job.write_file(snapshot, disk, &temporary, path),
+        SnapshotTarget::AofBase => job.write_file(snapshot, disk, &temporary, &aof::child_file(process_id)),
     };
     // The parent does not wait for the end of this process while the pipe is open.
     if let Some(reporter) = &mut reporter {
         reporter.look();
     }
-    if let Some(reason) = written.as_ref().err().filter(|_| !is_piped(target)) {
+    if let Err(reason) = &written
+        && !is_piped(target)
+    {
         let _ = pipe.write_all(reason.as_bytes());
     }
     i32::from(written.is_err())
@@ -417,15 +430,16 @@ fn temporary_of(process_id: u32, target: SnapshotTarget, path: &Path) -> PathBuf
     path.with_file_name(format!("temp-{process_id}.rdb"))
 }
 
-/// Writes a file to the first path, and then renames it to the second. The caller waits.
+/// Writes a file to `temporary`, and then renames it to `path`. The caller waits.
 pub fn write_now(
     disk: &dyn Disk,
     keyspace: &Keyspace,
     context: &SnapshotContext,
-    paths: (&Path, &Path),
+    temporary: &Path,
+    path: &Path,
 ) -> Result<u64, String> {
     let job = Job { context, permit: &Permit::default(), progress: &mut |_| () };
-    job.write_file(Snapshot::new(keyspace, &context.options), disk, paths)
+    job.write_file(Snapshot::new(keyspace, &context.options), disk, temporary, path)
 }
 
 /// The writing of one snapshot. The methods return its size in bytes.
@@ -459,9 +473,11 @@ impl Job<'_> {
         mut self,
         snapshot: Snapshot<'_>,
         disk: &dyn Disk,
-        (temporary, path): (&Path, &Path),
+        temporary: &Path,
+        path: &Path,
     ) -> Result<u64, String> {
-        let (permit, sync_often) = (self.permit, self.context.sync_often);
+        let permit = self.permit;
+        let sync_often = self.context.sync_often;
         let attempt = || -> io::Result<u64> {
             let file = permit.run(|| disk.create(temporary))?;
             let mut unsynced = 0;
@@ -476,7 +492,8 @@ impl Job<'_> {
             })?;
             drop(writer);
             file.sync()?;
-            // The last close frees the blocks of the old file. That can take seconds, so it must not hold the permit.
+            // The last close frees the blocks of the old file.
+            // That can take seconds, so it must not hold the permit.
             let replaced =
                 std::fs::metadata(path).is_ok_and(|facts| facts.is_file()).then(|| std::fs::File::open(path));
             permit.run(|| disk.rename(temporary, path))?;
@@ -497,7 +514,8 @@ impl Job<'_> {
         writer: &mut dyn Write,
         mut written: impl FnMut(usize) -> io::Result<()>,
     ) -> io::Result<u64> {
-        let (mut result, mut keys) = (Ok(()), 0);
+        let mut result = Ok(());
+        let mut keys = 0;
         let outcome = snapshot.write_to(&mut |chunk| {
             let delay_us = self.context.key_delay_us.saturating_mul(chunk.keys - keys);
             keys = chunk.keys;

@@ -42,7 +42,7 @@ struct State {
     result: Option<Result<u64, String>>,
 }
 
-/// What the executor and the thread share.
+/// The state that the executor and the thread share.
 #[derive(Debug, Default)]
 pub struct Shared {
     pub permit: Permit,
@@ -62,7 +62,8 @@ impl Shared {
     }
 }
 
-/// The batches as the thread receives them. Asking for the next one reports that the last one is written and freed.
+/// The batches as the thread receives them. Asking for the next one reports that the last one is written and
+/// freed.
 pub struct Batches {
     receiver: Receiver<Batch>,
     /// The weight of the batch that is being written.
@@ -77,7 +78,8 @@ impl Iterator for Batches {
     fn next(&mut self) -> Option<Batch> {
         if let Some(weight) = self.last.take() {
             let backlog = &mut lock(&self.shared.state).backlog;
-            (backlog.weight, backlog.batches) = (backlog.weight - weight, backlog.batches + 1);
+            backlog.weight -= weight;
+            backlog.batches += 1;
             // Without the signal, the executor continues at its next tick.
             let _ = self.waker.wake();
         }
@@ -100,9 +102,10 @@ impl SnapshotThread {
         memory: Account,
         work: impl FnOnce(&mut Batches, &Shared) + Send + 'static,
     ) -> io::Result<Self> {
-        let ((sender, receiver), shared) = (channel(), Arc::<Shared>::default());
-        let (mut batches, of_thread) =
-            (Batches { receiver, last: None, shared: Arc::clone(&shared), waker }, Arc::clone(&shared));
+        let (sender, receiver) = channel();
+        let shared = Arc::<Shared>::default();
+        let mut batches = Batches { receiver, last: None, shared: Arc::clone(&shared), waker };
+        let of_thread = Arc::clone(&shared);
         let buffers = memory.claim(BUFFER_BYTES);
         std::thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
             work(&mut batches, &of_thread);
@@ -157,7 +160,10 @@ impl SnapshotThread {
     /// The size of the snapshot, or the reason why it is incomplete.
     pub fn result(&self) -> Result<u64, String> {
         let result = lock(&self.shared.state).result.clone();
-        result.filter(|_| !self.is_cancelled()).unwrap_or_else(|| Err("cancelled".to_owned()))
+        match result {
+            Some(result) if !self.is_cancelled() => result,
+            _ => Err("cancelled".to_owned()),
+        }
     }
 }
 

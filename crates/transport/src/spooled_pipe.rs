@@ -1,8 +1,9 @@
-//! The pipe of a snapshot without fork. While memory is short, the bytes that the pipe does not take wait in a file.
+//! The pipe of a snapshot without fork. While memory is short, the bytes that the pipe does not take wait in
+//! a file.
 //!
 //! ```text
-//!  snapshot thread ─┬─ nothing waits ──────────────────────▶ pipe ─▶ executor ─▶ replicas, or the target of slots
-//!                   └─ pipe is full, memory is short ─▶ file ─┘
+//!  snapshot thread ─┬─ nothing waits ──────────────────────▶ pipe ─▶ executor ─▶ replicas, or the
+//!                   └─ pipe is full, memory is short ─▶ file ─┘                  target of slots
 //! ```
 
 use mio::unix::pipe;
@@ -17,7 +18,7 @@ const READ_BYTES: u64 = 64 * 1024;
 /// The longest wait for the pipe. Afterwards, the thread checks whether it may use the file now.
 const WAIT: Duration = Duration::from_millis(5);
 
-/// What the executor and the writer of the pipe share.
+/// The state that the executor and the writer of the pipe share.
 #[derive(Debug, Default)]
 pub struct Spooling {
     is_wanted: AtomicBool,
@@ -57,7 +58,8 @@ impl<'a> SpooledPipe<'a> {
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
         poll.registry().register(pipe, Token(0), Interest::WRITABLE)?;
-        let (events, create) = (Events::with_capacity(1), Some(create));
+        let events = Events::with_capacity(1);
+        let create = Some(create);
         Ok(Self { pipe, poll, events, shared, create, file: None, unread: 0..0, unsent: Vec::new() })
     }
 
@@ -65,9 +67,12 @@ impl<'a> SpooledPipe<'a> {
     fn drain(&mut self) -> io::Result<bool> {
         loop {
             if self.unsent.is_empty() {
-                let Some(file) = self.file.as_ref().filter(|_| !self.unread.is_empty()) else {
-                    self.unread = 0..0;
-                    return Ok(true);
+                let file = match &self.file {
+                    Some(file) if !self.unread.is_empty() => file,
+                    _ => {
+                        self.unread = 0..0;
+                        return Ok(true);
+                    }
                 };
                 self.unsent.resize((self.unread.end - self.unread.start).min(READ_BYTES) as usize, 0);
                 file.read_at(self.unread.start, &mut self.unsent)?;
@@ -81,9 +86,10 @@ impl<'a> SpooledPipe<'a> {
 
     /// Returns false if the file does not take the bytes.
     fn store(&mut self, bytes: &[u8]) -> bool {
-        let Some(create) = self.create.filter(|_| self.shared.is_wanted.load(Ordering::Relaxed)) else {
+        let Some(create) = self.create else { return false };
+        if !self.shared.is_wanted.load(Ordering::Relaxed) {
             return false;
-        };
+        }
         let file = self.file.take().map_or_else(create, Ok);
         match file.and_then(|file| self.file.insert(file).write_at(self.unread.end, bytes)) {
             Ok(()) => self.unread.end += bytes.len() as u64,
@@ -166,7 +172,9 @@ mod tests {
 
     #[test]
     fn the_file_takes_what_the_pipe_refuses_and_keeps_the_order() {
-        let ((mut sender, receiver), shared, bytes) = (pipe::new().unwrap(), Spooling::default(), bytes());
+        let (mut sender, receiver) = pipe::new().unwrap();
+        let shared = Spooling::default();
+        let bytes = bytes();
         let mut writer =
             SpooledPipe::new(&mut sender, &shared, || SpoolFile::create_in(&std::env::temp_dir())).unwrap();
         assert_eq!(shared.set(true), Ok(0));
@@ -179,7 +187,9 @@ mod tests {
 
     #[test]
     fn without_a_file_the_writer_waits_for_the_pipe() {
-        let ((mut sender, receiver), shared, bytes) = (pipe::new().unwrap(), Spooling::default(), bytes());
+        let (mut sender, receiver) = pipe::new().unwrap();
+        let shared = Spooling::default();
+        let bytes = bytes();
         let mut writer = SpooledPipe::new(&mut sender, &shared, || Err(io::Error::other("full"))).unwrap();
         assert_eq!(shared.set(true), Ok(0));
         assert!(!writer.store(b"refused"));

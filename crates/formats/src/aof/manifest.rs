@@ -87,7 +87,9 @@ impl Manifest {
         if words.len() < 6 || !words.len().is_multiple_of(2) {
             return Err(INVALID);
         }
-        let (mut name, mut sequence, mut kind) = (None, None, None);
+        let mut name = None;
+        let mut sequence = None;
+        let mut kind = None;
         for pair in words.chunks_exact(2) {
             let value = std::str::from_utf8(&pair[1]).map_err(|_| INVALID)?;
             match pair[0].to_ascii_lowercase().as_slice() {
@@ -100,7 +102,9 @@ impl Manifest {
                 _ => {}
             }
         }
-        let (Some(name), Some(sequence), Some(kind)) = (name, sequence, kind) else { return Err(INVALID) };
+        let name = name.ok_or(INVALID)?;
+        let sequence = sequence.ok_or(INVALID)?;
+        let kind = kind.ok_or(INVALID)?;
         let file = ManifestFile { name, sequence };
         match kind {
             'b' if self.base.is_some() => return Err("Found duplicate base file information"),
@@ -147,7 +151,8 @@ impl Manifest {
         format!("{prefix}.{}.base.{ending}", self.base_sequence + 1)
     }
 
-    /// Replaces the base and the command files that the new base covers. The last `kept_increments` command files stay.
+    /// Replaces the base and the command files that the new base covers.
+    /// The last `kept_increments` command files stay.
     pub fn replace_base(&mut self, prefix: &str, form: BaseForm, kept_increments: usize) {
         let name = self.next_base_name(prefix, form);
         self.base_sequence += 1;

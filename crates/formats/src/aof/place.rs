@@ -5,8 +5,8 @@
 //! #REPL:                                                       the position is unknown from here on
 //! ```
 //!
-//! Each command after the annotation advances the offset by its length, because the stream has the same bytes. If the stream
-//! differs, another annotation follows. Redis ignores these lines.
+//! Each command after the annotation advances the offset by its length, because the stream has the same
+//! bytes. If the stream differs, another annotation follows. Redis ignores these lines.
 
 use crate::ReplicationPlace;
 use shoal_protocol::number::parse_i64;
@@ -18,7 +18,7 @@ impl ReplicationPlace {
     /// The annotation for an unknown position.
     pub const END: &[u8] = b"#REPL:\r\n";
 
-    /// Whether an annotation is about the position, also if the position is unknown or damaged.
+    /// Whether an annotation is about the position, even if the position is unknown or damaged.
     pub(super) fn is_stated_in(line: &[u8]) -> bool {
         line.starts_with(PREFIX)
     }
@@ -28,7 +28,8 @@ impl ReplicationPlace {
         let mut words = line.strip_prefix(PREFIX)?.split(|&byte| byte == b' ');
         let id = words.next()?.try_into().ok()?;
         let mut number = || words.next().and_then(parse_i64).and_then(|number| u64::try_from(number).ok());
-        let (offset, database) = (number()?, number()?);
+        let offset = number()?;
+        let database = number()?;
         words.next().is_none().then_some(Self { id, offset, database })
     }
 }

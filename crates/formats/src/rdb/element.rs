@@ -1,5 +1,5 @@
-//! The parts of values that consist of more than one string. This module defines the parts, reads them one by one, and
-//! writes them.
+//! The parts of values that consist of more than one string.
+//! This module defines the parts, reads them one by one, and writes them.
 //!
 //! ```text
 //! list                count, for each element:  string
@@ -8,7 +8,8 @@
 //! timed hash          first expiry in eight bytes, count, for each field:
 //!                         0 or 1 + expiry - first expiry, name, value
 //! its preview         count, for each field:    0 or expiry, name, value
-//! sorted set          count, for each member:   member, score (eight bytes, or text after its length in one byte)
+//! sorted set          count, for each member:   member, score
+//!                         (the score has eight bytes, or is a text after its length in one byte)
 //! array               see `array`
 //! module              see `module`
 //! quicklist           count, for each node:     ziplist
@@ -29,7 +30,7 @@ use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
 use super::module::{self, ModuleField};
 use super::string::{RawString, read_string};
-use super::{Place, RdbProblem, ValueLayout};
+use super::{RdbProblem, StringLocation, ValueLayout};
 use crate::stream_id::{ID_BYTES, StreamId};
 
 /// Marks a list node that is a single long element.
@@ -81,7 +82,8 @@ pub enum Element<T> {
         /// The score. Files may hold any eight bytes here, including NaN.
         score: f64,
     },
-    /// The index for the next insertion into an array. It comes before the elements, and does not count as one.
+    /// The index for the next insertion into an array.
+    /// It comes before the elements, and does not count as one.
     ArrayCursor(u64),
     /// An element of an array.
     Indexed {
@@ -89,7 +91,8 @@ pub enum Element<T> {
         value: ArrayValue<T>,
     },
     Node {
-        /// True if the bytes are a single element. Otherwise they are a listpack, or a ziplist in the older layout.
+        /// True if the bytes are a single element.
+        /// Otherwise they are a listpack, or a ziplist in the older layout.
         plain: bool,
         bytes: T,
     },
@@ -104,7 +107,8 @@ pub enum Element<T> {
     Group {
         name: T,
         last_id: StreamId,
-        /// The number of entries that the group has read, -1 if unknown. `None` if the layout has no such field.
+        /// The number of entries that the group has read, -1 if unknown.
+        /// `None` if the layout has no such field.
         entries_read: Option<i64>,
         /// How many pending entries follow.
         pending: u64,
@@ -125,7 +129,8 @@ pub enum Element<T> {
         name: T,
         /// The time when the consumer was last seen, in milliseconds since 1970.
         seen_ms: i64,
-        /// The time of the last delivery to the consumer, -1 for never. `None` if the layout has no such field.
+        /// The time of the last delivery to the consumer, -1 for never.
+        /// `None` if the layout has no such field.
         active_ms: Option<i64>,
         /// How many pending entries follow.
         pending: u64,
@@ -277,12 +282,13 @@ impl ElementReader {
         Self { layout, base_ms, phase }
     }
 
-    /// Returns the next part, or `None` after the last one. If the bytes end too early, the reader keeps its position.
+    /// Returns the next part, or `None` after the last one.
+    /// If the bytes end too early, the reader keeps its position.
     pub(crate) fn next(
         &mut self,
         cursor: &mut Cursor<'_>,
         scratch: &mut [Vec<u8>; 2],
-    ) -> Result<Option<Element<Place>>, Stop> {
+    ) -> Result<Option<Element<StringLocation>>, Stop> {
         let (element, phase) = match self.phase {
             Phase::ArrayCursor { left } => {
                 (Element::ArrayCursor(array::read_cursor(cursor)?), Phase::Parts { left })
@@ -342,7 +348,8 @@ impl ElementReader {
                 )
             }
         };
-        // Strings are decompressed only when the whole part has arrived. Otherwise each small chunk would repeat the work.
+        // Strings are decompressed only when the whole part has arrived.
+        // Otherwise each small chunk would repeat the work.
         let element = place(element, cursor, scratch)?;
         self.phase = phase;
         Ok(Some(element))
@@ -379,19 +386,19 @@ fn place(
     element: Element<Span>,
     cursor: &Cursor<'_>,
     scratch: &mut [Vec<u8>; 2],
-) -> Result<Element<Place>, Stop> {
+) -> Result<Element<StringLocation>, Stop> {
     let mut problem = None;
     let mut part = 0;
     let placed = element.map(|span| {
         let at = part;
         part += 1;
         let decoded = match span {
-            Span::Plain { start, end } => Ok(Place::Buffer { start, end }),
-            Span::Encoded { start } => Place::of_text(&mut cursor.at(start), scratch, at),
+            Span::Plain { start, end } => Ok(StringLocation::Buffer { start, end }),
+            Span::Encoded { start } => StringLocation::of_text(&mut cursor.at(start), scratch, at),
         };
         decoded.unwrap_or_else(|stop| {
             problem = Some(stop);
-            Place::Scratch(at)
+            StringLocation::Scratch(at)
         })
     });
     problem.map_or(Ok(placed), Err)
@@ -408,7 +415,8 @@ fn read_part(layout: ValueLayout, base_ms: u64, cursor: &mut Cursor<'_>) -> Resu
             Element::TimedField { name: read_span(cursor)?, value: read_span(cursor)?, expiry_ms }
         }
         ValueLayout::ValkeyTimedHash => {
-            let (name, value) = (read_span(cursor)?, read_span(cursor)?);
+            let name = read_span(cursor)?;
+            let value = read_span(cursor)?;
             // -1 means no expiry.
             let expiry_ms = u64::try_from(i64::from_le_bytes(cursor.array()?)).ok();
             Element::TimedField { name, value, expiry_ms }
@@ -469,7 +477,8 @@ fn read_id(cursor: &mut Cursor<'_>) -> Result<StreamId, Stop> {
 }
 
 fn read_meta(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<StreamMeta, Stop> {
-    let (length, last_id) = (read_length(cursor)?, read_id(cursor)?);
+    let length = read_length(cursor)?;
+    let last_id = read_id(cursor)?;
     let history = match layout {
         ValueLayout::Stream => None,
         _ => Some(StreamHistory {
@@ -482,8 +491,9 @@ fn read_meta(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<StreamMeta,
 }
 
 fn read_idempotence(cursor: &mut Cursor<'_>) -> Result<(Element<Span>, Phase), Stop> {
-    let (duration_s, records_max, producers) =
-        (read_length(cursor)?, read_length(cursor)?, read_length(cursor)?);
+    let duration_s = read_length(cursor)?;
+    let records_max = read_length(cursor)?;
+    let producers = read_length(cursor)?;
     Ok((Element::Idempotence { duration_s, records_max, producers }, Phase::Records { left: 0, producers }))
 }
 
@@ -497,16 +507,19 @@ fn read_producer_part(
         let record = Element::ProducerRecord { message: read_span(cursor)?, id: read_id(cursor)? };
         (record, Phase::Records { left: records - 1, producers })
     } else if producers > 0 {
-        let (name, records) = (read_span(cursor)?, read_length(cursor)?);
+        let name = read_span(cursor)?;
+        let records = read_length(cursor)?;
         (Element::Producer { name, records }, Phase::Records { left: records, producers: producers - 1 })
     } else {
-        let (added, duplicates) = (read_length(cursor)?, read_length(cursor)?);
+        let added = read_length(cursor)?;
+        let duplicates = read_length(cursor)?;
         (Element::IdempotenceCounters { added, duplicates }, Phase::Parts { left: 0 })
     })
 }
 
 fn read_group(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(Element<Span>, u64), Stop> {
-    let (name, last_id) = (read_span(cursor)?, read_id(cursor)?);
+    let name = read_span(cursor)?;
+    let last_id = read_id(cursor)?;
     let entries_read = match layout {
         ValueLayout::Stream => None,
         _ => Some(read_length(cursor)? as i64),
@@ -534,8 +547,9 @@ fn read_consumer(layout: ValueLayout, cursor: &mut Cursor<'_>) -> Result<(Elemen
     Ok((Element::Consumer { name, seen_ms, active_ms, pending }, pending))
 }
 
-/// Appends a part of a value in this layout. Data that the layout does not support is omitted. Data that the layout needs
-/// but the part lacks is written as unknown. No field expires before `base_ms`. `text` appends a string.
+/// Appends a part of a value in this layout. Data that the layout does not support is omitted. Data that the
+/// layout needs but the part lacks is written as unknown. No field expires before `base_ms`. `text` appends a
+/// string.
 pub(crate) fn write_element(
     layout: ValueLayout,
     base_ms: u64,

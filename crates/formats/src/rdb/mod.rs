@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! REDIS0011                                  nine bytes: magic and version
-//! FA name value                              AUX: an auxiliary field with information about the file, repeatable
+//! FA name value                              AUX: a field with information about the file, repeatable
 //! F5 code                                    FUNCTION2: a function library
 //! F2 id count names                          HASH_TEMPLATE: the field names of later hashes
 //! FE n                                       SELECTDB: the following keys belong to database n
@@ -14,7 +14,8 @@
 //! FF checksum                                EOF: CRC-64 of all bytes before, eight bytes
 //! ```
 //!
-//! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written by Valkey 9.
+//! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written
+//! by Valkey 9.
 
 mod array;
 mod checksum;
@@ -47,7 +48,7 @@ pub use writer::{EntryNotes, RdbWriter};
 
 pub(crate) use cursor::Cursor;
 pub(crate) use element::write_element;
-pub(crate) use place::Place;
+pub(crate) use place::StringLocation;
 
 use shoal_protocol::Features;
 use std::fmt;
@@ -56,8 +57,8 @@ use std::fmt;
 const VERSION_OF_REDIS_8_10: u16 = 15;
 /// The greatest version that fits behind the signature of Valkey.
 const VERSION_MAX: u16 = 999;
-/// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis. Files of this format
-/// begin with `VALKEY` instead of `REDIS`.
+/// The first version number of Valkey's own format. There, types from 22 on differ from those of Redis.
+/// Files of this format begin with `VALKEY` instead of `REDIS`.
 pub const VALKEY_VERSION_MIN: u16 = 80;
 /// The version that is written, unless an older one is asked for or the data need a newer one.
 pub const VERSION: u16 = 11;
@@ -89,8 +90,9 @@ pub fn is_snapshot(start: &[u8]) -> Option<bool> {
     if is_short { None } else { Some(SIGNATURES.iter().any(|signature| start.starts_with(signature))) }
 }
 
-/// The version of a file or payload for a reader of version `newest`. The version is only as high as the data requires, so that
-/// older servers can read the data. Values of Redis 8.8 have no older form. They get its version, even if the reader must refuse it.
+/// The version of a file or payload for a reader of version `newest`. The version is only as high as the data
+/// requires, so that older servers can read the data. Values of Redis 8.8 have no older form. They get its
+/// version, even if the reader must refuse it.
 pub fn version_to_write(newest: u16, used: Features) -> u16 {
     match newest {
         _ if used.has(Features::REDIS_8_8) => VERSION_OF_REDIS_8_8,

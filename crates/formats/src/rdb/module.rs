@@ -9,7 +9,7 @@
 use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
 use super::string::{RawString, read_string};
-use super::{Place, RdbProblem};
+use super::{RdbProblem, StringLocation};
 use shoal_protocol::value_types::ValueType;
 
 const END: u64 = 0;
@@ -138,10 +138,12 @@ pub(super) fn write_field(
     }
 }
 
-/// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark. The result ends early at a damaged string, after
-/// 2^22 fields, or before 64 MiB of strings.
+/// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark.
+/// The result ends early at a damaged string, after 2^22 fields, or before 64 MiB of strings.
 pub fn aux_fields(data: &[u8]) -> Vec<ModuleField<Vec<u8>>> {
-    let (mut cursor, mut fields, mut room_bytes) = (Cursor::new(data, 0), Vec::new(), AUX_BYTES_MAX);
+    let mut cursor = Cursor::new(data, 0);
+    let mut fields = Vec::new();
+    let mut room_bytes = AUX_BYTES_MAX;
     while fields.len() < AUX_FIELDS_MAX {
         match read_field(&mut cursor, |cursor| copy_text(cursor, &mut room_bytes)) {
             Ok(ModuleField::End) | Err(_) => break,
@@ -161,12 +163,12 @@ fn copy_text(cursor: &mut Cursor<'_>, room_bytes: &mut usize) -> Result<Vec<u8>,
     };
     *room_bytes = room_bytes.checked_sub(length).ok_or(RdbProblem::MalformedModuleData)?;
     let mut scratch = [Vec::new(), Vec::new()];
-    let place = Place::of_text(cursor, &mut scratch, 0)?;
+    let place = StringLocation::of_text(cursor, &mut scratch, 0)?;
     Ok(place.bytes(cursor.bytes(), &scratch).to_vec())
 }
 
 /// Reads module data outside the keys. Returns its type and the place of its fields.
-pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, Place), Stop> {
+pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, StringLocation), Stop> {
     let id = ModuleId(read_length(cursor)?);
     // The data begins with the time at which the module wants to load it.
     if !matches!(read_field(cursor, read_string)?, ModuleField::Unsigned(_)) {
@@ -174,7 +176,7 @@ pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, Place), Sto
     }
     let start = cursor.position();
     while !matches!(read_field(cursor, read_string)?, ModuleField::End) {}
-    Ok((id, Place::Buffer { start, end: cursor.position() }))
+    Ok((id, StringLocation::Buffer { start, end: cursor.position() }))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! An incremental reader for RDB files.
 //!
-//! The reader keeps only the bytes of the incomplete record. A value of many parts is returned part by part. The returned
-//! strings are slices of the reader's buffer, so reading a file needs no allocation per key.
+//! The reader keeps only the bytes of the incomplete record. A value of many parts is returned part by part.
+//! The returned strings are slices of the reader's buffer, so reading a file needs no allocation per key.
 
 use super::cursor::{Cursor, Stop};
 use super::element::{Element, ElementReader, Opening, skip_to_packed};
@@ -11,8 +11,8 @@ use super::string::read_string;
 use super::template::{self, Templates};
 use super::value_reader::value_of;
 use super::{
-    CHECKSUM_SINCE, EntryNotes, HEADER_BYTES, Place, RdbElement, RdbError, RdbProblem, RdbValue, SIGNATURES,
-    VALKEY_VERSION_MIN, ValueLayout, is_readable, opcode,
+    CHECKSUM_SINCE, EntryNotes, HEADER_BYTES, RdbElement, RdbError, RdbProblem, RdbValue, SIGNATURES,
+    StringLocation, VALKEY_VERSION_MIN, ValueLayout, is_readable, opcode,
 };
 use crate::crc64::Crc64;
 
@@ -89,7 +89,8 @@ impl RdbOpen<'_> {
     }
 }
 
-/// The types of module values. Values of the old type cannot be read, because their format does not show their length.
+/// The types of module values. Values of the old type cannot be read, because their format does not show
+/// their length.
 const MODULE_VALUE_OLD: u8 = 6;
 const MODULE_VALUE: u8 = ValueLayout::Module.byte();
 /// The maximum length of a key in an error.
@@ -110,18 +111,18 @@ enum State {
 #[derive(Clone, Copy, Debug)]
 enum Record {
     Begin { version: u16 },
-    Aux { name: Place, value: Place },
+    Aux { name: StringLocation, value: StringLocation },
     SelectDatabase(u64),
     Resize { keys: u64, expiring: u64 },
     SlotInfo { slot: u64, keys: u64, expiring: u64 },
-    Function(Place),
-    ModuleAux { module_id: ModuleId, data: Place },
+    Function(StringLocation),
+    ModuleAux { module_id: ModuleId, data: StringLocation },
     Note(EntryNotes),
-    Entry { key: Place, layout: ValueLayout, value: Place },
-    Open { key: Place, layout: ValueLayout, opening: Opening },
-    Element { element: Element<Place>, reader: ElementReader },
-    OpenWithTemplate { key: Place, count: u64 },
-    Field(Element<Place>),
+    Entry { key: StringLocation, layout: ValueLayout, value: StringLocation },
+    Open { key: StringLocation, layout: ValueLayout, opening: Opening },
+    Element { element: Element<StringLocation>, reader: ElementReader },
+    OpenWithTemplate { key: StringLocation, count: u64 },
+    Field(Element<StringLocation>),
     Close,
     EndOfRecords,
     End { stored: u64 },
@@ -153,7 +154,8 @@ pub struct RdbReader {
 }
 
 impl RdbReader {
-    /// Creates a reader for a new file. With `check_checksum`, the checksum at the end is checked if the file has one.
+    /// Creates a reader for a new file. With `check_checksum`, the checksum at the end is checked if the file
+    /// has one.
     pub fn new(check_checksum: bool) -> Self {
         Self {
             buffer: Vec::new(),
@@ -214,7 +216,8 @@ impl RdbReader {
         self.state == State::Done
     }
 
-    /// Removes and returns the bytes that were fed but not read. After the end of the file, they belong to other data.
+    /// Removes and returns the bytes that were fed but not read.
+    /// After the end of the file, they belong to other data.
     pub fn take_rest(&mut self) -> Vec<u8> {
         self.offset += self.consumed as u64;
         let rest = self.buffer.split_off(self.consumed);
@@ -278,11 +281,12 @@ impl RdbReader {
             return Some(self.stream_key.clone());
         }
         let key =
-            Place::of_text(&mut Cursor::new(&self.buffer, self.consumed + 1), &mut self.scratch, 0).ok()?;
+            StringLocation::of_text(&mut Cursor::new(&self.buffer, self.consumed + 1), &mut self.scratch, 0)
+                .ok()?;
         Some(self.show(key))
     }
 
-    fn show(&self, key: Place) -> String {
+    fn show(&self, key: StringLocation) -> String {
         let bytes = key.bytes(&self.buffer, &self.scratch);
         bytes[..bytes.len().min(SHOWN_KEY_BYTES)].escape_ascii().to_string()
     }
@@ -326,8 +330,9 @@ impl RdbReader {
             }
             _ => EntryNotes::default(),
         };
-        let (buffer, scratch) = (&self.buffer[..], &self.scratch);
-        let bytes = |place: Place| place.bytes(buffer, scratch);
+        let buffer = &self.buffer[..];
+        let scratch = &self.scratch;
+        let bytes = |place: StringLocation| place.bytes(buffer, scratch);
         match record {
             Record::Begin { version } => RdbEvent::Begin { version },
             Record::Aux { name, value } => RdbEvent::Aux { name: bytes(name), value: bytes(value) },
@@ -384,8 +389,8 @@ fn read_record(
     let notes = context.notes;
     Ok(match cursor.byte()? {
         opcode::AUX => Record::Aux {
-            name: Place::of_text(cursor, scratch, 0)?,
-            value: Place::of_text(cursor, scratch, 1)?,
+            name: StringLocation::of_text(cursor, scratch, 0)?,
+            value: StringLocation::of_text(cursor, scratch, 1)?,
         },
         opcode::SELECT_DATABASE => Record::SelectDatabase(read_length(cursor)?),
         opcode::RESIZE_DATABASE => {
@@ -404,7 +409,7 @@ fn read_record(
         }
         opcode::IDLE => Record::Note(EntryNotes { idle_s: Some(read_length(cursor)?), ..notes }),
         opcode::FREQUENCY => Record::Note(EntryNotes { frequency: Some(cursor.byte()?), ..notes }),
-        opcode::FUNCTION2 => Record::Function(Place::of_text(cursor, scratch, 0)?),
+        opcode::FUNCTION2 => Record::Function(StringLocation::of_text(cursor, scratch, 0)?),
         opcode::FUNCTION_PREVIEW => read_preview_function(cursor, scratch)?,
         opcode::MODULE_AUX => {
             read_aux(cursor).map(|(module_id, data)| Record::ModuleAux { module_id, data })?
@@ -414,7 +419,7 @@ fn read_record(
             templates.define(cursor, scratch).map(|()| Record::Note(notes))?
         }
         byte if template::is_type(byte, context.version) => Record::OpenWithTemplate {
-            key: Place::of_text(cursor, scratch, 0)?,
+            key: StringLocation::of_text(cursor, scratch, 0)?,
             count: templates.open(byte, cursor, scratch)?,
         },
         byte @ (MODULE_VALUE_OLD | MODULE_VALUE) => {
@@ -444,21 +449,22 @@ fn read_entry(
 ) -> Result<Record, Stop> {
     let whole = layout == ValueLayout::String || layout.is_packed();
     let start = cursor.position();
-    // Strings are decompressed only when the whole record has arrived. Otherwise each small chunk would repeat the work.
+    // Strings are decompressed only when the whole record has arrived.
+    // Otherwise each small chunk would repeat the work.
     read_string(cursor)?;
     if !whole {
         let opening = Opening::read(layout, cursor)?;
-        let key = Place::of_text(&mut cursor.at(start), scratch, 0)?;
+        let key = StringLocation::of_text(&mut cursor.at(start), scratch, 0)?;
         return Ok(Record::Open { key, layout, opening });
     }
     skip_to_packed(layout, cursor)?;
     let value_start = cursor.position();
     read_string(cursor)?;
-    let key = Place::of_text(&mut cursor.at(start), scratch, 0)?;
+    let key = StringLocation::of_text(&mut cursor.at(start), scratch, 0)?;
     let value = &mut cursor.at(value_start);
     let value = match layout {
-        ValueLayout::String => Place::of_string(value, scratch, 1)?,
-        _ => Place::of_text(value, scratch, 1)?,
+        ValueLayout::String => StringLocation::of_string(value, scratch, 1)?,
+        _ => StringLocation::of_text(value, scratch, 1)?,
     };
     Ok(Record::Entry { key, layout, value })
 }
@@ -471,8 +477,8 @@ fn to_expiry(bytes: [u8; 8]) -> Option<u64> {
     }
 }
 
-/// Reads a function library as written by previews of Redis 7.0. Such a record holds name, engine, an optional description
-/// and the code. The result is code that begins with a line for engine and name.
+/// Reads a function library as written by previews of Redis 7.0. Such a record holds name, engine, an
+/// optional description and the code. The result is code that begins with a line for engine and name.
 fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) -> Result<Record, Stop> {
     let start = cursor.position();
     read_string(cursor)?;
@@ -482,9 +488,10 @@ fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) ->
     }
     let code_start = cursor.position();
     read_string(cursor)?;
-    let (mut strings, mut code) = (cursor.at(start), Vec::new());
+    let mut strings = cursor.at(start);
+    let mut code = Vec::new();
     let mut text = |cursor: &mut Cursor<'_>, before: &str| -> Result<(), Stop> {
-        let place = Place::of_text(cursor, scratch, 0)?;
+        let place = StringLocation::of_text(cursor, scratch, 0)?;
         code.extend_from_slice(before.as_bytes());
         code.extend_from_slice(place.bytes(cursor.bytes(), scratch));
         Ok(())
@@ -495,7 +502,7 @@ fn read_preview_function(cursor: &mut Cursor<'_>, scratch: &mut [Vec<u8>; 2]) ->
     text(&mut name, " name=")?;
     text(&mut cursor.at(code_start), "\n")?;
     scratch[0] = code;
-    Ok(Record::Function(Place::Scratch(0)))
+    Ok(Record::Function(StringLocation::Scratch(0)))
 }
 
 #[cfg(test)]

@@ -83,12 +83,14 @@ fn write_long(
     let mut compressor = Compressor::new();
     let mut dropped_bytes = 0;
     let mut compressed = Vec::new();
-    for piece in bytes.chunks(PIECE_BYTES).filter(|_| compresses) {
-        if compressed.len() > PIECE_BYTES {
-            dropped_bytes += compressed.len();
-            compressed.clear();
+    if compresses {
+        for piece in bytes.chunks(PIECE_BYTES) {
+            if compressed.len() > PIECE_BYTES {
+                dropped_bytes += compressed.len();
+                compressed.clear();
+            }
+            assert!(compressor.compress(piece, ROOM_BYTES, &mut compressed));
         }
-        assert!(compressor.compress(piece, ROOM_BYTES, &mut compressed));
     }
     let compressed_bytes = dropped_bytes + compressed.len();
     let is_compressed = compresses && compressed_bytes + SAVED_BYTES_MIN <= bytes.len();
@@ -195,7 +197,7 @@ fn size(length: u64) -> Result<usize, Stop> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Place;
+    use super::super::StringLocation;
     use super::*;
 
     #[test]
@@ -219,7 +221,7 @@ mod tests {
             write_string(RdbString::Bytes(text.as_bytes()), Some(&mut Compressor::new()), &mut output);
             assert_eq!(output.len(), bytes, "{text}");
             let mut scratch = [Vec::new(), Vec::new()];
-            let place = Place::of_text(&mut Cursor::new(&output, 0), &mut scratch, 1).unwrap();
+            let place = StringLocation::of_text(&mut Cursor::new(&output, 0), &mut scratch, 1).unwrap();
             assert_eq!(place.bytes(&output, &scratch), text.as_bytes());
             for cut in 0..output.len() {
                 assert_eq!(read_string(&mut Cursor::new(&output[..cut], 0)), Err(Stop::Incomplete));

@@ -2,8 +2,8 @@
 //!
 //! A full node drops a link only if a short detour exists. So new nodes never split a level.
 //!
-//! Nodes with equal vectors (*twins*) would fill each other's lists. Only the first one gets normal links. The others form a
-//! chain on level 0 that begins at the first.
+//! Nodes with equal vectors (*twins*) would fill each other's lists. Only the first one gets normal links.
+//! The others form a chain on level 0 that begins at the first.
 
 use super::walk::{Ranked, Target, Walk};
 use super::{Graph, LEVEL_MAX, NodeId, Predicate, State, WAITING};
@@ -17,12 +17,13 @@ const LONG_DETOUR_TRIES: usize = 2;
 const DETOUR_STARTS_MAX: usize = 32;
 /// The most lists of level 0 that one step allocates for other nodes.
 const OPENED_ROWS_MAX: u32 = 1024;
-/// A restored node gets new links if it has lost more than this part (1/16) of them. Small losses add up over restarts.
+/// A restored node gets new links if it has lost more than this part (1/16) of them.
+/// Small losses add up over restarts.
 const LOST_LINKS_SHARE: usize = 16;
 
 impl Graph {
-    /// Takes one step towards a graph without unlinked nodes. Most steps link one node. Returns the approximate nanoseconds
-    /// of work, or `None` if all nodes were linked already.
+    /// Takes one step towards a graph without unlinked nodes. Most steps link one node.
+    /// Returns the approximate nanoseconds of work, or `None` if all nodes were linked already.
     pub fn link_next(&mut self) -> Option<usize> {
         let entry = self.entry.filter(|entry| self.state(*entry) != State::Linked);
         let node = entry.or_else(|| WAITING.iter().find_map(|state| self.last_in(*state)))?;
@@ -38,14 +39,15 @@ impl Graph {
         Some(STEP_NS + distances * self.space.distance_ns())
     }
 
-    /// Gives an unlinked node the neighbours that [`Graph::links`] has shown, without computing distances. Returns false and
-    /// does nothing if the node is not unlinked, or if `levels` is empty.
+    /// Gives an unlinked node the neighbours that [`Graph::links`] has shown, without computing distances.
+    /// Returns false and does nothing if the node is not unlinked, or if `levels` is empty.
     ///
-    /// The lists are not trusted. Pass `NodeId::MAX` for a neighbour that is missing. A link appears when the second of its
-    /// nodes is restored, so only the ids of earlier nodes must be known. Nodes can be added and removed between the calls.
+    /// The lists are not trusted. Pass `NodeId::MAX` for a neighbour that is missing. A link appears when the
+    /// second of its nodes is restored, so only the ids of earlier nodes must be known. Nodes can be added
+    /// and removed between the calls.
     ///
-    /// After the last call, and not earlier, call [`Graph::link_next`] until it returns `None`. It computes distances only for
-    /// nodes that are cut off or have lost neighbours.
+    /// After the last call, and not earlier, call [`Graph::link_next`] until it returns `None`.
+    /// It computes distances only for nodes that are cut off or have lost neighbours.
     pub fn restore_links(&mut self, node: NodeId, levels: &[impl AsRef<[NodeId]>]) -> bool {
         if levels.is_empty() || !self.contains(node) || self.state(node) != State::Unlinked {
             return false;
@@ -67,12 +69,14 @@ impl Graph {
         true
     }
 
-    /// Frees a place in the list of a node, if it has none. Only a link longer than `above` is dropped. Returns whether there is room.
+    /// Frees a place in the list of a node, if it has none. Only a link longer than `above` is dropped.
+    /// Returns whether there is room.
     pub(super) fn make_room(&mut self, node: NodeId, level: usize, above: f32) -> bool {
         if self.links.room(node, level) > 0 {
             return true;
         }
-        let (ranked, links) = (self.ranked_links(node, level), &self.links);
+        let ranked = self.ranked_links(node, level);
+        let links = &self.links;
         let longer = ranked.iter().rev().take_while(|link| link.distance() > above).map(|link| link.node());
         let spare = longer.filter(|other| links.of(*other, level).len() > links.capacity(level) / 4);
         let has_short_detour = |other: &NodeId| links.share_neighbour(*other, node, node, level);
@@ -85,7 +89,8 @@ impl Graph {
         dropped.inspect(|other| self.links.disconnect(node, *other, level)).is_some()
     }
 
-    /// Links a node with a host that can be full. Then the node goes into the middle of the host's longest link.
+    /// Links a node with a host that can be full.
+    /// Then the node goes into the middle of the host's longest link.
     pub(super) fn force_link(&mut self, node: NodeId, host: NodeId, level: usize) -> bool {
         if self.links.of(node, level).contains(&host) {
             return true;
@@ -96,8 +101,12 @@ impl Graph {
         if self.make_room(host, level, f32::MIN) {
             return self.links.try_connect(node, host, level);
         }
-        let farthest = self.ranked_links(host, level).pop().filter(|_| self.links.room(node, level) >= 2);
-        farthest.inspect(|other| self.splice(node, host, other.node(), level)).is_some()
+        let Some(farthest) = self.ranked_links(host, level).pop() else { return false };
+        if self.links.room(node, level) < 2 {
+            return false;
+        }
+        self.splice(node, host, farthest.node(), level);
+        true
     }
 
     pub(super) fn open(&mut self, node: NodeId, top: usize) {
@@ -129,7 +138,8 @@ impl Graph {
         let twin =
             nearest.find(|other| other.distance() == own_distance && self.are_twins(node, other.node()));
         // A search cannot approach a zero vector, so their chain begins at the entry.
-        if let Some(host) = self.entry.filter(|_| lacks_direction).or(twin.map(|twin| twin.node())) {
+        let entry = if lacks_direction { self.entry } else { None };
+        if let Some(host) = entry.or(twin.map(|twin| twin.node())) {
             // The tests of client libraries expect that many equal vectors also give several levels.
             if self.entry == Some(host) {
                 self.raise(host, top);
@@ -146,9 +156,11 @@ impl Graph {
         distances
     }
 
-    /// Accepts the saved links of a node, and adds more if they are not enough. Returns the number of distances.
+    /// Accepts the saved links of a node, and adds more if they are not enough.
+    /// Returns the number of distances.
     fn settle(&mut self, node: NodeId) -> usize {
-        let (slot, neighbours) = (self.slots.item(node), self.links.of(node, 0).to_vec());
+        let slot = self.slots.item(node);
+        let neighbours = self.links.of(node, 0).to_vec();
         for &neighbour in &neighbours {
             if self.state(neighbour) == State::Restored {
                 self.set_state(neighbour, State::Reached);
@@ -170,8 +182,10 @@ impl Graph {
     /// Returns the nearest nodes on each level up to `top` that exists, and the number of distances.
     fn candidates(&self, node: NodeId, top: usize, predicate: Predicate<'_>) -> (Vec<Vec<Ranked>>, usize) {
         let Some(entry) = self.entry else { return (Vec::new(), 0) };
-        let (target, top) = (Target::Node(self.vectors.row(node)), top.min(self.top_level()));
-        let (mut levels, mut distances) = (vec![Vec::new(); top + 1], 0);
+        let target = Target::Node(self.vectors.row(node));
+        let top = top.min(self.top_level());
+        let mut levels = vec![Vec::new(); top + 1];
+        let mut distances = 0;
         let mut start = self.descend(target, entry, top);
         for level in (0..=top).rev() {
             let mut walk = Walk::new(self, target, self.ef_construction.max(self.m()), 0, predicate);
@@ -185,10 +199,12 @@ impl Graph {
         (levels, distances)
     }
 
-    /// Links a node with near candidates in different directions. A candidate is skipped if a chosen one is nearer to it.
+    /// Links a node with near candidates in different directions.
+    /// A candidate is skipped if a chosen one is nearer to it.
     fn choose(&mut self, node: NodeId, level: usize, candidates: &[Ranked]) {
         let wanted = self.m().min(self.links.room(node, level));
-        // A long vector has small gaps in all directions, and is often full. So unequal lengths need milder rules.
+        // A long vector has small gaps in all directions, and is often full.
+        // So unequal lengths need milder rules.
         let has_unequal_lengths = candidates
             .iter()
             .take(wanted)
@@ -198,7 +214,8 @@ impl Graph {
             if chosen.len() == wanted {
                 break;
             }
-            let (other, distance) = (candidate.node(), candidate.distance());
+            let other = candidate.node();
+            let distance = candidate.distance();
             let above = if chosen.len() < wanted / 4 { f32::MIN } else { distance };
             let cosine = |from| self.space.cosine(self.vectors.row(from), self.vectors.row(other));
             let hides = |near: &NodeId| {
@@ -218,7 +235,9 @@ impl Graph {
                 chosen.push(candidate.node());
             }
         }
-        if let Some(nearest) = candidates.first().filter(|_| chosen.is_empty()) {
+        if chosen.is_empty()
+            && let Some(nearest) = candidates.first()
+        {
             self.force_link(node, nearest.node(), level);
         }
     }
@@ -232,7 +251,8 @@ impl Graph {
 
     /// The neighbours of a node, from the nearest.
     pub(super) fn ranked_links(&self, node: NodeId, level: usize) -> Vec<Ranked> {
-        let (neighbours, mut distances) = (self.links.of(node, level), Vec::new());
+        let neighbours = self.links.of(node, level);
+        let mut distances = Vec::new();
         self.measure(Target::Node(self.vectors.row(node)), neighbours, &mut distances);
         let mut ranked: Vec<_> =
             neighbours.iter().zip(distances).map(|(other, distance)| Ranked::new(distance, *other)).collect();

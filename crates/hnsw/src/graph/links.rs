@@ -1,11 +1,12 @@
-//! The lists of neighbours. Each link is in the lists of both its nodes. Lists are sorted, so a restored graph behaves like the
-//! saved one.
+//! The lists of neighbours. Each link is in the lists of both its nodes.
+//! Lists are sorted, so a restored graph behaves like the saved one.
 //!
 //! ```text
 //!  row: [ count │ row of the next level │ owner │ neighbours … ]
 //! ```
 //!
-//! The row of level 0 has the number of its node. The rows of all higher levels share a second list, which has no gaps.
+//! The row of level 0 has the number of its node.
+//! The rows of all higher levels share a second list, which has no gaps.
 
 use super::NodeId;
 use crate::Rows;
@@ -61,7 +62,8 @@ impl Links {
     /// Frees the lists of a node above level 0. They must be empty.
     pub fn close(&mut self, node: NodeId, top: usize) {
         for level in (1..=top).rev() {
-            let (freed, last) = (self.number(node, level), self.rows[1].len() - 1);
+            let freed = self.number(node, level);
+            let last = self.rows[1].len() - 1;
             let owner = self.rows[1].row(last)[OWNER];
             let below = (0..super::LEVEL_MAX).find(|below| self.number(owner, below + 1) == last);
             self.row_mut(owner, below.expect("the owner has this row"))[ABOVE] = freed;

@@ -33,8 +33,8 @@ pub type Spend<'a> = &'a mut dyn FnMut(usize) -> bool;
 pub type Predicate<'a> = Option<&'a dyn Fn(NodeId) -> bool>;
 
 impl Graph {
-    /// Finds approximately the `count` nearest nodes among `ef` candidates. It returns fewer only if fewer pass the predicate.
-    /// If few nodes pass, [`Graph::exact_among`] is faster; see [`Graph::prefers_exact`].
+    /// Finds approximately the `count` nearest nodes among `ef` candidates. It returns fewer only if fewer
+    /// pass the predicate. If few nodes pass, [`Graph::exact_among`] is faster; see [`Graph::prefers_exact`].
     ///
     /// # Errors
     /// `spend` has returned false.
@@ -47,8 +47,9 @@ impl Graph {
         spend: Spend<'_>,
     ) -> Searched {
         let ef = ef.max(count);
-        let Some(entry) = self.entry.filter(|_| count > 0 && !self.prefers_exact(self.len(), ef)) else {
-            return self.exact(query, count, predicate, spend);
+        let entry = match self.entry {
+            Some(entry) if count > 0 && !self.prefers_exact(self.len(), ef) => entry,
+            _ => return self.exact(query, count, predicate, spend),
         };
         let mut walk = Walk::new(self, Target::Query(&query.0), ef, count, predicate);
         walk.begin([self.descend(Target::Query(&query.0), entry, 0), entry]);
@@ -106,7 +107,8 @@ impl Graph {
         Ok(results(best.into_vec(), count))
     }
 
-    /// Finds approximately all nodes with a distance of at most `radius`. The search looks further by the share `epsilon`.
+    /// Finds approximately all nodes with a distance of at most `radius`.
+    /// The search looks further by the share `epsilon`.
     ///
     /// # Errors
     /// `spend` has returned false.
@@ -145,7 +147,8 @@ impl Graph {
         best: &mut Best,
         spend: Spend<'_>,
     ) -> Result<(), Interrupted> {
-        let (mut batch, mut distances) = (Vec::new(), Vec::new());
+        let mut batch = Vec::new();
+        let mut distances = Vec::new();
         loop {
             batch.clear();
             batch.extend(nodes.by_ref().take(BATCH_NODES));

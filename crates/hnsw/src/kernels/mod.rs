@@ -1,34 +1,40 @@
 //! Sums over the elements of two vectors, with the vector instructions that the processor has.
 //!
-//! Each [`Version`] is a table of the same functions for one instruction set. Sums of integers are equal in all versions. Sums
-//! of floats can differ in their last bits.
+//! Each [`Version`] is a table of the same functions for one instruction set.
+//! Sums of integers are equal in all versions. Sums of floats can differ in their last bits.
 //!
-//! The `unsafe` code relies on two rules. The functions of a version run only if its `is_available` has returned true. A step
-//! of `kernel!` reads at most the stated number of bytes from each pointer, and needs no alignment.
+//! The `unsafe` code relies on two rules. The functions of a version run only if its `is_available` has
+//! returned true. A step of `kernel!` reads at most the stated number of bytes from each pointer, and needs
+//! no alignment.
 
 #![allow(unsafe_code, reason = "calls instructions that only some processors have")]
 
-/// Builds a [`Sum`] from a step that adds `$bytes` bytes of both vectors to a register. Four registers hide the latency of
-/// the additions. `$rest` takes the bytes after the last whole step.
+/// Builds a [`Sum`] from a step that adds `$bytes` bytes of both vectors to a register.
+/// Four registers hide the latency of the additions. `$rest` takes the bytes after the last whole step.
 #[cfg(any(target_arch = "x86_64", all(target_arch = "aarch64", target_endian = "little")))]
 macro_rules! kernel {
     ($features:literal, $bytes:expr, $add:ident, $total:ident, $rest:expr, |$sum:ident, $left:ident, $right:ident| $step:expr) => {{
         #[target_feature(enable = $features)]
         fn run(left: &[u8], right: &[u8]) -> f64 {
-            let (length, mut at) = (left.len().min(right.len()), 0);
+            let length = left.len().min(right.len());
+            let mut at = 0;
             if length < $bytes {
                 return $rest(left, right);
             }
-            // SAFETY: the loops take a step only if both slices have its bytes. Zero bits are a valid register.
+            // SAFETY: the loops take a step only if both slices have its bytes.
+            // Zero bits are a valid register.
             let total = unsafe {
                 let step = |$sum, at: usize| {
-                    let ($left, $right) = (left.as_ptr().add(at), right.as_ptr().add(at));
+                    let $left = left.as_ptr().add(at);
+                    let $right = right.as_ptr().add(at);
                     $step
                 };
                 let [mut a, mut b, mut c, mut d] = std::mem::zeroed::<[_; 4]>();
                 while at + 4 * $bytes <= length {
-                    (a, b) = (step(a, at), step(b, at + $bytes));
-                    (c, d) = (step(c, at + 2 * $bytes), step(d, at + 3 * $bytes));
+                    a = step(a, at);
+                    b = step(b, at + $bytes);
+                    c = step(c, at + 2 * $bytes);
+                    d = step(d, at + 3 * $bytes);
                     at += 4 * $bytes;
                 }
                 while at + $bytes <= length {

@@ -1,7 +1,7 @@
 //! Points and polygons in a plane or on a sphere, read from well-known text (WKT).
 //!
-//! A point on the sphere is a unit vector, so the poles and longitude 180 are not special. An edge is the shorter arc of a great
-//! circle. A ring encloses the smaller of its two sides.
+//! A point on the sphere is a unit vector, so the poles and longitude 180 are not special.
+//! An edge is the shorter arc of a great circle. A ring encloses the smaller of its two sides.
 
 use super::parse_number;
 use crate::storage::varint;
@@ -28,7 +28,8 @@ type Edge = [Point; 2];
 #[derive(Clone, Debug)]
 pub struct Shape {
     surface: Surface,
-    /// The outer ring, and then the holes. Each ring ends with its first point. A point is a ring of two equal points.
+    /// The outer ring, and then the holes. Each ring ends with its first point.
+    /// A point is a ring of two equal points.
     rings: Vec<Vec<Point>>,
     /// The lowest and the highest corner of a box around the shape.
     bounds: [Point; 2],
@@ -50,7 +51,7 @@ pub enum Relation {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum PointLocation {
     Inside,
     Border,
     Outside,
@@ -138,7 +139,8 @@ impl Shape {
     }
 
     fn intersects(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        let (surface, mut border) = (self.surface, Border::of(other));
+        let surface = self.surface;
+        let mut border = Border::of(other);
         for edge in self.edges() {
             if border.near(edge, budget)?.iter().copied().any(|second| {
                 surface.crosses(edge, second)
@@ -148,7 +150,8 @@ impl Shape {
                 return Ok(true);
             }
         }
-        Ok(other.place(self.rings[0][0]) == Place::Inside || self.place(other.rings[0][0]) == Place::Inside)
+        Ok(other.place(self.rings[0][0]) == PointLocation::Inside
+            || self.place(other.rings[0][0]) == PointLocation::Inside)
     }
 
     fn is_within(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
@@ -156,23 +159,30 @@ impl Shape {
             return Ok(self.rings == other.rings);
         }
         if let [point, _] = self.rings[0][..] {
-            return Ok(other.place(point) == Place::Inside);
+            return Ok(other.place(point) == PointLocation::Inside);
         }
-        if self.border_reaches(Place::Outside, other, budget)?
-            || other.border_reaches(Place::Inside, self, budget)?
+        if self.border_reaches(PointLocation::Outside, other, budget)?
+            || other.border_reaches(PointLocation::Inside, self, budget)?
         {
             return Ok(false);
         }
         // If the whole border is shared, the shape is either the other one or one of its holes.
         let is_on_outer_ring =
             |point: &Point| other.rings[0].array_windows().any(|edge| self.surface.is_on(*edge, *point));
-        Ok(self.border_reaches(Place::Inside, other, budget)?
+        Ok(self.border_reaches(PointLocation::Inside, other, budget)?
             || self.rings[0][..3].iter().all(is_on_outer_ring))
     }
 
     /// Whether a piece of the border is inside or outside the other shape.
-    fn border_reaches(&self, place: Place, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        let (surface, mut border, mut free_end) = (self.surface, Border::of(other), None);
+    fn border_reaches(
+        &self,
+        place: PointLocation,
+        other: &Self,
+        budget: &mut Budget,
+    ) -> Result<bool, Exhausted> {
+        let surface = self.surface;
+        let mut border = Border::of(other);
+        let mut free_end = None;
         for edge in self.edges() {
             let near = border.near(edge, budget)?;
             if near.iter().any(|second| surface.crosses(edge, *second)) {
@@ -202,12 +212,12 @@ impl Shape {
         Ok(false)
     }
 
-    fn place(&self, point: Point) -> Place {
+    fn place(&self, point: Point) -> PointLocation {
         if self.edges().any(|edge| self.surface.is_on(edge, point)) {
-            return Place::Border;
+            return PointLocation::Border;
         }
         let enclosing = self.rings.iter().filter(|ring| self.surface.encloses(ring, point));
-        if enclosing.count() % 2 == 1 { Place::Inside } else { Place::Outside }
+        if enclosing.count() % 2 == 1 { PointLocation::Inside } else { PointLocation::Outside }
     }
 
     fn edges(&self) -> impl Iterator<Item = Edge> {
@@ -227,7 +237,8 @@ impl Shape {
 impl<'a> Border<'a> {
     fn of(shape: &'a Shape) -> Self {
         let runs = shape.rings.iter().flat_map(|ring| {
-            let (last, step) = (ring.len() - 1, ring.len().isqrt());
+            let last = ring.len() - 1;
+            let step = ring.len().isqrt();
             (0..last).step_by(step).map(move |first| &ring[first..=last.min(first + step)])
         });
         let surface = shape.surface;
@@ -271,7 +282,8 @@ impl Surface {
         let corner = |choose: fn(f64, f64) -> f64| -> Point {
             array::from_fn(|axis| ring.iter().map(|point| point[axis]).fold(ring[0][axis], choose))
         };
-        let (low, high) = (corner(f64::min), corner(f64::max));
+        let low = corner(f64::min);
+        let high = corner(f64::max);
         let margin = match (self, length(minus(high, low))) {
             (Self::Plane, _) => 0.0,
             // The sphere is at most this far above the convex hull of the corners.
@@ -290,8 +302,9 @@ impl Surface {
             };
             return ring.array_windows().filter(passes_right).count() % 2 == 1;
         }
-        // Each edge forms a triangle with the opposite of the point. Their signed areas add up to the side of the ring that lacks
-        // the point. The formula is from Van Oosterom and Strackee, "The Solid Angle of a Plane Triangle", 1983.
+        // Each edge forms a triangle with the opposite of the point. Their signed areas add up to the side of
+        // the ring that lacks the point. The formula is from Van Oosterom and Strackee, "The Solid Angle of a
+        // Plane Triangle", 1983.
         let area = |edge: &Edge| {
             let [from, to] = edge.map(|end| minus(end, point));
             2.0 * dot(cross(from, to), point).atan2(dot(from, to))
@@ -306,7 +319,8 @@ impl Surface {
 
     /// The result is positive if the point is left of the edge, and 0 if it is on its line or great circle.
     fn side(self, [from, to]: Edge, point: Point) -> f64 {
-        let (along, aside) = (minus(to, from), minus(point, from));
+        let along = minus(to, from);
+        let aside = minus(point, from);
         if self == Self::Plane {
             return cross(along, aside)[2];
         }
@@ -318,8 +332,8 @@ impl Surface {
         dot(minus(from, point), minus(to, point)) <= 0.0 && self.side(edge, point) == 0.0
     }
 
-    /// Whether two edges cross in a point that is not one of their ends. Two great circles meet twice, and the signs show whether
-    /// both arcs have the same of these points.
+    /// Whether two edges cross in a point that is not one of their ends.
+    /// Two great circles meet twice, and the signs show whether both arcs have the same of these points.
     fn crosses(self, first: Edge, second: Edge) -> bool {
         let start = self.side(first, second[0]);
         start * self.side(first, second[1]) < 0.0

@@ -1,9 +1,12 @@
-//! The *stream* of a document has the ids of its words in the order of the text. Streams exist only in memory.
+//! The *stream* of a document has the ids of its words in the order of the text.
+//! Streams exist only in memory.
 //!
-//! A word is its id plus 1. The number 0 and the number of a TEXT field begin a value. A first value of field 0 has no such header.
+//! A word is its id plus 1. The number 0 and the number of a TEXT field begin a value.
+//! A first value of field 0 has no such header.
 //!
-//! A short stream is [`packed`]. A long stream has [`LONG_MARK`] and then varints. These take a little more memory, but a search for
-//! their bytes is much faster than decoding. The number of a field takes one byte, and no word has the byte 0.
+//! A short stream is [`packed`]. A long stream has [`LONG_MARK`] and then varints. These take a little more
+//! memory, but a search for their bytes is much faster than decoding. The number of a field takes one byte,
+//! and no word has the byte 0.
 
 use crate::storage::{FieldMask, packed, varint};
 use memchr::memmem::Finder;
@@ -41,7 +44,8 @@ pub fn encode(numbers: &[u32]) -> Vec<u8> {
 
 #[inline]
 pub fn decode(stream: &[u8]) -> impl Iterator<Item = u32> {
-    let (mut long, mut short) = (Long::of(stream), packed::decode(stream));
+    let mut long = Long::of(stream);
+    let mut short = packed::decode(stream);
     std::iter::from_fn(move || match &mut long {
         Some(Long(rest)) => varint::take(rest).map(|number| number as u32),
         None => short.next(),
@@ -51,7 +55,8 @@ pub fn decode(stream: &[u8]) -> impl Iterator<Item = u32> {
 #[inline]
 pub fn tokens(stream: &[u8]) -> impl Iterator<Item = Token> {
     let mut numbers = decode(stream);
-    let (mut position, mut field) = (0_u32, 0);
+    let mut position = 0_u32;
+    let mut field = 0;
     std::iter::from_fn(move || {
         loop {
             if let Some(word) = numbers.next()?.checked_sub(1) {
@@ -113,8 +118,11 @@ impl<'a> Long<'a> {
             starts.extend(own.map(|start| (start, word)));
         }
         starts.sort_unstable();
-        let (mut found, mut starts) = (Vec::with_capacity(starts.len()), starts.into_iter().peekable());
-        let (mut position, mut counted, mut previous) = (0_u32, 0, None);
+        let mut found = Vec::with_capacity(starts.len());
+        let mut starts = starts.into_iter().peekable();
+        let mut position = 0_u32;
+        let mut counted = 0;
+        let mut previous = None;
         for (field, value) in self.values() {
             position = position.saturating_add(previous.replace(field).map_or(0, |other| gap(other, field)));
             let end = counted + value.len();
@@ -142,7 +150,8 @@ impl Needle {
         Self(Finder::new(&bytes).into_owned())
     }
 
-    /// The offsets at which a value has these bytes. They can overlap. Each one is a match if it passes [`is_start`].
+    /// The offsets at which a value has these bytes. They can overlap.
+    /// Each one is a match if it passes [`is_start`].
     pub fn candidates(&self, value: &[u8]) -> impl Iterator<Item = usize> {
         let mut from = 0;
         std::iter::from_fn(move || {

@@ -22,7 +22,8 @@ impl Parser<'_> {
         }
         let mut forms = vec![clause.test.clone().into()];
         forms.extend(self.synonyms_of(word, *fields)?);
-        let (sounded, stemmed) = (fields & self.rules.sounded, fields & self.rules.stemmed);
+        let sounded = fields & self.rules.sounded;
+        let stemmed = fields & self.rules.stemmed;
         if sounded != 0 && *is_phonetic != Some(false) {
             forms.extend(language::sound(word).map(|sound| text(sounded, sound, Form::Sound)));
         }
@@ -41,8 +42,9 @@ impl Parser<'_> {
     /// Words in a row that form a synonym become the union of themselves and its group.
     fn expand_children(&mut self, clause: &mut Clause) -> Parsed<()> {
         let has_phrases = self.synonyms.has_phrases() && !self.options.is_verbatim;
-        let (Test::All(children, nearness), true) = (&mut clause.test, has_phrases) else {
-            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child));
+        let (children, nearness) = match &mut clause.test {
+            Test::All(children, nearness) if has_phrases => (children, nearness),
+            _ => return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child)),
         };
         let mut rest = std::mem::take(children).into_iter();
         while rest.len() > 0 {
@@ -59,7 +61,8 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Finds the longest synonym of several words with which the clauses begin. Returns its length, and the clauses of its groups.
+    /// Finds the longest synonym of several words with which the clauses begin.
+    /// Returns its length, and the clauses of its groups.
     fn phrase_at(&mut self, clauses: &[Clause]) -> Parsed<Option<(usize, Vec<Clause>)>> {
         let Some((fields, first)) = clauses.first().and_then(plain_word) else { return Ok(None) };
         let mut longest = None;

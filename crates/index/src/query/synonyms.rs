@@ -6,7 +6,8 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 /// A query finds a phrase by its first word that is not a stop word. That word must be among this many.
 const PHRASE_WORDS_MAX: usize = 4;
 
-/// Groups or terms, each with a stamp. The synonym applies to the documents with the stamp 0, and to those written since then.
+/// Groups or terms, each with a stamp. The synonym applies to the documents with the stamp 0, and to those
+/// written since then.
 type Memberships = Vec<(String, u64)>;
 
 /// The terms are folded. Clones share their entries.
@@ -33,12 +34,14 @@ impl Synonyms {
         for (group, since) in &groups {
             self.members.insert_mut((group.clone(), term.clone(), *since));
         }
-        for (_, word) in words(term.as_bytes()).filter(|_| is_phrase(&term)).take(PHRASE_WORDS_MAX) {
-            let entry = (word.into_owned(), term.clone());
-            if groups.is_empty() {
-                self.phrases.remove_mut(&entry);
-            } else {
-                self.phrases.insert_mut(entry);
+        if is_phrase(&term) {
+            for (_, word) in words(term.as_bytes()).take(PHRASE_WORDS_MAX) {
+                let entry = (word.into_owned(), term.clone());
+                if groups.is_empty() {
+                    self.phrases.remove_mut(&entry);
+                } else {
+                    self.phrases.insert_mut(entry);
+                }
             }
         }
         if groups.is_empty() {

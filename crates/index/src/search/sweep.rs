@@ -1,4 +1,5 @@
-//! The fast path for a union of terms with the default scorer. It adds up the scores in a window of ids, term by term.
+//! The fast path for a union of terms with the default scorer.
+//! It adds up the scores in a window of ids, term by term.
 //!
 //! The scores equal those of the matchers in each bit, because the sums have the same order.
 
@@ -21,7 +22,7 @@ pub struct Sweep<'m, 'a> {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct DocumentScore {
     sum: f64,
     /// The frequency of the present term, and whether a searched field has it.
     frequency: u32,
@@ -31,7 +32,8 @@ struct Place {
 impl<'m, 'a> Sweep<'m, 'a> {
     /// Returns `None` if the fast path does not suit the query.
     pub fn of(root: &'m mut Matcher<'a>) -> Option<Self> {
-        let (windows, postings) = (root.index.keys.end() as usize / WINDOW, root.estimate);
+        let windows = root.index.keys.end() as usize / WINDOW;
+        let postings = root.estimate;
         let term = |child: &'m mut Matcher<'a>| match &mut child.operator {
             Operator::Term(term) => Some((term, child.weight)),
             _ => None,
@@ -53,8 +55,10 @@ impl<'m, 'a> Sweep<'m, 'a> {
         budget: &mut Budget,
         visit: &mut dyn FnMut(Hit),
     ) -> Work {
-        let (index, end) = (reader.index, reader.index.keys.end());
-        let (mut places, mut touched) = (vec![Place::default(); WINDOW.min(end as usize)], Vec::new());
+        let index = reader.index;
+        let end = reader.index.keys.end();
+        let mut places = vec![DocumentScore::default(); WINDOW.min(end as usize)];
+        let mut touched = Vec::new();
         for start in (0..end).step_by(WINDOW) {
             let mut matches = [0_u64; WINDOW / WORD_BITS];
             for (term, weight) in &mut self.terms {
@@ -71,19 +75,20 @@ impl<'m, 'a> Sweep<'m, 'a> {
                 budget.spend(touched.len() * STEP_NS)?;
                 for id in touched.drain(..) {
                     let at = id as usize % WINDOW;
-                    let Place { mut sum, frequency, is_match } = places[at];
+                    let DocumentScore { mut sum, frequency, is_match } = places[at];
                     if is_match {
                         sum += *weight * scoring.standard_term(index, id, frequency, term.rarity);
                         matches[at / WORD_BITS] |= 1 << (at % WORD_BITS);
                     }
-                    places[at] = Place { sum, ..Place::default() };
+                    places[at] = DocumentScore { sum, ..DocumentScore::default() };
                 }
             }
             for (word, mut bits) in matches.into_iter().enumerate() {
                 while bits != 0 {
                     budget.spend(ITEM_NS)?;
                     let at = word * WORD_BITS + bits.trailing_zeros() as usize;
-                    let (id, sum) = (start + at as u32, self.weight * std::mem::take(&mut places[at].sum));
+                    let id = start + at as u32;
+                    let sum = self.weight * std::mem::take(&mut places[at].sum);
                     if reader.shows(id) {
                         visit(Hit { id, score: scoring.standard_score(index, id, sum), distances: &[] });
                     }

@@ -66,18 +66,21 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
             precision = Some(arguments.take_choice(Precision::KEYWORDS).ok_or(BAD_PRECISION)?);
         } else {
             let choice = arguments.take_choice([("NX", Mode::IfMissing), ("XX", Mode::IfPresent)]);
-            mode = choice.filter(|_| mode == Mode::Always).ok_or(errors::SYNTAX)?;
+            if mode != Mode::Always {
+                return Err(errors::SYNTAX);
+            }
+            mode = choice.ok_or(errors::SYNTAX)?;
         }
     }
     let parsed = parse_value(context, text, precision)?;
-    set_one(context, (key, &path), parsed, mode, event("json.set"))
+    set_one(context, key, &path, parsed, mode, event("json.set"))
 }
 
 pub(super) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
     let parsed = parse_value(context, arguments.take()?, None)?;
-    set_one(context, (key, &path), parsed, Mode::Merge, event("json.merge"))
+    set_one(context, key, &path, parsed, Mode::Merge, event("json.merge"))
 }
 
 pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -101,9 +104,9 @@ pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         match (find_for_write(context, key)?, path.unique_keys()) {
             // An earlier update can have moved the planned positions.
             (Some(found), Some(keys)) if !path.is_root() => {
-                commit(context, (key, found), change, |root, trash| root.put(&keys, &update.value, trash))?;
+                commit(context, key, found, change, |root, trash| root.put(&keys, &update.value, trash))?;
             }
-            (found, _) => update.commit(context, (key, found), change)?,
+            (found, _) => update.commit(context, key, found, change)?,
         }
     }
     context.reply.ok();
@@ -140,7 +143,10 @@ fn plan_all<'a>(
             let stored = || found.map(|found| with_root(context, found, |root| root.to_value()));
             let copy = copies.entry(key).or_insert_with(|| stored().unwrap_or_default());
             update.apply(copy, &mut Trash::default());
-        } else if let Some(found) = found.filter(|_| !path.is_root() && update.growth_bytes() > 0) {
+        } else if let Some(found) = found
+            && !path.is_root()
+            && update.growth_bytes() > 0
+        {
             let size_bytes =
                 sizes.entry(key).or_insert_with(|| with_root(context, found, |root| root.size_bytes()));
             *size_bytes += update.growth_bytes();
@@ -167,7 +173,8 @@ fn keys_with_overlaps<'a>(triples: &[Triple<'a>]) -> BTreeSet<&'a [u8]> {
 
 fn set_one(
     context: &mut KeyContext<'_, '_>,
-    (key, path): (&[u8], &Path),
+    key: &[u8],
+    path: &Path,
     parsed: Parsed,
     mode: Mode,
     change: Change,
@@ -178,7 +185,7 @@ fn set_one(
             if !update.static_paths().is_empty() {
                 propagate_static(context, &[(key, &[], &update)])?;
             }
-            update.commit(context, (key, found), change)?;
+            update.commit(context, key, found, change)?;
             context.reply.ok();
         }
         None => context.reply.null(),
@@ -257,7 +264,8 @@ impl Update {
     fn commit(
         self,
         context: &mut KeyContext<'_, '_>,
-        (key, found): (&[u8], Option<Found>),
+        key: &[u8],
+        found: Option<Found>,
         change: Change,
     ) -> Outcome {
         match (found, &self.action) {
@@ -265,7 +273,7 @@ impl Update {
                 context.store(found, key, Document(self.value).into_new_value(), None, change);
                 Ok(())
             }
-            (Some(found), _) => commit(context, (key, found), change, |root, trash| self.apply(root, trash)),
+            (Some(found), _) => commit(context, key, found, change, |root, trash| self.apply(root, trash)),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::compare::{are_equal, order};
 use super::pattern::Patterns;
-use super::{Condition, Operand, Operator, Selector, Step, VisitMatch};
+use super::{Condition, Operand, Operator, PathSegment, Selector, VisitMatch};
 use crate::limits::{Budget, STEP_BYTES, Stop, WALK_DEPTH_MAX};
 use crate::value::{Children, Content, Key, Node};
 use std::iter::{StepBy, Take};
@@ -26,7 +26,7 @@ pub struct Walk<'a, 'b> {
 impl<'a, 'b> Walk<'a, 'b> {
     pub fn run(
         root: Node<'a>,
-        steps: &'a [Step],
+        steps: &'a [PathSegment],
         budget: &'b mut Budget,
         visit: VisitMatch<'_, 'a>,
     ) -> Result<(), Stop> {
@@ -40,7 +40,12 @@ impl<'a, 'b> Walk<'a, 'b> {
         result
     }
 
-    fn follow(&mut self, node: Node<'a>, steps: &'a [Step], visit: Visit<'_, 'a, 'b>) -> Result<(), Stop> {
+    fn follow(
+        &mut self,
+        node: Node<'a>,
+        steps: &'a [PathSegment],
+        visit: Visit<'_, 'a, 'b>,
+    ) -> Result<(), Stop> {
         let Some((step, rest)) = steps.split_first() else { return visit(self, node) };
         if node.count() == 0 {
             return Ok(());
@@ -48,7 +53,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         self.select(node, &step.selector, rest, visit)?;
         if step.descends {
             for child in node.children() {
-                self.enter((child.position, child.node), steps, visit)?;
+                self.enter(child.position, child.node, steps, visit)?;
             }
         }
         Ok(())
@@ -56,8 +61,9 @@ impl<'a, 'b> Walk<'a, 'b> {
 
     fn enter(
         &mut self,
-        (position, child): (usize, Node<'a>),
-        steps: &'a [Step],
+        position: usize,
+        child: Node<'a>,
+        steps: &'a [PathSegment],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
         self.budget.spend(1)?;
@@ -74,7 +80,7 @@ impl<'a, 'b> Walk<'a, 'b> {
         &mut self,
         node: Node<'a>,
         selector: &'a Selector,
-        rest: &'a [Step],
+        rest: &'a [PathSegment],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
         match selector {
@@ -90,7 +96,7 @@ impl<'a, 'b> Walk<'a, 'b> {
                     {
                         continue;
                     }
-                    self.enter((child.position, child.node), rest, visit)?;
+                    self.enter(child.position, child.node, rest, visit)?;
                 }
                 Ok(())
             }
@@ -118,12 +124,12 @@ impl<'a, 'b> Walk<'a, 'b> {
         &mut self,
         node: Node<'a>,
         key: Key<'_>,
-        rest: &'a [Step],
+        rest: &'a [PathSegment],
         visit: Visit<'_, 'a, 'b>,
     ) -> Result<(), Stop> {
         let name_bytes = if let Key::Name(name) = key { name.len() } else { 0 };
         self.budget.spend(1 + name_bytes / STEP_BYTES + node.count().min(SKIPPED_MAX) / 8)?;
-        node.find(key).map_or(Ok(()), |child| self.enter(child, rest, visit))
+        node.find(key).map_or(Ok(()), |(position, child)| self.enter(position, child, rest, visit))
     }
 
     fn holds(&mut self, condition: &'a Condition, current: Node<'a>) -> Result<bool, Stop> {

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The maximum length of a message. Longer ones are cut off.
 const MESSAGE_MAX_BYTES: usize = 1 << 20;
 
-pub(super) struct Line<'a> {
+pub(super) struct LogLine<'a> {
     pub process: u32,
     pub role: Role,
     /// The time since 1970.
@@ -22,10 +22,11 @@ pub(super) struct Line<'a> {
     pub message: &'a str,
 }
 
-impl Line<'_> {
+impl LogLine<'_> {
     /// The line with its end.
     pub fn text(&self, format: LogFormat, time_format: LogTimestampFormat) -> String {
-        let (process, time) = (self.process, time_text(self.time, time_format));
+        let process = self.process;
+        let time = time_text(self.time, time_format);
         let message = &self.message[..self.message.floor_char_boundary(MESSAGE_MAX_BYTES)];
         let (letter, role) = match self.role {
             Role::Child => ('C', "RDB/AOF"),
@@ -67,8 +68,8 @@ fn time_text(time: Duration, format: LogTimestampFormat) -> String {
             format!("{:02} {month} {} {clock}", local.day, local.year)
         }
         LogTimestampFormat::Iso8601 => {
-            let (sign, minutes) =
-                (if local.offset_minutes < 0 { '-' } else { '+' }, local.offset_minutes.abs());
+            let sign = if local.offset_minutes < 0 { '-' } else { '+' };
+            let minutes = local.offset_minutes.abs();
             let date = format!("{}-{:02}-{:02}", local.year, local.month + 1, local.day);
             format!("{date}T{clock}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
         }
@@ -80,7 +81,7 @@ fn time_text(time: Duration, format: LogTimestampFormat) -> String {
 mod tests {
     use super::*;
 
-    const LINE: Line<'_> = Line {
+    const LINE: LogLine<'_> = LogLine {
         process: 7,
         role: Role::Primary,
         time: Duration::from_millis(1_576_754_306_225),

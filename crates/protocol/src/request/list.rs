@@ -1,6 +1,6 @@
 //! Many requests in one buffer. Each costs a copy of its bytes, and no allocation.
 
-use super::{OwnedRequest, Place, RANGES_MAX_BYTES, Request, Words};
+use super::{OwnedRequest, RANGES_MAX_BYTES, Request, WordLocation, Words};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -19,6 +19,13 @@ pub struct ListedRequest {
     places: (u32, u32),
 }
 
+/// The size of a list at some moment. The next request begins there.
+#[derive(Clone, Copy, Default)]
+struct ListEnd {
+    bytes: usize,
+    words: usize,
+}
+
 impl RequestList {
     /// No requests, and room for this number of words with this size in all.
     pub fn with_capacity(words: usize, bytes: usize) -> Self {
@@ -29,7 +36,7 @@ impl RequestList {
     /// A list with only this request.
     pub fn of(request: OwnedRequest) -> (Self, ListedRequest) {
         let list = Self { buffer: request.buffer, words: request.words };
-        let listed = list.since((0, 0));
+        let listed = list.since(ListEnd::default());
         (list, listed)
     }
 
@@ -52,11 +59,13 @@ impl RequestList {
         match &request.places[indexes.clone()] {
             places @ [first, .., last] if request.blocks.is_empty() && self.has_room(last.end as usize) => {
                 self.buffer.extend_from_slice(&request.buffer[first.start as usize..last.end as usize]);
-                let moved =
-                    |place: &Place| Place { start: place.start - first.start, end: place.end - first.start };
+                let moved = |place: &WordLocation| WordLocation {
+                    start: place.start - first.start,
+                    end: place.end - first.start,
+                };
                 self.words.places.extend(places.iter().map(moved));
             }
-            _ => indexes.for_each(|index| self.push_word(start.0, request, index)),
+            _ => indexes.for_each(|index| self.push_word(start.bytes, request, index)),
         }
         self.since(start)
     }
@@ -72,7 +81,7 @@ impl RequestList {
         }
     }
 
-    /// About the size of the words of a request, without a look at them if all words of the list are small.
+    /// The approximate size of a request's words. It does not visit them if the list has only small words.
     #[inline]
     pub fn size_bytes(&self, listed: ListedRequest) -> usize {
         let request = self.get(listed);
@@ -96,17 +105,17 @@ impl RequestList {
         self.buffer.len() + bytes < RANGES_MAX_BYTES
     }
 
-    fn end(&self) -> (usize, usize) {
-        (self.buffer.len(), self.words.places.len())
+    fn end(&self) -> ListEnd {
+        ListEnd { bytes: self.buffer.len(), words: self.words.places.len() }
     }
 
     /// The request that was appended after [`RequestList::end`].
-    fn since(&self, (first_byte, first_place): (usize, usize)) -> ListedRequest {
+    fn since(&self, start: ListEnd) -> ListedRequest {
         // The words behind the limit have blocks.
         let end = self.buffer.len().min(RANGES_MAX_BYTES);
         ListedRequest {
-            bytes: (first_byte as u32, end as u32),
-            places: (first_place as u32, self.words.places.len() as u32),
+            bytes: (start.bytes as u32, end as u32),
+            places: (start.words as u32, self.words.places.len() as u32),
         }
     }
 }
@@ -120,17 +129,20 @@ mod tests {
 
     #[test]
     fn requests_and_their_parts_keep_their_words_on_both_sides_of_the_limit() {
-        let (medium, large) = ("m".repeat(9000), "l".repeat(RANGES_MAX_BYTES));
+        let medium = "m".repeat(9000);
+        let large = "l".repeat(RANGES_MAX_BYTES);
         let requests = [vec!["PING"], vec!["", "a", ""], vec!["SET", "k", &medium], vec!["SET", &large, "v"]];
         // Without the last request, the list has no blocks until it is full.
         for kinds in [3, 4] {
-            let (mut list, mut expected) = (RequestList::default(), Vec::new());
+            let mut list = RequestList::default();
+            let mut expected = Vec::new();
             for (count, words) in requests[..kinds].iter().cycle().take(40).enumerate() {
-                let (mut reader, mut bytes) = (RequestReader::new(), Vec::new());
+                let mut reader = RequestReader::new();
+                let mut bytes = Vec::new();
                 encode_request(words, &mut bytes);
                 reader.feed(&bytes);
-                let (request, first) =
-                    (reader.next(&Limits::default()).unwrap().unwrap(), count % words.len());
+                let request = reader.next(&Limits::default()).unwrap().unwrap();
+                let first = count % words.len();
                 expected.push((list.push(request), &words[..]));
                 expected.push((list.push_words(request, first..words.len()), &words[first..]));
                 check(&list, &expected);
@@ -141,7 +153,9 @@ mod tests {
 
     fn check(list: &RequestList, expected: &[(ListedRequest, &[&str])]) {
         for (listed, words) in expected {
-            let (request, mut output, mut bytes) = (list.get(*listed), OutputBuffer::new(), Vec::new());
+            let request = list.get(*listed);
+            let mut output = OutputBuffer::new();
+            let mut bytes = Vec::new();
             assert!(request.iter().eq(words.iter().map(|word| word.as_bytes())));
             request.write_to(&mut output);
             request.write_words_to(&mut output);

@@ -162,7 +162,8 @@ impl Summary {
         Ok(())
     }
 
-    /// Finds the runs of close matches that have the most different words. Returns ranges of words, in their order.
+    /// Finds the runs of close matches that have the most different words.
+    /// Returns ranges of words, in their order.
     fn best_cores(&self, text: &[u8], marks: &[Range<usize>], words: &[Range<usize>]) -> Vec<Range<usize>> {
         let mut cores: Vec<(Range<usize>, BTreeSet<Vec<u8>>)> = Vec::new();
         for mark in marks {
@@ -186,7 +187,9 @@ impl Summary {
 impl Writer<'_> {
     /// Copies a part of the text, with tags around its matches.
     fn copy(&mut self, range: Range<usize>) -> Outcome {
-        let (text, marks, mut start) = (self.text, self.marks, range.start);
+        let text = self.text;
+        let marks = self.marks;
+        let mut start = range.start;
         let first = marks.partition_point(|mark| mark.start < start);
         for mark in marks[first..].iter().take_while(|mark| mark.end <= range.end) {
             if let Some((before, word)) = text.get(start..mark.start).zip(text.get(mark.clone())) {

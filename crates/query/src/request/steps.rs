@@ -1,19 +1,20 @@
 //! Arranges the steps of FT.AGGREGATE and FT.HYBRID.
 //!
-//! Steps act in their written order. But users of Redis describe one page with several clauses, so these join:
-//! a LIMIT replaces the MAX or LIMIT before it, and a LIMIT of unordered rows belongs to the SORTBY after it.
-//! A FILTER or a GROUPBY between two clauses keeps them apart.
+//! Steps act in their written order. But users of Redis describe one page with several clauses, so these
+//! join: a LIMIT replaces the MAX or LIMIT before it, and a LIMIT of unordered rows belongs to the SORTBY
+//! after it. A FILTER or a GROUPBY between two clauses keeps them apart.
 
 use crate::limits::{self, PROPERTIES_MAX};
-use crate::pipeline::{Grouping, Page, Reducer, SortKey, Step};
+use crate::pipeline::{Grouping, Page, PipelineStep, Reducer, SortKey};
 use shoal_protocol::Outcome;
 
 #[derive(Default)]
 pub struct Steps {
-    list: Vec<Step>,
+    list: Vec<PipelineStep>,
     /// The last page, and its position in the list. Only APPLY has followed it.
     page: Option<(usize, Page)>,
-    /// The keys that have ordered the rows since the last GROUPBY. An empty list means the ranking of FT.HYBRID.
+    /// The keys that have ordered the rows since the last GROUPBY.
+    /// An empty list means the ranking of FT.HYBRID.
     order: Option<Vec<SortKey>>,
     /// The command has given a limit since the last GROUPBY.
     has_limit: bool,
@@ -25,12 +26,13 @@ impl Steps {
         Self { order: is_hybrid.then(Vec::new), is_hybrid, ..Self::default() }
     }
 
-    pub fn apply(&mut self, step: Step) {
+    pub fn apply(&mut self, step: PipelineStep) {
         self.list.push(step);
     }
 
-    /// A sort without a limit moves behind the filter. The rows are the same, and the shards can drop most of them.
-    pub fn filter(&mut self, step: Step) {
+    /// A sort without a limit moves behind the filter.
+    /// The rows are the same, and the shards can drop most of them.
+    pub fn filter(&mut self, step: PipelineStep) {
         let sort = self.page.take_if(|(_, page)| page.is_unlimited());
         self.close_page();
         self.list.push(step);
@@ -41,8 +43,9 @@ impl Steps {
         let needs_order = grouping.reducers.iter().any(|reducer| matches!(reducer, Reducer::Pick(_)));
         self.page.take_if(|(_, page)| page.is_unlimited() && !needs_order);
         self.close_page();
-        self.list.push(Step::Group(grouping));
-        (self.order, self.has_limit) = (None, false);
+        self.list.push(PipelineStep::Group(grouping));
+        self.order = None;
+        self.has_limit = false;
     }
 
     /// Equal rows keep the order of an earlier sort.
@@ -60,11 +63,13 @@ impl Steps {
 
     pub fn limit(&mut self, offset: usize, count: usize) {
         let (_, page) = self.page.get_or_insert((self.list.len(), Page::ALL));
-        (page.offset, page.count, self.has_limit) = (offset, count, true);
+        page.offset = offset;
+        page.count = count;
+        self.has_limit = true;
     }
 
     /// A reply of SORTBY or FT.HYBRID has `default_count` rows, unless the command has given a limit.
-    pub fn finish(mut self, default_count: usize) -> Vec<Step> {
+    pub fn finish(mut self, default_count: usize) -> Vec<PipelineStep> {
         if !self.has_limit && (self.is_hybrid || self.order.is_some()) {
             self.limit(0, default_count);
         }
@@ -74,7 +79,7 @@ impl Steps {
 
     fn close_page(&mut self) {
         if let Some((position, page)) = self.page.take() {
-            self.list.insert(position, Step::Page(page));
+            self.list.insert(position, PipelineStep::Page(page));
         }
     }
 }

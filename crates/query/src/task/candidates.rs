@@ -28,7 +28,8 @@ pub struct Candidate {
 }
 
 impl Candidates {
-    /// Keeps the matches up to the end of the page. After an error, the list has the best of the visited matches.
+    /// Keeps the matches up to the end of the page.
+    /// After an error, the list has the best of the visited matches.
     pub fn find(
         &mut self,
         context: &Context<'_>,
@@ -39,11 +40,14 @@ impl Candidates {
         let reader = context.index.reader(context.scope, budget)?;
         let length = query.distance_names().len();
         *self = Self { record_length: length, ..Self::default() };
-        let (index, portion) = (context.index, context.question.portion());
+        let index = context.index;
+        let portion = context.question.portion();
         let after = portion.and_then(|portion| portion.after.as_ref());
-        let (mut top, mut record, capacity) =
-            (Top::default(), 0, portion.map_or(page.end(), |portion| portion.matches_max));
-        let (mut undecided, mut last_record) = (Vec::new(), 0);
+        let mut top = Top::default();
+        let mut record = 0;
+        let capacity = portion.map_or(page.end(), |portion| portion.matches_max);
+        let mut undecided = Vec::new();
+        let mut last_record = 0;
         let is_by_score = page.keys.first().is_some_and(|key| {
             key.is_descending && matches!(context.selection.origins[key.slot], Origin::Score)
         });
@@ -71,7 +75,7 @@ impl Candidates {
             let free = loser.filter(|loser| !self.holds(*loser, &top, &mut undecided, page, context));
             last_record += u32::from(free.is_none());
             record = free.map_or(last_record, |loser| loser.record);
-            if let Some(loser) = loser.filter(|_| is_by_score) {
+            if is_by_score && let Some(loser) = loser {
                 losing_score = loser.score;
             }
         });
@@ -124,7 +128,8 @@ impl Candidates {
         true
     }
 
-    /// Whether a loser ties with the end of the page in a large integer. Only the documents have its last digits.
+    /// Whether a loser ties with the end of the page in a large integer.
+    /// Only the documents have its last digits.
     #[inline]
     fn is_undecided(
         &self,

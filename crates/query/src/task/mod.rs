@@ -33,7 +33,7 @@ const TERM_BYTES: usize = 64;
 pub struct Condition {
     /// The progress of an unfinished first scan, from 0 to 1.
     pub scanned: Option<f64>,
-    /// That scan waits for free memory.
+    /// The initial indexing waits for free memory.
     pub lacks_memory: bool,
     pub uses: u64,
 }
@@ -81,7 +81,8 @@ impl Task {
     pub fn new(question: Question, scope: Scope, condition: Condition) -> Result<Self, ErrorReply> {
         let settings = &question.request.header.settings;
         let mut answer = Answer::default();
-        if let Some(share) = condition.scanned.filter(|_| !matches!(question.request.command, Command::Info))
+        if let Some(share) = condition.scanned
+            && !matches!(question.request.command, Command::Info)
         {
             if !settings.allows_partial && condition.lacks_memory {
                 return Err(NO_MEMORY_ERROR);
@@ -110,7 +111,8 @@ impl Task {
     /// Does the work that needs only the index.
     ///
     /// # Errors
-    /// After [`Stop::Exhausted`], the next call repeats an unfinished search of the index. All other work is kept.
+    /// After [`Stop::Exhausted`], the next call repeats an unfinished search of the index.
+    /// All other work is kept.
     pub fn compute(&mut self, index: &Index, budget: &mut Budget) -> Result<Need, Stop> {
         if self.question.request.selections(self.question.round).is_empty() {
             if !self.is_late {

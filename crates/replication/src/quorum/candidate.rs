@@ -1,4 +1,5 @@
-//! The election of a primary. The cluster or the Sentinels have chosen it, and the other members report because they follow it.
+//! The election of a primary. The cluster or the Sentinels have chosen it, and the other members report
+//! because they follow it.
 
 use super::{Disk, Epoch, Facts, MemberId, Members, Others, Position, Report, Rule, Voter};
 
@@ -29,7 +30,8 @@ pub struct Victory {
     /// The newest members, with the new epoch.
     pub members: Members,
     pub resigned: Option<MemberId>,
-    /// Enough voters have kept their data. Otherwise all members have voted, and the best data are all that is left.
+    /// Enough voters have kept their data. Otherwise all members have voted, and the best data are all that
+    /// is left.
     pub is_certain: bool,
 }
 
@@ -75,7 +77,8 @@ impl Candidate {
             if !can_win || epoch <= promised || !voter.promise(epoch, disk) {
                 return Verdict::Wait;
             }
-            (self.wanted, own.promised) = (Some((members.shard, epoch)), epoch);
+            self.wanted = Some((members.shard, epoch));
+            own.promised = epoch;
         }
         let verdict = self.judge(&Poll { own: &own, others, members: &members });
         if matches!(verdict, Verdict::Fetch(..)) {
@@ -85,7 +88,8 @@ impl Candidate {
     }
 
     fn judge(&self, poll: &Poll<'_>) -> Verdict {
-        let (own, epoch) = (poll.own, poll.own.promised);
+        let own = poll.own;
+        let epoch = poll.own.promised;
         let has_voted = |report: &Report| report.promised == epoch;
         let is_certain = poll.is_certain(has_voted);
         if !is_certain && !poll.is_exhausted(has_voted) {
@@ -104,12 +108,10 @@ impl Candidate {
         {
             return Verdict::Damaged(owed);
         }
-        if let Some((id, position)) = best.filter(|_| Rule::NewestData.applies())
+        if let Some((id, position)) = best
+            && Rule::NewestData.applies()
             && id != own.id
-            && self
-                .fetched
-                .filter(|_| own.position.is_some())
-                .is_none_or(|fetched| rank(fetched) < rank(position))
+            && (own.position.is_none() || self.fetched.is_none_or(|fetched| rank(fetched) < rank(position)))
         {
             return Verdict::Fetch(id, position);
         }

@@ -7,8 +7,8 @@ use super::{
 };
 use shoal_state_machine::Monotonic;
 
-/// From this number of members on, a new one replaces an absent one. Above it, an absent member also leaves an even number. That
-/// never lowers the number of failures that the shard survives.
+/// From this number of members on, a new one replaces an absent one. Above it, an absent member also leaves
+/// an even number. That never lowers the number of failures that the shard survives.
 const KEPT_MEMBERS: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,10 +35,11 @@ pub struct Wishes {
 }
 
 impl Leader {
-    /// Begins the epoch of an election. Returns `None` while a grant, the disk or the saved state delays that.
+    /// Begins the epoch of an election. Returns `None` while a grant, the disk or the saved state delays
+    /// that.
     pub fn begin(victory: &Victory, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
         assert_eq!(victory.members.epoch.leader, voter.id(), "a node leads only its own epochs");
-        let confirmed = facts.offset.filter(|_| voter.is_confirmed(facts));
+        let confirmed = if facts.offset.is_some() && voter.is_confirmed(facts) { facts.offset } else { None };
         voter.accept(&victory.members, victory.resigned, facts, disk).then(|| voter.forget_confirmed())?;
         Some(Self {
             resigned: victory.resigned,
@@ -51,7 +52,8 @@ impl Leader {
 
     /// Begins a new shard with the data of this node, which is its only member.
     pub fn found(shard: u64, name: &str, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
-        let (id, name) = (voter.id(), name.to_owned());
+        let id = voter.id();
+        let name = name.to_owned();
         let epoch = Epoch { number: voter.saved().promised.number.saturating_add(1), leader: id };
         let members = Members { shard, epoch, current: vec![Member { id, name }], ..Members::default() };
         Self::begin(&Victory { members, resigned: None, is_certain: true }, voter, facts, disk)
@@ -112,7 +114,8 @@ impl Leader {
         self.slots_version == 0
     }
 
-    /// Takes the next step towards the wishes and the living members. Returns true if the members have a new version.
+    /// Takes the next step towards the wishes and the living members.
+    /// Returns true if the members have a new version.
     pub fn revise(
         &mut self,
         voter: &mut Voter,
@@ -136,12 +139,16 @@ impl Leader {
         }
         let mut change = self.change;
         if !old.previous.is_empty() {
-            new.previous.retain(|_| !shard.has_reached(old, change));
+            let (version, offset) = change;
+            if shard.has_reached(old, version, offset) {
+                new.previous.clear();
+            }
         } else if let Some(next) = shard.next_members(&new.current, wishes.is_settled) {
             let joint = Members { previous: new.current.clone(), current: next, ..new.clone() };
             // A change that cannot complete would only make the majority harder to reach.
-            if shard.has_reached(&joint, (0, 0)) {
-                (new, change) = (joint, (old.version.saturating_add(1), facts.offset.unwrap_or(0)));
+            if shard.has_reached(&joint, 0, 0) {
+                new = joint;
+                change = (old.version.saturating_add(1), facts.offset.unwrap_or(0));
             }
         }
         if new == *old {
@@ -191,8 +198,9 @@ impl Shard<'_> {
         self.others.is_gone(self.own, self.members, member)
     }
 
-    /// Whether each set has this version and offset: with its majority, or with all members that can still act.
-    fn has_reached(&self, sets: &Members, (version, offset): (u64, u64)) -> bool {
+    /// Whether each set has this version and offset: with its majority, or with all members that can still
+    /// act.
+    fn has_reached(&self, sets: &Members, version: u64, offset: u64) -> bool {
         let has = |member: &Member| {
             self.report(member.id).is_some_and(|report| {
                 report.accepted(self.members).is_some_and(|accepted| accepted.version >= version)
@@ -216,10 +224,12 @@ impl Shard<'_> {
                 && Leader::ack_of(self.members, report).is_some()
         };
         if let Some(report) = self.reports().find(is_ready) {
-            let replaced = current.iter().find(|member| member.name == report.name && self.is_gone(member));
+            let mut replaced =
+                current.iter().find(|member| member.name == report.name && self.is_gone(member));
             let is_absent = |member: &&Member| is_settled && self.report(member.id).is_none();
-            let replaced =
-                replaced.or_else(|| current.iter().find(is_absent).filter(|_| current.len() >= KEPT_MEMBERS));
+            if replaced.is_none() && current.len() >= KEPT_MEMBERS {
+                replaced = current.iter().find(is_absent);
+            }
             let mut next = replaced.map_or_else(|| current.to_vec(), without);
             next.push(Member { id: report.id, name: report.name.clone() });
             if next.len() <= MEMBERS_MAX {

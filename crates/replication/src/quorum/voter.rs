@@ -33,7 +33,8 @@ impl Voter {
         Self { saved: Saved { id, ..Saved::default() }, grant: None, shared_offset: None, owed: None }
     }
 
-    /// Continues after a restart. `facts` describes the loaded files. The caller saves the state before any other call.
+    /// Continues after a restart. `facts` describes the loaded files.
+    /// The caller saves the state before any other call.
     pub fn restore(mut saved: Saved, facts: Facts) -> Self {
         saved.data = match saved.data {
             Data::OnDisk if facts.synced >= Some(saved.floor) => Data::OnDisk,
@@ -87,8 +88,9 @@ impl Voter {
     pub fn report(&self, facts: Facts) -> Report {
         let Saved { id, promised, members, floor, data } = self.saved.clone();
         let is_complete = data != Data::Lost && facts.offset.is_some();
-        let epoch_at =
-            |offset| members.as_ref().filter(|_| is_complete || offset >= floor).map(|members| members.epoch);
+        let epoch_at = |offset| {
+            if is_complete || offset >= floor { members.as_ref().map(|members| members.epoch) } else { None }
+        };
         let position =
             facts.offset.map(|offset| Position { epoch: epoch_at(offset).unwrap_or_default(), offset });
         Report {
@@ -121,7 +123,8 @@ impl Voter {
         }
     }
 
-    /// Votes for the epoch of a notice, unless this node has promised a later one or belongs to another shard.
+    /// Votes for the epoch of a notice, unless this node has promised a later one or belongs to another
+    /// shard.
     pub fn hear(&mut self, notice: &Notice, disk: Disk<'_>) {
         let (shard, epoch) = match notice {
             Notice::Candidate(Some(wanted)) => *wanted,
@@ -142,8 +145,8 @@ impl Voter {
             || !Rule::KeepPromise.applies()
     }
 
-    /// Accepts the state of a leader if this node can. Call it only while the node receives the stream of that leader.
-    /// A node of another shard must call [`Voter::leave`] first.
+    /// Accepts the state of a leader if this node can. Call it only while the node receives the stream of
+    /// that leader. A node of another shard must call [`Voter::leave`] first.
     pub fn follow(&mut self, lead: &Lead, facts: Facts, disk: Disk<'_>) {
         let has_caught_up = facts.offset >= Some(lead.target) || !Rule::CatchUpFirst.applies();
         let is_foreign = self.members().is_some_and(|members| members.shard != lead.members.shard);
@@ -215,7 +218,10 @@ impl Voter {
                 && Rule::AwaitLease.applies()
         });
         let is_unsynced = members.needs_disk && facts.synced != facts.offset && Rule::SyncFirst.applies();
-        let Some(offset) = facts.offset.filter(|_| !is_bound && !is_unsynced) else { return false };
+        if is_bound || is_unsynced {
+            return false;
+        }
+        let Some(offset) = facts.offset else { return false };
         let data = if members.needs_disk { Data::OnDisk } else { Data::InMemory };
         let floor = if is_in_epoch && data == self.saved.data { self.saved.floor } else { offset };
         self.save(
@@ -243,7 +249,9 @@ impl Voter {
         }
         let is_saved = saved == self.saved || disk(&saved);
         if is_saved {
-            self.owed = self.owed.filter(|_| is_same_member && saved.data == Data::Lost);
+            if !is_same_member || saved.data != Data::Lost {
+                self.owed = None;
+            }
             self.saved = saved;
         }
         is_saved

@@ -1,4 +1,5 @@
-//! Keeps small memory blocks of Lua for the next script. Each script allocates and frees about a dozen of them.
+//! Keeps small memory blocks of Lua for the next script.
+//! Each script allocates and frees about a dozen of them.
 
 #![allow(unsafe_code, reason = "keeps blocks of Lua's memory")]
 
@@ -47,9 +48,10 @@ impl Pool {
     }
 
     fn list(&self, layout: Layout) -> Option<&Cell<*mut Kept>> {
-        self.kept
-            .get((layout.size() / CLASS_BYTES).wrapping_sub(1))
-            .filter(|_| layout.size() <= KEPT_MAX_BYTES)
+        if layout.size() > KEPT_MAX_BYTES {
+            return None;
+        }
+        self.kept.get((layout.size() / CLASS_BYTES).wrapping_sub(1))
     }
 
     /// Returns a block, or null if there is not enough memory.
@@ -89,7 +91,8 @@ impl Pool {
         unsafe { std::alloc::dealloc(block, layout) }
     }
 
-    /// Changes the size of a block. Returns null if there is not enough memory. The old block is then still valid.
+    /// Changes the size of a block. Returns null if there is not enough memory.
+    /// The old block is then still valid.
     ///
     /// # Safety
     /// The contract of [`Pool::free`] applies, and the size in `new` is not 0.

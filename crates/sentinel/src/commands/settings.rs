@@ -26,7 +26,8 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Result<Handled> {
         if index + values >= call.words.len() {
             return Err(unknown("SET", &option));
         }
-        let (value, second) = (call.text(index + 1)?, call.text(index + values)?);
+        let value = call.text(index + 1)?;
+        let second = call.text(index + values)?;
         if !set_option(call, &mut settings, &name, &value, &second)? {
             return Err(unknown("SET", &option));
         }
@@ -104,8 +105,8 @@ fn set_option(
     Ok(true)
 }
 
-/// An option of the whole Sentinel: its name, its text, and the function that changes it. The function returns false for an
-/// invalid value.
+/// An option of the whole Sentinel: its name, its text, and the function that changes it.
+/// The function returns false for an invalid value.
 type Option = (&'static str, fn(&Settings) -> String, fn(&mut Settings, &str) -> bool);
 
 const OPTIONS: [Option; 7] = [
@@ -147,7 +148,8 @@ fn flag(value: bool) -> String {
 }
 
 fn set_flag(flag: &mut bool, text: &str) -> bool {
-    let (is_yes, is_no) = (text.eq_ignore_ascii_case("yes"), text.eq_ignore_ascii_case("no"));
+    let is_yes = text.eq_ignore_ascii_case("yes");
+    let is_no = text.eq_ignore_ascii_case("no");
     *flag = is_yes;
     is_yes || is_no
 }
@@ -242,9 +244,10 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Result<Handled> {
         let name = call.text(index)?;
         let found =
             intervals(&mut timing).into_iter().find(|interval| interval.0.eq_ignore_ascii_case(&name));
-        let Some((_, interval)) = found.filter(|_| index + 1 < call.words.len()) else {
+        let Some((_, interval)) = found else { return Err(unknown("DEBUG", &name)) };
+        if index + 1 == call.words.len() {
             return Err(unknown("DEBUG", &name));
-        };
+        }
         let value = call.text(index + 1)?;
         let number = value.parse::<u64>().ok().filter(|number| *number > 0 && *number <= i64::MAX as u64);
         *interval = number.ok_or_else(|| invalid("DEBUG", &name, &value))?;

@@ -32,7 +32,8 @@ pub(super) fn setname(context: &mut ConnectionContext<'_>, mut arguments: Argume
 }
 
 pub(super) fn setinfo(context: &mut ConnectionContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (option, value) = (arguments.take()?, arguments.take()?);
+    let option = arguments.take()?;
+    let value = arguments.take()?;
     let (name, field) = match option.to_ascii_lowercase().as_slice() {
         b"lib-name" => ("lib-name", &mut context.session.library.name),
         b"lib-ver" => ("lib-ver", &mut context.session.library.version),
@@ -76,7 +77,7 @@ pub(super) fn list(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     for (handle, session) in context.clients() {
         let is_left_out = filters.skip_me == Some(true) && handle == context.handle;
         if !is_left_out && filters.fit(session, context.now) {
-            let running = Some(running).filter(|_| handle == context.handle);
+            let running = (handle == context.handle).then_some(running);
             write_line(&mut text, session, &context.core.users, context.now, running);
         }
     }
@@ -118,8 +119,9 @@ pub(super) fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments
         if handle == own {
             context.session.close = Close::AfterReply;
         } else if let Some(session) = context.core.clients.session_mut(handle) {
-            // Sentinels send REPLICAOF and this command in one transaction. The error of a blocked client proves that its
-            // command has taken nothing, so a short last reply may still leave. A second kill does not wait for it.
+            // Sentinels send REPLICAOF and this command in one transaction. The error of a blocked client
+            // proves that its command has taken nothing, so a short last reply may still leave. A second kill
+            // does not wait for it.
             let is_first = session.killed_at.replace(context.now.monotonic).is_none();
             let is_leaving =
                 session.close == Close::AfterReply && session.output.len() <= crate::UNCHECKED_OUTPUT_BYTES;

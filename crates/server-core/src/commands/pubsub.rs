@@ -1,7 +1,7 @@
 //! Pub/Sub: subscribes clients, and lists the subscriptions.
 
 use crate::context::ConnectionContext;
-use crate::{Channel, ClientCore, Place, ReplyMode};
+use crate::{Admission, Channel, ClientCore, ReplyMode};
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::{Arguments, Outcome, Reply};
 
@@ -38,8 +38,8 @@ const fn words(kind: Channel) -> (&'static [u8], &'static [u8]) {
     }
 }
 
-/// Writes a confirmation with its first word, the name, and the number of remaining subscriptions. The name is `None` if
-/// there was no subscription to end. Clients that turned replies off also receive confirmations.
+/// Writes a confirmation with its first word, the name, and the number of remaining subscriptions. The name
+/// is `None` if there was no subscription to end. Clients that turned replies off also receive confirmations.
 fn confirm(context: &mut ConnectionContext<'_>, kind: Channel, word: &[u8], name: Option<&[u8]>) {
     let ConnectionContext { core, session, .. } = context;
     let count = session.subscriptions.count(kind);
@@ -80,7 +80,7 @@ fn end(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Arguments<
 
 pub(super) fn channels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     // A forwarding node needs these two answers to speak for the whole cluster. Only links get them.
-    let is_question = context.session.place == Place::Link && arguments.remaining() == 2;
+    let is_question = context.session.place == Admission::Link && arguments.remaining() == 2;
     let request = arguments.request();
     match request.argument(3) {
         b"RECEIVERS" if is_question => {

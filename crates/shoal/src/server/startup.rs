@@ -85,7 +85,8 @@ pub fn version_line() -> String {
     )
 }
 
-/// Reads the configuration without running anything. The error is the exit code, and its message is already printed.
+/// Reads the configuration without running anything.
+/// The error is the exit code, and its message is already printed.
 pub fn load(program: &str, arguments: Vec<OsString>) -> Result<Config, i32> {
     read_config(&run_options(program, arguments)?)
 }
@@ -111,7 +112,8 @@ fn run_options(program: &str, arguments: Vec<OsString>) -> Result<RunOptions, i3
 fn read_config(run: &RunOptions) -> Result<Config, i32> {
     let mut config = Config::default();
     if run.mode == Mode::Sentinel {
-        (config.port, config.protected_mode) = (SENTINEL_PORT, false);
+        config.port = SENTINEL_PORT;
+        config.protected_mode = false;
     }
     config.dir.0 = env::current_dir().map(|path| path.to_string_lossy().into_owned()).unwrap_or_default();
     let mut file = Vec::new();
@@ -186,7 +188,9 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     let (source, text) = if !path.is_empty() {
         let text = read_if_present(path, "the secret")?;
         (path.as_str(), text.ok_or_else(|| format!("The cluster-secret-file {path} does not exist"))?)
-    } else if let Some(text) = env::var_os(SECRET_VARIABLE).filter(|_| config.cluster_secret.is_empty()) {
+    } else if config.cluster_secret.is_empty()
+        && let Some(text) = env::var_os(SECRET_VARIABLE)
+    {
         (SECRET_VARIABLE, text.into_vec())
     } else {
         return Ok(());
@@ -197,15 +201,17 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     }
     config.cluster_secret = secret;
     // Nodes of earlier releases with the same file, and the settings that they have saved, need this secret.
-    if let Some(undecoded) = undecoded.filter(|_| config.cluster_secret_previous.is_empty()) {
+    if config.cluster_secret_previous.is_empty()
+        && let Some(undecoded) = undecoded
+    {
         config.cluster_secret_previous = undecoded;
     }
     config.file.given.insert("cluster-secret");
     Ok(())
 }
 
-/// Release 0.1.0 of `shoal up --forwarding` gave its nodes the shared settings as arguments. From its `redis.conf` alone,
-/// such a node would start without its passwords.
+/// Release 0.1.0 of `shoal up --forwarding` gave its nodes the shared settings as arguments.
+/// From its `redis.conf` alone, such a node would start without its passwords.
 fn refuse_without_launcher(config: &Config) -> Result<(), String> {
     let state = std::fs::read_to_string("../shoal.json").unwrap_or_default();
     if state.contains("\"forwarding\": true") && !config.file.given.contains("cluster-shared-settings") {
@@ -234,7 +240,8 @@ fn read_shared_settings(config: &mut Config) -> Result<(), String> {
 
 /// Access to the file system for configuration lines.
 struct Disk {
-    /// The message for a failed include. As in Redis, the server logs it and stops, without the number of the line.
+    /// The message for a failed include. As in Redis, the server logs it and stops, without the number of the
+    /// line.
     failure: Option<String>,
 }
 

@@ -84,11 +84,11 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
             compression = Some(take_compression(&mut arguments)?.ok_or(WRONG_KEYWORD)?);
         }
     }
-    if let Some(own) = own_compression.filter(|_| !overrides) {
+    if !overrides && let Some(own) = own_compression {
         names.insert(0, key);
         compression.get_or_insert(own);
     }
-    store_merged(context, key, (&names, MISSING), |context, sources: &[&TDigest]| {
+    store_merged(context, key, &names, MISSING, |context, sources: &[&TDigest]| {
         let highest = sources.iter().map(|source| source.compression()).fold(1, u64::max);
         let mut merged = TDigest::new(compression.unwrap_or(highest));
         context.require_room(full_bytes(merged.compression()))?;

@@ -10,12 +10,13 @@ use std::collections::BTreeSet;
 const CURSOR_END: u64 = 1_000_000_000_000_000;
 /// The number of elements that exist during the whole iteration.
 const LASTING: u64 = 3000;
-/// The maximum number of passing elements, which are added and removed during an iteration. With this number, a single table
-/// has segments of more than eight bits.
+/// The maximum number of passing elements, which are added and removed during an iteration.
+/// With this number, a single table has segments of more than eight bits.
 const PASSING_MAX: u64 = 60_000;
 const CALLS_MAX: usize = 200_000;
 
-/// An iterating command, and the commands that add and remove elements. In `element`, `*` means the name of an element.
+/// An iterating command, and the commands that add and remove elements.
+/// In `element`, `*` means the name of an element.
 #[derive(Clone, Copy, Debug)]
 struct Scanned {
     scan: &'static str,
@@ -40,7 +41,8 @@ impl Scanned {
 
     /// Runs one call. Returns the next cursor and the elements.
     fn page(&self, fixture: &mut Fixture, cursor: u64, count: u64) -> (u64, Vec<String>) {
-        let (cursor, count) = (cursor.to_string(), count.to_string());
+        let cursor = cursor.to_string();
+        let count = count.to_string();
         let words: Vec<&str> = self.scan.split(' ').chain([cursor.as_str(), "COUNT", &count]).collect();
         let mut decoder = Decoder::new();
         decoder.feed(&fixture.run_words(&words));
@@ -75,7 +77,8 @@ fn iterate(scanned: &Scanned, layout: Layout, seed: u64) {
     scanned.add(&mut fixture, &lasting);
     let mut missing: BTreeSet<&String> = lasting.iter().collect();
     // The passing elements `first..end` are present. Both bounds only grow.
-    let (mut first, mut end) = (0, 0);
+    let mut first = 0;
+    let mut end = 0;
     let mut is_growing = rng.chance(1, 2);
     let mut cursor = 0;
     for _ in 0..CALLS_MAX {
@@ -119,7 +122,8 @@ fn lasting_elements_are_returned_while_tables_grow_and_shrink() {
     }
 }
 
-/// A client may send any number as a cursor. An iteration from there must also end, and its cursors must be small.
+/// A client may send any number as a cursor. An iteration from there must also end, and its cursors must be
+/// small.
 #[test]
 #[ignore = "long"]
 fn any_cursor_is_accepted() {

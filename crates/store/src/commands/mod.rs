@@ -102,7 +102,8 @@ fn edit_existing<'r, T: Collection>(
     context.edit(found, key, edit)
 }
 
-/// Stores a result under a key, replacing any value, and replies with its length. An empty result deletes the key.
+/// Stores a result under a key, replacing any value, and replies with its length.
+/// An empty result deletes the key.
 fn store_result<T: Collection>(context: &mut KeyContext<'_, '_>, key: &[u8], result: T, change: Change) {
     let found = context.find_for_write(key);
     context.reply.integer(result.len() as i64);
@@ -129,6 +130,7 @@ fn string_length(context: &KeyContext<'_, '_>, found: Option<Found>) -> Result<O
 fn index_range(first: i64, last: i64, length: usize) -> Range<usize> {
     let length = length as i64;
     let from_start = |index: i64| if index < 0 { index.saturating_add(length) } else { index };
-    let (first, last) = (from_start(first).max(0), from_start(last).min(length - 1));
+    let first = from_start(first).max(0);
+    let last = from_start(last).min(length - 1);
     if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }

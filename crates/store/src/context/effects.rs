@@ -1,4 +1,4 @@
-//! What a command has done, for the node: changes, events, and the form for replicas.
+//! The effects of a command, recorded for the node: changes, events, and the form for replicas.
 
 use super::StoreOptions;
 use crate::long_read::LongRead;
@@ -101,7 +101,8 @@ pub struct Effects {
     pub dirty: u64,
     /// The form in which the command is propagated.
     pub propagation: Propagation,
-    /// Deletions of expired keys that the command found, as `(database, command)`. They are propagated before the command.
+    /// Deletions of expired keys that the command found, as `(database, command)`.
+    /// They are propagated before the command.
     pub expired_deletions: Vec<(usize, OwnedRequest)>,
     /// Keys that changed, collected if `track_changed_keys` is set.
     pub changed_keys: Vec<(usize, Vec<u8>)>,
@@ -212,6 +213,23 @@ impl Recorded<'_> {
         self.0.expired_fields += count as u64;
     }
 
+    /// Records an event on a key, if events are tracked.
+    #[inline]
+    pub(super) fn event(&mut self, database: usize, class: EventClass, name: &'static str, key: &[u8]) {
+        if self.track_events {
+            self.0.add_event(database, class, name, key);
+        }
+    }
+
+    /// Adds a request to those that replace the client's request in the propagation.
+    #[inline]
+    pub(super) fn propagate_instead(&mut self, request: OwnedRequest) {
+        match &mut self.0.propagation {
+            Propagation::Instead(requests) => requests.push(request),
+            Propagation::Verbatim => self.0.propagation = Propagation::Instead(vec![request]),
+        }
+    }
+
     /// Adds the changed fields to the last event of a hash.
     #[inline]
     pub(crate) fn name_fields(
@@ -226,14 +244,19 @@ impl Recorded<'_> {
         }
     }
 
-    /// Records the events for a replaced value. `kinds` has the old and the new type, or is `None` for a new key.
+    /// Records the events for a replaced value. `kinds` has the old and the new type, or is `None` for a new
+    /// key.
     pub(super) fn overwrite(
         &mut self,
         options: &StoreOptions,
-        (database, key): (usize, &[u8]),
+        database: usize,
+        key: &[u8],
         kinds: Option<(Type, Type)>,
     ) {
-        let Some((old, new)) = kinds.filter(|_| options.overwrite_events) else { return };
+        let Some((old, new)) = kinds else { return };
+        if !options.overwrite_events {
+            return;
+        }
         self.0.add_event(database, EventClass::Overwritten, "overwritten", key);
         if old != new {
             self.0.add_event(database, EventClass::TypeChanged, "type_changed", key);

@@ -1,4 +1,5 @@
-//! The seam for search. A database holds its indexes without knowing them, and notes the documents that change.
+//! The seam for search. A database holds its indexes without knowing them, and notes the documents that
+//! change.
 
 use crate::account::Claim;
 use crate::entry::{Entry, Value};
@@ -120,7 +121,8 @@ impl Indexing {
     pub(super) fn lend<T: Indexes + Default, R>(&mut self, run: impl FnOnce(&mut T, &mut Self) -> R) -> R {
         let mut indexes = self.indexes.take().unwrap_or_else(|| Box::<T>::default());
         let own = (&mut *indexes as &mut dyn Any).downcast_mut().expect("one crate has indexes");
-        let (since, result) = (Since::now(), run(own, self));
+        let since = Since::now();
+        let result = run(own, self);
         self.charge(since.left_bytes());
         self.indexes = Some(indexes);
         result
@@ -132,7 +134,8 @@ impl Indexing {
         frozen.hold(claim);
     }
 
-    /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query. They must not cause evictions.
+    /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query.
+    /// They must not cause evictions.
     fn charge(&mut self, left_bytes: usize) {
         if let Some(claim) = self.snapshot.claim.upgrade() {
             self.snapshot.bytes = self.snapshot.max_bytes.min(self.snapshot.bytes + left_bytes);
@@ -156,7 +159,9 @@ impl Indexing {
     /// Follows [`Self::note_old`] if the value stays as it was.
     #[inline(never)]
     pub(super) fn note_same(&mut self, entry: &Entry) {
-        if let Some(note) = self.changed.get_mut(entry.key()).filter(|_| is_document(entry)) {
+        if let Some(note) = self.changed.get_mut(entry.key())
+            && is_document(entry)
+        {
             note.writes = note.writes.saturating_sub(1);
         }
     }

@@ -83,8 +83,8 @@ impl Histogram {
 #[derive(Debug, Default)]
 pub struct Tally {
     lengths: Histogram,
-    /// The memory of collections, if it is counted. An estimate can change without a change of the value. So each entry has the
-    /// class in which it is counted.
+    /// The memory of collections, if it is counted. An estimate can change without a change of the value.
+    /// So each entry has the class in which it is counted.
     memory: Option<Histogram>,
     /// The number of values for each feature.
     by_feature: [i64; Features::COUNT],
@@ -170,7 +170,9 @@ impl Tally {
 /// Compares the tally of a database with a full count.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn assert_tally(database: &super::Database) {
-    let (kept, mut counted, mut memory) = (database.tally(), Tally::default(), Histogram::default());
+    let kept = database.tally();
+    let mut counted = Tally::default();
+    let mut memory = Histogram::default();
     let mut labels = super::Labels::default();
     database.for_each(|entry| {
         labels.add(entry);

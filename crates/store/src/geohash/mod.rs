@@ -5,10 +5,10 @@
 //!            … 1 0 1 1 0 1        a prefix of 2n bits is a cell of the grid of step n
 //! ```
 //!
-//! A coordinate is stored as a fixed-point fraction of its range. Latitudes use the range of web maps, so that the cells are
-//! about square. Strings of geohash.org use the complete range. Sources: G. M. Niemeyer's geohash (2008), and EPSG:3857 for
-//! the ranges. The arithmetic and its order of operations are those of Redis 7.0, so that scores and distances are equal to
-//! the last bit.
+//! A coordinate is stored as a fixed-point fraction of its range. Latitudes use the range of web maps, so
+//! that the cells are about square. Strings of geohash.org use the complete range. Sources: G. M. Niemeyer's
+//! geohash (2008), and EPSG:3857 for the ranges. The arithmetic and its order of operations are those of
+//! Redis 7.0, so that scores and distances are equal to the last bit.
 
 mod search;
 
@@ -104,10 +104,12 @@ impl Point {
         })
     }
 
-    /// The mean of several points. It is the direction of the sum of their vectors from the center of the earth, as in Valkey 9.
+    /// The mean of several points. It is the direction of the sum of their vectors from the center of the
+    /// earth, as in Valkey 9.
     pub fn mean(points: &[Self]) -> Self {
         let sum = points.iter().fold([0.0; 3], |[x, y, z], point| {
-            let (longitude, latitude) = (radians(point.longitude), radians(point.latitude));
+            let longitude = radians(point.longitude);
+            let latitude = radians(point.latitude);
             [x + latitude.cos() * longitude.cos(), y + latitude.cos() * longitude.sin(), z + latitude.sin()]
         });
         let [x, y, z] = sum.map(|sum| sum / points.len() as f64);
@@ -120,7 +122,8 @@ impl Point {
         if half_longitude == 0.0 {
             return latitude_distance_m(self.latitude, other.latitude);
         }
-        let (from, to) = (radians(self.latitude), radians(other.latitude));
+        let from = radians(self.latitude);
+        let to = radians(other.latitude);
         let half_latitude = ((to - from) / 2.0).sin();
         let square = half_latitude * half_latitude + from.cos() * to.cos() * half_longitude * half_longitude;
         2.0 * EARTH_RADIUS_M * square.sqrt().asin()
@@ -182,7 +185,8 @@ impl Cell {
         let mask = u64::MAX >> (64 - 2 * self.step);
         let moved = |axis: u64, by: i32| {
             let bits = self.bits & axis;
-            // A carry crosses the bits of the other axis only if they are set. A borrow crosses them only if they are cleared.
+            // A carry crosses the bits of the other axis only if they are set.
+            // A borrow crosses them only if they are cleared.
             let other = !axis & mask;
             match by {
                 // A point at the upper end of a range has one extra bit. Only a move removes it.

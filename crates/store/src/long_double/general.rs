@@ -14,8 +14,8 @@ pub fn of_decimal(negative: bool, digits: u64, decimals: usize) -> Option<LongDo
     small::short_decimal(digits, decimals).map(|kind| LongDouble { negative, kind })
 }
 
-/// The double that is nearest to a result of [`of_decimal`]. `None` for zero, and halfway between two doubles,
-/// because the decimal may be beside that.
+/// The double that is nearest to a result of [`of_decimal`].
+/// `None` for zero, and halfway between two doubles, because the decimal may be beside that.
 #[inline]
 pub fn nearest_double(value: &LongDouble) -> Option<f64> {
     /// The bits that a double lacks.
@@ -50,7 +50,8 @@ pub fn of_double(value: f64) -> LongDouble {
 /// The mantissa of a finite double, and the exponent of its last bit.
 pub(super) fn split(value: f64) -> (u64, i64) {
     let bits = value.abs().to_bits();
-    let (fraction, exponent) = (bits & ((1 << 52) - 1), (bits >> 52) as i64);
+    let fraction = bits & ((1 << 52) - 1);
+    let exponent = (bits >> 52) as i64;
     if exponent == 0 { (fraction, -1074) } else { (fraction | 1 << 52, exponent - 1075) }
 }
 

@@ -9,12 +9,14 @@ use crate::types::Collection;
 
 /// The work of computing with one element or listing one key, as a number of written bytes.
 const ELEMENT_BYTES: usize = 16;
-/// A client with this many unfinished replies begins no further listing, because each one slows down writes and flushes.
+/// A client with this many unfinished replies begins no further listing, because each one slows down writes
+/// and flushes.
 const LISTINGS_MAX: usize = 8;
-/// Behind an unfinished reply, the first slice is only this fraction (1/32). So a client that does not read holds little.
+/// Behind an unfinished reply, the first slice is only this fraction (1/32).
+/// So a client that does not read holds little.
 const BEHIND_SHARE: usize = 32;
-/// The first change behind a view clones the list of parts. A first slice of this many allocations per byte takes longer, so
-/// reads of a small share of a huge value cost no such clone.
+/// The first change behind a view clones the list of parts. A first slice of this many allocations per byte
+/// takes longer, so reads of a small share of a huge value cost no such clone.
 const ALLOCATIONS_PER_BYTE: usize = 16;
 
 /// Writes the rest of a reply in slices. `step` writes at least one element, and returns true at the end.
@@ -25,7 +27,8 @@ pub fn read_value_in_steps(
     mut step: impl FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send + 'static,
 ) {
     let entry = context.keyspace.database(context.database_index).entry(found);
-    let (access, reply) = (context.access, &mut *context.reply);
+    let access = context.access;
+    let reply = &mut *context.reply;
     let first_bytes = match (access.slice_bytes, access.reply_max_bytes) {
         (0, 0) => usize::MAX,
         (0, max_bytes) => max_bytes,
@@ -84,16 +87,16 @@ pub(crate) fn lists_in_steps(
         return false;
     }
     let expired_at_ms = (!context.access.sees_expired()).then(|| context.now.unix_ms());
-    let listing = context.keyspace.begin_listing(context.database_index, (pattern, only_slot), expired_at_ms);
+    let listing = context.keyspace.begin_listing(context.database_index, pattern, only_slot, expired_at_ms);
     context.effects.leave(LongRead { views: Vec::new(), work: Work::Listing(listing) });
     true
 }
 
-/// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does. The command has looked up
-/// all its `keys`, and has written no reply.
+/// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does.
+/// The command has looked up all its `keys`, and has written no reply.
 ///
-/// The thread works on copies. So a command that changes its keys also continues here, and leaves only its reply to the thread.
-/// Both runs must have the same result.
+/// The thread works on copies. So a command that changes its keys also continues here, and leaves only its
+/// reply to the thread. Both runs must have the same result.
 #[inline]
 pub fn sets_aside<'q>(
     context: &mut KeyContext<'_, '_>,
@@ -109,7 +112,8 @@ pub fn sets_aside<'q>(
 
 #[inline(never)]
 fn set_aside(context: &mut KeyContext<'_, '_>, keys: &mut dyn Iterator<Item = &[u8]>) {
-    let (mut views, mut entries) = (Vec::new(), Vec::new());
+    let mut views = Vec::new();
+    let mut entries = Vec::new();
     for key in keys {
         let is_live = |found: &Found| !context.is_expired(context.database().entry(*found).expiry_ms());
         let Some(found) = context.database().find(key).filter(is_live) else { continue };

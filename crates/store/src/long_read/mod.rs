@@ -4,10 +4,11 @@
 //! |---|---|---|
 //! | steps on a frozen view | replies that list elements, and DUMP | one slice |
 //! | a [`Listing`] | KEYS | some slices, and the names of changed keys |
-//! | another thread, on frozen views (`aside`) | replies that must be computed first, such as SINTER and SORT | the whole reply |
+//! | another thread, on frozen views (`aside`) | computed replies (SINTER, SORT) | the whole reply |
 //! | a [`Task`] of another crate | search | the whole reply |
 //!
-//! A handler writes the first slice itself, so most commands end without a view. Otherwise it leaves a [`LongRead`] in its effects.
+//! A handler writes the first slice itself, so most commands end without a view.
+//! Otherwise it leaves a [`LongRead`] in its effects.
 
 mod aside;
 mod begin;
@@ -74,7 +75,7 @@ enum Work {
     Aside(Box<Aside>),
 }
 
-/// What a step of a [`LongRead`] has achieved.
+/// The result of one step of a [`LongRead`].
 #[derive(Debug)]
 pub enum Progress {
     /// More steps must follow.
@@ -116,12 +117,16 @@ impl LongRead {
             },
             Work::Listing(listing) => listing.step(keys, reply, slice_bytes),
             Work::Task(task) => return task.step(keys, reply),
-            Work::Aside(aside) => return aside.step(keys, call, reply),
+            Work::Aside(aside) => {
+                let (command, request) = call;
+                return aside.step(keys, command, request, reply);
+            }
         };
         if has_ended { Progress::Ended { elsewhere_us: 0 } } else { Progress::Continues }
     }
 
-    /// The old values of this read. Reads with the same view count equal shares. They are a part of [`Keyspace::view_memory`].
+    /// The old values of this read. Reads with the same view count equal shares.
+    /// They are a part of [`Keyspace::view_memory`].
     pub fn view_bytes(&self) -> usize {
         self.views.iter().map(|view| view.claimed_bytes() / Arc::strong_count(view)).sum()
     }

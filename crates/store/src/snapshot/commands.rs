@@ -1,9 +1,9 @@
 //! Writes the whole keyspace as commands that create it again. This is the base of an append-only file with
 //! `aof-use-rdb-preamble no`.
 //!
-//! Collections are written in groups of elements, so that neither writing nor loading holds a large value twice.
-//! No command sets all state of consumer groups. So RESTORE creates a stream with its groups, and the entries
-//! follow. RESTORE also creates the values of modules. The access clocks of keys are left out.
+//! Collections are written in groups of elements, so that neither writing nor loading holds a large value
+//! twice. No command sets all state of consumer groups. So RESTORE creates a stream with its groups, and the
+//! entries follow. RESTORE also creates the values of modules. The access clocks of keys are left out.
 
 use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, SnapshotOptions, Stopped, Summary, stream};
 use crate::account::Claim;
@@ -41,18 +41,20 @@ impl Snapshot<'_> {
             let text = format!("#TS:{}\r\n", self.options.now.unix_s());
             out.send(text.as_bytes());
         }
-        for (name, ranges) in self.options.imports.iter().filter(|_| self.options.only_slots.is_none()) {
-            out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
-            out.word(b"NAME").word(name.as_bytes()).word(b"SLOTSRANGE");
-            for (first, last) in ranges {
-                out.number(first).number(last);
+        if self.options.only_slots.is_none() {
+            for (name, ranges) in self.options.imports.iter() {
+                out.command(6 + 2 * ranges.len()).word(b"CLUSTER").word(b"SYNCSLOTS").word(b"ESTABLISH");
+                out.word(b"NAME").word(name.as_bytes()).word(b"SLOTSRANGE");
+                for (first, last) in ranges {
+                    out.number(first).number(last);
+                }
             }
-        }
-        let records = elements(&self.options.spans).filter(|_| self.options.only_slots.is_none());
-        let texts = self.options.copy_record.iter().chain(&self.options.lineage_record);
-        let texts = texts.filter(|_| self.options.only_slots.is_none()).map(String::as_bytes);
-        for record in records.into_iter().flatten().filter_map(bulk).chain(texts) {
-            out.command(2).word(b"ECHO").word(record);
+            let records = elements(&self.options.spans);
+            let texts =
+                self.options.copy_record.iter().chain(&self.options.lineage_record).map(String::as_bytes);
+            for record in records.into_iter().flatten().filter_map(bulk).chain(texts) {
+                out.command(2).word(b"ECHO").word(record);
+            }
         }
         self.write_keys(&mut out)?;
         out.drain();
@@ -178,8 +180,10 @@ impl Commands<'_> {
     /// Adds elements to a collection in groups. `write` writes each element as `words` words.
     fn groups<T>(
         &mut self,
-        (name, key): (&[u8], &[u8]),
-        (length, words): (usize, usize),
+        name: &[u8],
+        key: &[u8],
+        length: usize,
+        words: usize,
         elements: impl Iterator<Item = T>,
         mut write: impl FnMut(&mut Self, T),
     ) {
@@ -193,7 +197,8 @@ impl Commands<'_> {
     }
 
     fn list(&mut self, key: &[u8], list: &List) {
-        let (length, mut index) = (list.len(), 0);
+        let length = list.len();
+        let mut index = 0;
         list.visit_range(0, length, End::Tail, |text| {
             if index % ELEMENTS_PER_COMMAND == 0 {
                 let count = (length - index).min(ELEMENTS_PER_COMMAND);
@@ -205,13 +210,13 @@ impl Commands<'_> {
     }
 
     fn set(&mut self, key: &[u8], set: &Set) {
-        self.groups((b"SADD", key), (set.len(), 1), set.iter(), |out, member| {
+        self.groups(b"SADD", key, set.len(), 1, set.iter(), |out, member| {
             out.text(member.into());
         });
     }
 
     fn hash(&mut self, key: &[u8], hash: &Hash) {
-        self.groups((b"HMSET", key), (hash.len(), 2), hash.iter(), |out, (name, value)| {
+        self.groups(b"HMSET", key, hash.len(), 2, hash.iter(), |out, (name, value)| {
             out.text(name.into()).text(value.into());
         });
     }
@@ -232,7 +237,7 @@ impl Commands<'_> {
     }
 
     fn array(&mut self, key: &[u8], array: &Array) {
-        self.groups((b"ARMSET", key), (array.len(), 2), array.iter(), |out, (index, cell)| {
+        self.groups(b"ARMSET", key, array.len(), 2, array.iter(), |out, (index, cell)| {
             cell.with_bytes(|bytes| out.number(index).word(bytes));
         });
         if array.cursor() > 0 {
@@ -260,7 +265,7 @@ impl Commands<'_> {
     }
 
     fn sorted_set(&mut self, key: &[u8], set: &SortedSet) {
-        self.groups((b"ZADD", key), (set.len(), 2), set.iter(), |out, (member, score)| {
+        self.groups(b"ZADD", key, set.len(), 2, set.iter(), |out, (member, score)| {
             out.word(DoubleText::shortest(score).as_bytes());
             out.text(member.into());
         });
@@ -341,7 +346,8 @@ impl Commands<'_> {
     }
 }
 
-/// The memory of a buffer that has grown to this length. It can have doubled, and its size class adds a quarter.
+/// The memory of a buffer that has grown to this length.
+/// It can have doubled, and its size class adds a quarter.
 fn grown_bytes(length: usize) -> usize {
     length * 5 / 2
 }

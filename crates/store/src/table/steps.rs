@@ -10,12 +10,13 @@ const BUCKETS_AHEAD: usize = 3;
 const MEASURED_ITEMS: usize = 256;
 
 impl<T: Item> Table<T> {
-    /// Visits the items in the order of [`Table::iter`], until `visit` returns false. `at` begins at 0, and moves behind each
-    /// visited item. Returns true at the end.
+    /// Visits the items in the order of [`Table::iter`], until `visit` returns false.
+    /// `at` begins at 0, and moves behind each visited item. Returns true at the end.
     #[inline]
     pub fn visit_from<'a>(&'a self, at: &mut usize, mut visit: impl FnMut(ItemRef<'a, T>) -> bool) -> bool {
         while let Some(segment) = self.segments.get(*at / MAX_SLOTS) {
-            let (first, start) = (*at % MAX_SLOTS, *at / MAX_SLOTS * MAX_SLOTS);
+            let first = *at % MAX_SLOTS;
+            let start = *at / MAX_SLOTS * MAX_SLOTS;
             for index in first..segment.capacity() {
                 if index % SLOTS == 0 && self.length >= PREFETCH_MIN_ITEMS {
                     self.prefetch_ahead(start / MAX_SLOTS, index / SLOTS);

@@ -1,8 +1,8 @@
 //! The options of the commands that create or alter a series.
 //!
 //! As in Redis, each option is searched among all words, and its first place counts. Some libraries rely on
-//! that, because they send further options after LABELS. There, an option must be in upper case, so that a label such as
-//! `retention` deletes no samples. Unknown words are ignored.
+//! that, because they send further options after LABELS. There, an option must be in upper case, so that a
+//! label such as `retention` deletes no samples. Unknown words are ignored.
 
 use crate::errors;
 use crate::labels::Labels;
@@ -64,5 +64,5 @@ pub(super) fn labels(arguments: Arguments<'_>) -> Result<Option<Labels>, ErrorRe
     let is_valid = |(name, value): (&[u8], &[u8])| {
         !name.is_empty() && !value.is_empty() && !value.iter().any(|byte| b"(),".contains(byte))
     };
-    labels.filter(|_| pairs.all(is_valid)).map(Some).ok_or(errors::BAD_LABELS)
+    if labels.is_some() && pairs.all(is_valid) { Ok(labels) } else { Err(errors::BAD_LABELS) }
 }

@@ -4,7 +4,9 @@
 //! The open bucket of a note is the interrupted one. Its name is [`PREFIX`], and nine little-endian numbers:
 //!
 //! ```text
-//!  own from   start and end of the jump   origin and two sums of the open bucket   those of the interrupted one
+//!  3 numbers   `own_from_ms`, and the start and end of the jump
+//!  3 numbers   the origin and two sums of the open bucket
+//!  3 numbers   the origin and two sums of the interrupted bucket
 //! ```
 
 use super::rules::plain_sums;
@@ -36,7 +38,7 @@ pub(super) fn take(note: &Rule, rule: &mut Rule) -> bool {
     let [own_from_ms, from_ms, to_ms] = times.map(|time| i64::from_le_bytes(time).max(0));
     rule.own_from_ms = own_from_ms;
     rule.open = rule.open.map(|open| with_sums(open, open_sums));
-    let interrupted = note.open.filter(|_| note.aggregator == rule.aggregator);
+    let interrupted = if note.aggregator == rule.aggregator { note.open } else { None };
     rule.interruption = interrupted
         .map(|bucket| Box::new(Interruption { bucket: with_sums(bucket, interrupted_sums), from_ms, to_ms }));
     true

@@ -14,7 +14,7 @@ type Row = (i64, Vec<f64>);
 type Rows = Vec<Row>;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum SeriesChange {
     /// A sample at this distance after the last one. A duplicate is added to the old value.
     Add(i64, f64),
     Delete(i64, i64),
@@ -41,9 +41,9 @@ impl Model {
     }
 
     /// Returns the command for the key `a`, and the start of its reply.
-    fn apply(&mut self, step: &Step) -> (String, String) {
+    fn apply(&mut self, step: &SeriesChange) -> (String, String) {
         let result = match *step {
-            Step::Add(distance, value) => {
+            SeriesChange::Add(distance, value) => {
                 let time = (self.last_ms() + distance).max(0);
                 let old = self.samples.get(&time).copied();
                 let fails = time < self.floor_ms() || old.is_some_and(|old| old.is_nan() != value.is_nan());
@@ -55,12 +55,12 @@ impl Model {
                     if fails { "-".into() } else { format!(":{time}\r") },
                 )
             }
-            Step::Delete(back, length) => {
+            SeriesChange::Delete(back, length) => {
                 let from = (self.last_ms() - back).max(0);
                 let count = self.samples.extract_if(from..=from + length, |_, _| true).count();
                 (format!("TS.DEL a {from} {}", from + length), format!(":{count}\r"))
             }
-            Step::Retention(retention_ms) => {
+            SeriesChange::Retention(retention_ms) => {
                 self.retention_ms = retention_ms;
                 (format!("TS.ALTER a RETENTION {retention_ms}"), "+OK".into())
             }
@@ -70,13 +70,13 @@ impl Model {
     }
 }
 
-fn steps(has_retention: bool) -> impl Strategy<Value = Vec<Step>> {
+fn steps(has_retention: bool) -> impl Strategy<Value = Vec<SeriesChange>> {
     let value = || prop_oneof![12 => (-8..24).prop_map(f64::from), 2 => Just(0.5), 1 => Just(f64::NAN)];
     let step = prop_oneof![
-        24 => (0..4_i64, value()).prop_map(|(distance, value)| Step::Add(distance, value)),
-        10 => (-80..25_i64, value()).prop_map(|(distance, value)| Step::Add(distance, value)),
-        2 => (0..60_i64, 0..30_i64).prop_map(|(back, length)| Step::Delete(back, length)),
-        1 => (0..120_i64).prop_map(move |time_ms| Step::Retention(time_ms * i64::from(has_retention))),
+        24 => (0..4_i64, value()).prop_map(|(distance, value)| SeriesChange::Add(distance, value)),
+        10 => (-80..25_i64, value()).prop_map(|(distance, value)| SeriesChange::Add(distance, value)),
+        2 => (0..60_i64, 0..30_i64).prop_map(|(back, length)| SeriesChange::Delete(back, length)),
+        1 => (0..120_i64).prop_map(move |time_ms| SeriesChange::Retention(time_ms * i64::from(has_retention))),
     ];
     prop::collection::vec(step, 0..120)
 }
@@ -121,7 +121,7 @@ fn line_average(points: &[(i64, f64)], from: i64, to: i64) -> f64 {
 }
 
 /// The aggregate of a bucket, and whether it has accepted a sample. `all` also has the neighbours.
-fn aggregate(name: &str, all: &[(i64, f64)], (from, last): (i64, i64), end: i64) -> (f64, bool) {
+fn aggregate(name: &str, all: &[(i64, f64)], from: i64, last: i64, end: i64) -> (f64, bool) {
     let inside = Vec::from_iter(all.iter().copied().filter(|(time, _)| (from..=last).contains(time)));
     let values = Vec::from_iter(numbers(&inside).into_iter().map(|(_, value)| value));
     let points = numbers(all);
@@ -203,11 +203,11 @@ impl Question {
         let mut rows = Rows::new();
         if let Some((name, bucket, alignment, is_empty)) = self.aggregation {
             for start in bucket_starts(bucket, alignment, to) {
-                let bounds = (start.max(from), (start + bucket - 1).min(to));
-                let is_covered =
-                    all.iter().any(|own| own.0 <= bounds.1) && all.iter().any(|own| own.0 >= bounds.0);
-                if bounds.0 <= bounds.1 && is_covered {
-                    let (value, has_samples) = aggregate(name, &all, bounds, (start + bucket).min(to));
+                let first = start.max(from);
+                let last = (start + bucket - 1).min(to);
+                let is_covered = all.iter().any(|own| own.0 <= last) && all.iter().any(|own| own.0 >= first);
+                if first <= last && is_covered {
+                    let (value, has_samples) = aggregate(name, &all, first, last, (start + bucket).min(to));
                     rows.extend((has_samples || is_empty).then(|| (start.max(0), vec![value])));
                 }
             }
@@ -230,7 +230,7 @@ fn compacted(all: &[(i64, f64)], name: &str, bucket: i64, alignment: i64) -> Row
         let first = all.partition_point(|own| own.0 < start).saturating_sub(1);
         let end = (all.partition_point(|own| own.0 < start + bucket) + 1).min(all.len());
         let (value, has_samples) =
-            aggregate(name, &all[first..end], (start, start + bucket - 1), start + bucket);
+            aggregate(name, &all[first..end], start, start + bucket - 1, start + bucket);
         has_samples.then(|| (start.max(0), vec![value]))
     };
     bucket_starts(bucket, alignment, all.last().map_or(0, |last| last.0)).filter_map(row).collect()
@@ -275,7 +275,7 @@ proptest! {
         for (index, step) in steps.iter().enumerate() {
             let (line, _) = model.apply(step);
             quickly(&mut fixture, &line);
-            if index % 16 == 15 || matches!(step, Step::Delete(..)) {
+            if index % 16 == 15 || matches!(step, SeriesChange::Delete(..)) {
                 let mut expected = compacted(&model.pairs(), name, bucket, alignment);
                 assert_close(&rows(&mut fixture, "TS.RANGE b - + LATEST"), &expected, &line);
                 let open = bucket_starts(bucket, alignment, model.last_ms()).last().unwrap();
@@ -298,7 +298,10 @@ proptest! {
         for (index, step) in steps.iter().enumerate() {
             let (line, _) = model.apply(step);
             prop_assert_eq!(quickly(&mut original, &line), quickly(&mut twin, &line));
-            for key in ["b", "a"].into_iter().filter(|_| index % 16 == 15) {
+            if index % 16 != 15 {
+                continue;
+            }
+            for key in ["b", "a"] {
                 let payload = dump(&original, key);
                 prop_assert_eq!(&dump(&twin, key), &payload, "{} after {}", key, line);
                 prop_assert_eq!(restore(&mut twin, key, &payload), b"+OK\r\n");

@@ -11,8 +11,10 @@ use shoal_store::sample::distinct_indices;
 use std::ops::{Bound, RangeBounds};
 
 pub(crate) fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, first, last, count) =
-        (arguments.take()?, arguments.take()?, arguments.take()?, arguments.take_optional());
+    let key = arguments.take()?;
+    let first = arguments.take()?;
+    let last = arguments.take()?;
+    let count = arguments.take_optional();
     arguments.finish().map_err(|_| errors::wrong_arity("vrange"))?;
     let count = usize::try_from(count.map_or(Some(-1), parse_i64).ok_or("ERR invalid COUNT value")?)
         .unwrap_or(usize::MAX);
@@ -38,18 +40,23 @@ pub(crate) fn range(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 }
 
 pub(crate) fn random(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, count) = (arguments.take()?, arguments.take_optional());
+    let key = arguments.take()?;
+    let count = arguments.take_optional();
     arguments.finish().map_err(|_| errors::wrong_arity("vrandmember"))?;
     let parse =
         |word| parse_i64(word).filter(|count| *count > i64::MIN).ok_or("ERR COUNT value is not an integer");
     let count = count.map(parse).transpose()?;
     let found = if count == Some(0) { None } else { context.find_module::<VectorSet>(key)? };
     let available = found.map_or(0, |found| context.read_module(found, |set: &VectorSet, _| set.len()));
-    let Some(found) = found.filter(|_| available > 0) else {
-        context.reply.or_null(count, |reply, _| reply.array(0));
-        return Ok(());
+    let found = match found {
+        Some(found) if available > 0 => found,
+        _ => {
+            context.reply.or_null(count, |reply, _| reply.array(0));
+            return Ok(());
+        }
     };
-    let (mut rng, mut wanted) = (context.rng.fork(), count.map_or(1, |count| count.unsigned_abs() as usize));
+    let mut rng = context.rng.fork();
+    let mut wanted = count.map_or(1, |count| count.unsigned_abs() as usize);
     if count > Some(0) {
         wanted = wanted.min(available);
         if !sets_aside(context, wanted, [key]) {

@@ -26,7 +26,8 @@ enum Test<'a> {
     All(Vec<Self>),
     Below(&'a [u8], f64),
     Above(&'a [u8], f64),
-    /// The field equals one of some constants. Both lists are sorted. `texts` is `None` unless all constants are strings.
+    /// The field equals one of some constants. Both lists are sorted.
+    /// `texts` is `None` unless all constants are strings.
     OneOf {
         field: &'a [u8],
         numbers: Vec<f64>,
@@ -94,7 +95,8 @@ impl<'a> Test<'a> {
             (Expression::Constant(constant), Expression::Field(field)) => (fields[*field], constant, true),
             _ => return None,
         };
-        let (number, alone) = (constant.number(), std::slice::from_ref(constant));
+        let number = constant.number();
+        let alone = std::slice::from_ref(constant);
         Some(match (operator, is_mirrored, constant) {
             (_, _, Value::Null) => return None,
             (Operator::Equal, ..) => Self::one_of(field, alone),

@@ -1,4 +1,5 @@
-//! The value of a key. The ids of its elements have no gaps, because the last element takes the id of a removed one.
+//! The value of a key. The ids of its elements have no gaps, because the last element takes the id of a
+//! removed one.
 
 mod order;
 mod projection;
@@ -8,7 +9,7 @@ mod stored;
 pub(crate) use projection::Projection;
 pub(crate) use stored::TYPE;
 
-use order::{Order, Position};
+use order::{Position, SortedNodes};
 use records::{Record, Records};
 use shoal_hnsw::{Element, Graph, NodeId, Space, Vector};
 use shoal_protocol::size_class;
@@ -61,7 +62,7 @@ impl Normalised {
 pub(crate) struct VectorSet {
     graph: Graph,
     records: Records,
-    order: Order,
+    order: SortedNodes,
     projection: Option<Projection>,
     m: usize,
 }
@@ -69,7 +70,7 @@ pub(crate) struct VectorSet {
 impl VectorSet {
     pub fn new(space: Space, m: usize, projection: Option<Projection>) -> Self {
         let graph = Graph::new(space, m.min(USED_M_MAX), DEFAULT_EF_CONSTRUCTION);
-        Self { graph, records: Records::default(), order: Order::default(), projection, m }
+        Self { graph, records: Records::default(), order: SortedNodes::default(), projection, m }
     }
 
     pub fn graph(&self) -> &Graph {
@@ -225,7 +226,8 @@ impl ModuleValue for VectorSet {
 /// The memory of a list of parts. With `samples` above 0, only about that many are measured.
 fn parts_bytes<T: Contents>(parts: &Vec<Part<T>>, samples: usize) -> usize {
     let measured = parts.iter().step_by(parts.len().checked_div(samples).unwrap_or(1).max(1));
-    let (count, bytes) = (measured.len().max(1), measured.map(|part| part.clone_bytes()).sum::<usize>());
+    let count = measured.len().max(1);
+    let bytes = measured.map(|part| part.clone_bytes()).sum::<usize>();
     size_class(parts.capacity() * size_of::<Part<T>>()) + bytes / count * parts.len()
 }
 

@@ -29,14 +29,16 @@ pub(super) struct Client {
     decoder: Decoder,
     unsent: Vec<u8>,
     expected: VecDeque<Expected>,
-    /// Connections of this client so far. Each uses its own keys, because the last requests of an ended one may have run or not.
+    /// Connections of this client so far. Each uses its own keys, because the last requests of an ended one
+    /// may have run or not.
     life: u32,
     id: Option<i64>,
     /// The state of the server as this client left it.
     counter: i64,
     value_bytes: Option<usize>,
     pushed: u32,
-    /// Another client ends this connection soon. Every reply until then must be right, but the last ones can be missing.
+    /// Another client ends this connection soon. Every reply until then must be right, but the last ones can
+    /// be missing.
     is_doomed: bool,
     is_monitor: bool,
 }
@@ -113,7 +115,8 @@ impl Client {
     }
 
     fn request_about_own_keys(&mut self, rng: &mut Rng) {
-        let (counter, value) = (self.key("counter"), self.key("value"));
+        let counter = self.key("counter");
+        let value = self.key("value");
         match rng.below(5) {
             0 => {
                 self.counter += 1;
@@ -222,7 +225,8 @@ impl Client {
             None => self.is_monitor,
             Some(Expected::End) => false,
         };
-        let (expected, value) = (shown(&expected), shown(&value));
+        let expected = shown(&expected);
+        let value = shown(&value);
         assert!(is_right, "client {} expects {expected}, not {value}", self.number);
     }
 
@@ -231,7 +235,8 @@ impl Client {
     }
 
     pub fn missing(&self) -> Option<String> {
-        let (next, count) = (shown(&self.expected.front()), self.expected.len());
+        let next = shown(&self.expected.front());
+        let count = self.expected.len();
         let unsent = self.unsent.len();
         let text = format!("client {}: {next}, {count} replies, {unsent} unsent bytes", self.number);
         (!self.has_everything()).then_some(text)

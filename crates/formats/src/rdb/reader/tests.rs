@@ -159,7 +159,8 @@ fn problems_are_named() {
 
 #[test]
 fn hashes_with_expiring_fields_are_read() {
-    // The data has a hash of Redis 7.4 whose first field expires at 1000 ms, a hash of a preview, and two listpacks.
+    // The data has a hash of Redis 7.4 whose first field expires at 1000 ms, a hash of a preview, and two
+    // listpacks.
     let timed = b"\x18\x01k\xe8\x03\0\0\0\0\0\0\x03\x01\x01a\x011\x00\x01b\x012\x06\x01c\x013";
     let preview = b"\x16\x01k\x02\x43\xe8\x01a\x011\x00\x01b\x012";
     let packed = b"\x19\x01k\xe8\x03\0\0\0\0\0\0\x02lp\x17\x01k\x02lp";
@@ -217,7 +218,8 @@ fn libraries_of_previews_become_code() {
 fn values_of_unknown_modules_are_copied_byte_for_byte() {
     let value = b"\xfc\x01\0\0\0\0\0\0\0\x07\x01k\x05\x01\x07\x02\x09\x03abcd\x04abcdefgh\x05\x02ab\x00";
     let file = [b"REDIS0011\xfe\x00", &value[..], b"\x00\x01a\x01b\xff\0\0\0\0\0\0\0\0"].concat();
-    let (mut reader, mut copy) = (RdbReader::new(true).with_foreign_modules(), Vec::new());
+    let mut reader = RdbReader::new(true).with_foreign_modules();
+    let mut copy = Vec::new();
     let mut copier = crate::rdb::RdbCopier::new(RdbWriter::new(11, false, false), |bytes| {
         copy.extend_from_slice(bytes);
         Ok::<_, ()>(())

@@ -92,11 +92,13 @@ impl Writer {
             self.output.extend_from_slice(b"null");
             return Ok(());
         }
-        match whole(value).filter(|_| value.abs() < self.plain_below && value != 0.0) {
-            Some(value) => self.output.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
-            None => {
-                self.output.extend_from_slice(DoubleText::with_digits(value, self.digits_max).as_bytes());
-            }
+        if let Some(integer) = whole(value)
+            && value.abs() < self.plain_below
+            && value != 0.0
+        {
+            self.output.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+        } else {
+            self.output.extend_from_slice(DoubleText::with_digits(value, self.digits_max).as_bytes());
         }
         Ok(())
     }
@@ -118,7 +120,9 @@ impl Writer {
 
     /// Returns the largest index of the table on the top, if the table is written as an array.
     fn array_length(&self, stack: &mut Stack) -> Result<Option<i32>, Fault> {
-        let (mut count, mut largest, mut is_array) = (0i32, 0, true);
+        let mut count = 0i32;
+        let mut largest = 0;
+        let mut is_array = true;
         stack.each_while(-1, |stack| {
             let key = stack.number(-2).unwrap_or_default();
             is_array = key >= 1.0 && key.floor() == key;

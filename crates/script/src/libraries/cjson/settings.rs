@@ -8,7 +8,8 @@ use crate::reply::integer;
 pub(super) enum Setting {
     /// 1 writes a sparse array as an object, and 0 refuses it.
     SparseConvert = 1,
-    /// An array is sparse if its length exceeds its number of elements multiplied by this value. 0 turns the check off.
+    /// An array is sparse if its length exceeds its number of elements multiplied by this value.
+    /// 0 turns the check off.
     SparseRatio,
     /// An array of up to this length is never sparse.
     SparseSafe,
@@ -65,7 +66,8 @@ impl Setting {
         arguments: Arguments<'_>,
         stack: &mut Stack,
         index: usize,
-        (least, most): (i32, i32),
+        least: i32,
+        most: i32,
     ) -> Result<(), Fault> {
         if !is_missing(arguments, index) {
             let value = integer(arguments.number(index)?) as i32;
@@ -80,7 +82,8 @@ impl Setting {
         Ok(())
     }
 
-    /// Same as [`Setting::number`], for a setting with named values. The first two values can also be `false` and `true`.
+    /// Same as [`Setting::number`], for a setting with named values.
+    /// The first two values can also be `false` and `true`.
     fn choice(
         self,
         arguments: Arguments<'_>,
@@ -117,8 +120,8 @@ fn check_count(arguments: Arguments<'_>, most: usize) -> Result<(), Fault> {
 pub(super) fn encode_sparse_array(arguments: Arguments<'_>, stack: &mut Stack) -> Result<usize, Fault> {
     check_count(arguments, 3)?;
     Setting::SparseConvert.choice(arguments, stack, 1, SWITCH)?;
-    Setting::SparseRatio.number(arguments, stack, 2, (0, i32::MAX))?;
-    Setting::SparseSafe.number(arguments, stack, 3, (0, i32::MAX))?;
+    Setting::SparseRatio.number(arguments, stack, 2, 0, i32::MAX)?;
+    Setting::SparseSafe.number(arguments, stack, 3, 0, i32::MAX)?;
     Ok(3)
 }
 
@@ -160,7 +163,7 @@ fn change_number(
     most: i32,
 ) -> Result<usize, Fault> {
     check_count(arguments, 1)?;
-    setting.number(arguments, stack, 1, (1, most))?;
+    setting.number(arguments, stack, 1, 1, most)?;
     Ok(1)
 }
 

@@ -38,7 +38,8 @@ pub(crate) fn bitcount(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let mut count = 0;
     if let Some(found) = context.find_for_read(key) {
         let string = context.string(found)?;
-        // Two negative indexes in the wrong order select no bits. Without this check, both could be limited to the first byte.
+        // Two negative indexes in the wrong order select no bits.
+        // Without this check, both could be limited to the first byte.
         if !(start < 0 && end < 0 && start > end) {
             count = string.text().with_bytes(|bytes| {
                 unit.range(start, end, bytes.len()).map_or(0, |chosen| range::count(bytes, chosen))
@@ -56,11 +57,16 @@ pub(crate) fn bitpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         1 => true,
         _ => return Err(BAD_BIT),
     };
-    let (mut start, mut end, mut unit) = (0, None, Unit::Byte);
+    let mut start = 0;
+    let mut end = None;
+    let mut unit = Unit::Byte;
     match arguments.remaining() {
         0 => {}
         1 => start = arguments.take_i64()?,
-        2 => (start, end) = (arguments.take_i64()?, Some(arguments.take_i64()?)),
+        2 => {
+            start = arguments.take_i64()?;
+            end = Some(arguments.take_i64()?);
+        }
         3 => {
             start = arguments.take_i64()?;
             // The unit is checked before the end.

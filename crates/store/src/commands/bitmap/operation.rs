@@ -10,7 +10,8 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, SharedBytes, errors};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The result is computed in blocks of this size. A block stays in the processor's cache while all sources are combined.
+/// The result is computed in blocks of this size.
+/// A block stays in the processor's cache while all sources are combined.
 const BLOCK_BYTES: usize = 8 * 1024;
 
 const TOO_MANY_SOURCES: ErrorReply =
@@ -62,7 +63,8 @@ impl Operation {
         Ok(())
     }
 
-    /// Appends the result to an empty vector. It is as long as the longest source, and the others are extended with zeros.
+    /// Appends the result to an empty vector. It is as long as the longest source, and the others are
+    /// extended with zeros.
     fn combine_all(self, sources: &mut [Cow<'_, [u8]>], result: &mut Vec<u8>) {
         let length = sources.iter().map(|source| source.len()).max().unwrap_or(0);
         result.reserve_exact(length);
@@ -89,14 +91,16 @@ impl Operation {
             let logic = if self == Self::Not { Logic::Nor } else { Logic::Or };
             return vector::append_combined(logic, first, first, result);
         };
-        let (logic, common) = (self.logic(parts.len() == 0), first.len().min(second.len()));
+        let logic = self.logic(parts.len() == 0);
+        let common = first.len().min(second.len());
         vector::append_combined(logic, first, second, result);
         result.extend_from_slice(&first[common..]);
         result.resize(start + length, 0);
         let block = &mut result[start..];
         combine_extended(logic, &mut block[common..], &second[common..]);
         // The bits that more than one source has.
-        let (mut repeated, mut both) = (Vec::new(), Vec::new());
+        let mut repeated = Vec::new();
+        let mut both = Vec::new();
         if self == Self::One && parts.len() > 0 {
             vector::append_combined(Logic::And, first, second, &mut repeated);
             repeated.resize(length, 0);
@@ -173,8 +177,8 @@ pub(crate) fn bitop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-/// Returns the sources if they are all long strings and the result can use the memory of the target. New memory and the
-/// freeing of the old one take longer than the operation itself.
+/// Returns the sources if they are all long strings and the result can use the memory of the target.
+/// New memory and the freeing of the old one take longer than the operation itself.
 fn sources_for_overwriting(
     context: &KeyContext<'_, '_>,
     target: &[u8],
@@ -202,7 +206,8 @@ mod tests {
 
     /// The byte of the result for these bytes of the sources.
     fn expected(operation: Operation, bytes: &[u8]) -> u8 {
-        let (first, others) = (bytes[0], bytes[1..].iter().fold(0, |all, byte| all | byte));
+        let first = bytes[0];
+        let others = bytes[1..].iter().fold(0, |all, byte| all | byte);
         let is_single = |bit: &u8| bytes.iter().filter(|byte| *byte & bit != 0).count() == 1;
         match operation {
             Operation::And => bytes.iter().fold(0xff, |all, byte| all & byte),

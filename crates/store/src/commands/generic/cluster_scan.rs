@@ -1,7 +1,7 @@
 //! CLUSTERSCAN of Valkey 9.1, which goes through the slots of a cluster in ascending order.
 //!
-//! A cursor is `0` or `origin-{tag}-position`. Its hash tag leads it to the owner of the next slot, like a key. The position is valid
-//! only on the server that `origin` names. Another server begins the slot again.
+//! A cursor is `0` or `origin-{tag}-position`. Its hash tag leads it to the owner of the next slot, like a
+//! key. The position is valid only on the server that `origin` names. Another server begins the slot again.
 
 use super::scan::{ScanOptions, Scanned, Texts, find_keys, reply_with_cursor, reply_with_page};
 use crate::context::KeyContext;
@@ -50,13 +50,14 @@ pub fn cluster_scan(
     let (next, keys) = if cursor == b"0" {
         (Some((only.unwrap_or(0), 0)), Texts::default())
     } else {
-        let (first, position) = (key_slot(cursor), position_in(cursor, origin).ok_or(INVALID_CURSOR)?);
+        let first = key_slot(cursor);
+        let position = position_in(cursor, origin).ok_or(INVALID_CURSOR)?;
         if named.is_some_and(|slot| slot != first) {
             return Err(OTHER_SLOT);
         }
         let last = if only.is_some() { first } else { (served.next_foreign)(first + 1) - 1 };
         let (next, keys) = find_keys(context, &options, |database, visit| {
-            database.scan_slots((first, position), last, options.count, visit)
+            database.scan_slots(first, position, last, options.count, visit)
         });
         (next.or((only.is_none() && last + 1 < SLOT_COUNT).then_some((last + 1, 0))), keys)
     };
@@ -79,9 +80,9 @@ fn page_from(
     }
     let last = only.unwrap_or_else(|| (served.next_foreign)(first + 1) - 1);
     let leaving = (served.next_leaving)(first).filter(|&slot| slot <= last);
-    let start = (first, cursor.position_at(served.origin));
+    let position = cursor.position_at(served.origin);
     let (next, keys) = find_keys(context, options, |database, visit| {
-        database.scan_slots(start, leaving.unwrap_or(last), options.count, visit)
+        database.scan_slots(first, position, leaving.unwrap_or(last), options.count, visit)
     });
     let next = match (next, leaving) {
         (Some((slot, position)), _) => Some(
@@ -95,7 +96,8 @@ fn page_from(
 
 /// Returns the options of SCAN, and the value of SLOT.
 fn parse_options(mut arguments: Arguments<'_>) -> Result<(ScanOptions<'_>, Option<u16>), ErrorReply> {
-    let (mut options, mut named) = (ScanOptions::DEFAULT, None);
+    let mut options = ScanOptions::DEFAULT;
+    let mut named = None;
     while !arguments.is_empty() {
         if arguments.take_option("SLOT") {
             let slot = parse_i64(arguments.take()?).and_then(|slot| u16::try_from(slot).ok());

@@ -19,14 +19,15 @@ pub(crate) fn renamenx(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_
     Ok(())
 }
 
-/// Renames a key. With `only_if_free`, the result is false if the new name exists, even if it is the key itself. Otherwise
-/// the result is always true.
+/// Renames a key. With `only_if_free`, the result is false if the new name exists, even if it is the key
+/// itself. Otherwise the result is always true.
 fn rename_key(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,
     only_if_free: bool,
 ) -> Result<bool, ErrorReply> {
-    let (from, to) = (arguments.take()?, arguments.take()?);
+    let from = arguments.take()?;
+    let to = arguments.take()?;
     context.find_for_write(from).ok_or(errors::NO_SUCH_KEY)?;
     if from == to {
         return Ok(!only_if_free);
@@ -36,12 +37,13 @@ fn rename_key(
         return Ok(false);
     }
     context.require_links_beside(from)?;
-    context.relocate(from, (context.database_index, to), taken, ["rename_from", "rename_to"]);
+    context.relocate(from, context.database_index, to, taken, ["rename_from", "rename_to"]);
     Ok(true)
 }
 
 pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (from, to) = (arguments.take()?, arguments.take()?);
+    let from = arguments.take()?;
+    let to = arguments.take()?;
     let mut replace = false;
     let mut target = context.database_index;
     while !arguments.is_empty() {
@@ -60,12 +62,13 @@ pub(crate) fn copy(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         return reply_zero(context);
     }
     let taken = context.find_for_write_in(target, to);
-    let Some(found) = context.find(from).filter(|_| replace || taken.is_none()) else {
+    let Some(found) = context.find(from) else { return reply_zero(context) };
+    if taken.is_some() && !replace {
         return reply_zero(context);
-    };
+    }
     let mut entry = context.database().entry(found).copied(to);
     entry.set_access(context.initial_access());
-    context.put((target, to), taken, entry, Change::new(EventClass::Generic, "copy_to"));
+    context.put(target, to, taken, entry, Change::new(EventClass::Generic, "copy_to"));
     context.reply.integer(1);
     Ok(())
 }
@@ -81,7 +84,7 @@ pub(crate) fn move_key(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     }
     let is_free = context.find_for_write(key).is_some() && context.find_for_write_in(target, key).is_none();
     if is_free {
-        context.relocate(key, (target, key), None, ["move_from", "move_to"]);
+        context.relocate(key, target, key, None, ["move_from", "move_to"]);
     }
     context.reply.integer(i64::from(is_free));
     Ok(())

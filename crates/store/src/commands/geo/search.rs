@@ -48,7 +48,7 @@ impl Form {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Order {
+enum DistanceOrder {
     Nearest,
     Farthest,
 }
@@ -64,7 +64,7 @@ struct Query<'q> {
     with_distance: bool,
     with_hash: bool,
     with_point: bool,
-    order: Option<Order>,
+    order: Option<DistanceOrder>,
     count: Option<usize>,
     any: bool,
     store: Option<&'q [u8]>,
@@ -208,8 +208,10 @@ impl<'q> Query<'q> {
         form: Form,
         found: Option<Found>,
     ) -> Outcome {
-        let (mut from_member, mut from_point) = (false, false);
-        let (mut by_radius, mut by_box) = (false, false);
+        let mut from_member = false;
+        let mut from_point = false;
+        let mut by_radius = false;
+        let mut by_box = false;
         while !arguments.is_empty() {
             let following = arguments.remaining() - 1;
             let has_area = from_member || from_point || by_radius || by_box;
@@ -220,9 +222,11 @@ impl<'q> Query<'q> {
                 let count = usize::try_from(arguments.take_i64()?).ok();
                 self.count = Some(count.filter(|count| *count > 0).ok_or(COUNT_NOT_POSITIVE)?);
             } else if following > 0 && form.may_name_store() && arguments.take_keyword("STORE") {
-                (self.store, self.store_distance) = (Some(arguments.take()?), false);
+                self.store = Some(arguments.take()?);
+                self.store_distance = false;
             } else if following > 0 && form.may_name_store() && arguments.take_keyword("STOREDIST") {
-                (self.store, self.store_distance) = (Some(arguments.take()?), true);
+                self.store = Some(arguments.take()?);
+                self.store_distance = true;
             } else if form == Form::SearchStore && arguments.take_keyword("STOREDIST") {
                 self.store_distance = true;
             } else if !form.is_search() {
@@ -252,7 +256,8 @@ impl<'q> Query<'q> {
     }
 
     fn take_flag(&mut self, arguments: &mut Arguments<'q>) -> bool {
-        let order = arguments.take_choice([("ASC", Order::Nearest), ("DESC", Order::Farthest)]);
+        let order =
+            arguments.take_choice([("ASC", DistanceOrder::Nearest), ("DESC", DistanceOrder::Farthest)]);
         self.order = order.or(self.order);
         order.is_some()
             || arguments.take_flag([
@@ -285,16 +290,16 @@ impl<'q> Query<'q> {
     }
 
     /// The places in the area, in the requested number and order.
-    fn places<'a>(&self, set: &'a SortedSet) -> Vec<Place<'a>> {
-        let (Some(Some(center)), Some(shape)) = (self.center, self.shape.clone()) else { return Vec::new() };
-        let area = Area { center, shape };
-        let enough = self.count.filter(|_| self.any).unwrap_or(usize::MAX);
+    fn places<'a>(&self, set: &'a SortedSet) -> Vec<AreaMatch<'a>> {
+        let Some(area) = self.area() else { return Vec::new() };
+        let enough = self.enough_matches();
         let mut places = Vec::new();
         let mut before = None;
         // A listpack is decoded once for all cells.
         let decoded: Option<Vec<_>> = set.as_listpack().map(|_| set.iter().collect());
         for (index, cell) in cells_to_search(&area).enumerate() {
-            // As in Redis, the first cell after the center cell is always searched, even if it is the same cell.
+            // As in Redis, the first cell after the center cell is always searched, even if it is the same
+            // cell.
             if index > 1 && before == Some(cell) {
                 continue;
             }
@@ -305,17 +310,18 @@ impl<'q> Query<'q> {
                     [first, end].map(|edge| all.partition_point(|(_, score)| *score < edge as f64));
                 find_among(all[start..end.max(start)].iter().copied(), &area, enough, &mut places);
             } else {
-                find_among(set.range(indexes_between(set, (first, end))), &area, enough, &mut places);
+                find_among(set.range(indexes_between(set, first, end)), &area, enough, &mut places);
             }
             if places.len() >= enough {
                 break;
             }
         }
         // With COUNT but without ANY, the nearest places come first by default.
-        let order = self.order.or(self.count.filter(|_| !self.any).map(|_| Order::Nearest));
+        let is_limited = self.count.is_some() && !self.any;
+        let order = self.order.or(is_limited.then_some(DistanceOrder::Nearest));
         match order {
-            Some(Order::Nearest) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
-            Some(Order::Farthest) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
+            Some(DistanceOrder::Nearest) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
+            Some(DistanceOrder::Farthest) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
             None => {}
         }
         places.truncate(self.count.unwrap_or(usize::MAX));
@@ -324,22 +330,31 @@ impl<'q> Query<'q> {
 
     /// The approximate number of members that the search must visit.
     fn candidates(&self, set: &SortedSet) -> usize {
-        let (Some(Some(center)), Some(shape)) = (self.center, self.shape.clone()) else { return 0 };
-        let area = Area { center, shape };
-        let in_cells: usize =
-            cells_to_search(&area).map(|cell| indexes_between(set, cell.scores()).len()).sum();
-        in_cells.min(self.count.filter(|_| self.any).unwrap_or(usize::MAX))
+        let Some(area) = self.area() else { return 0 };
+        let scores = cells_to_search(&area).map(|cell| cell.scores());
+        let in_cells: usize = scores.map(|(first, end)| indexes_between(set, first, end).len()).sum();
+        in_cells.min(self.enough_matches())
+    }
+
+    /// The area to search, if its center and its shape are known.
+    fn area(&self) -> Option<Area> {
+        Some(Area { center: self.center.flatten()?, shape: self.shape.clone()? })
+    }
+
+    /// The number of matches after which the search stops. Only ANY lets it stop early.
+    fn enough_matches(&self) -> usize {
+        if self.any { self.count.unwrap_or(usize::MAX) } else { usize::MAX }
     }
 }
 
 /// The indexes of the members of a cell.
-fn indexes_between(set: &SortedSet, (first, end): (u64, u64)) -> Range<usize> {
+fn indexes_between(set: &SortedSet, first: u64, end: u64) -> Range<usize> {
     let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
     set.interval(&Interval::Score(ScoreRange { min: bound(first, false), max: bound(end, true) }), false, 0)
 }
 
 /// A member in the area.
-struct Place<'a> {
+struct AreaMatch<'a> {
     member: Element<'a>,
     score: f64,
     point: Point,
@@ -350,12 +365,12 @@ fn find_among<'a>(
     members: impl Iterator<Item = (Element<'a>, f64)>,
     area: &Area,
     enough: usize,
-    places: &mut Vec<Place<'a>>,
+    places: &mut Vec<AreaMatch<'a>>,
 ) {
     for (member, score) in members {
         let point = Point::from_score(score);
         if let Some(distance_m) = area.distance_m(point) {
-            places.push(Place { member, score, point, distance_m });
+            places.push(AreaMatch { member, score, point, distance_m });
             if places.len() >= enough {
                 return;
             }
@@ -372,7 +387,7 @@ fn reply_with_places(context: &mut KeyContext<'_, '_>, found: Found, query: &Que
     }
 }
 
-fn write_place(reply: &mut Reply<'_>, place: &Place<'_>, query: &Query<'_>) {
+fn write_place(reply: &mut Reply<'_>, place: &AreaMatch<'_>, query: &Query<'_>) {
     let extras = [query.with_distance, query.with_hash, query.with_point];
     let extra_count = extras.into_iter().filter(|wanted| *wanted).count();
     if extra_count > 0 {

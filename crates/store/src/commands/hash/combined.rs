@@ -1,11 +1,13 @@
-//! HSETEX, HGETEX and HGETDEL, which read or write fields and change their expiries. Source of the rules: Redis 8.8. The
-//! conditions NX and XX are those of Valkey 9.1.
+//! HSETEX, HGETEX and HGETDEL, which read or write fields and change their expiries.
+//! Source of the rules: Redis 8.8. The conditions NX and XX are those of Valkey 9.1.
 //!
 //! ```text
-//! HSETEX  key [NX | XX] [FNX | FXX] [EX … | PX … | EXAT … | PXAT … | KEEPTTL] FIELDS number field value …    0 1
-//! HGETEX  key [EX … | PX … | EXAT … | PXAT … | PERSIST]                       FIELDS number field …          the values
-//! HGETDEL key                                                                 FIELDS number field …          the values
+//! HSETEX  key [NX | XX] [FNX | FXX] [EX … | PX … | EXAT … | PXAT … | KEEPTTL] FIELDS number field value …
+//! HGETEX  key [EX … | PX … | EXAT … | PXAT … | PERSIST]                       FIELDS number field …
+//! HGETDEL key                                                                 FIELDS number field …
 //! ```
+//!
+//! HSETEX replies with 0 or 1. The other two reply with the values.
 
 use super::expire::{edit_expiries, take_expiry, take_fields};
 use super::fields::{Fields, Syntax};
@@ -83,20 +85,21 @@ pub(crate) fn hsetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     context.effects.name_fields(context.options, fields.clone());
     match options.expiry {
         Some(Expiry::At(at)) if is_already_past(context, at) => {
-            edit_expiries(context, (found, key), 0, |hash, Editor { settings, .. }, touched| {
+            edit_expiries(context, found, key, 0, |hash, Editor { settings, .. }, touched| {
                 for field in fields {
                     hash.remove(field, settings);
                     touched.deleted.push(field);
                 }
             })
         }
-        expiry => set_fields(context, (found, key), pairs, expiry),
+        expiry => set_fields(context, found, key, pairs, expiry),
     }
 }
 
 fn set_fields(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
+    found: Found,
+    key: &[u8],
     pairs: Fields<'_>,
     expiry: Option<Expiry>,
 ) -> Outcome {
@@ -185,7 +188,7 @@ pub(crate) fn hgetex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         ExpiryChange::Expire(at) => (u64::try_from(at).unwrap_or(0), is_already_past(context, at)),
         ExpiryChange::Persist | ExpiryChange::Nothing => (0, false),
     };
-    edit_expiries(context, (found, key), at_ms, |hash, Editor { reply, settings, .. }, touched| {
+    edit_expiries(context, found, key, at_ms, |hash, Editor { reply, settings, .. }, touched| {
         for field in fields.words() {
             let Some(value) = hash.live(now_ms).value(field) else {
                 reply.null();
@@ -220,7 +223,8 @@ pub(crate) fn hgetdel(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
         arguments.rest().for_each(|_| context.reply.null());
         return Ok(());
     };
-    let (now_ms, mut deleted) = (context.fields_now_ms(), Vec::new());
+    let now_ms = context.fields_now_ms();
+    let mut deleted = Vec::new();
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
         for field in arguments.rest() {
             match hash.live(now_ms).value(field) {

@@ -1,4 +1,5 @@
-//! Commands for expiring fields: HEXPIRE, HTTL, similar commands, and HPERSIST. Source of the rules: Redis 8.8.
+//! Commands for expiring fields: HEXPIRE, HTTL, similar commands, and HPERSIST.
+//! Source of the rules: Redis 8.8.
 //!
 //! ```text
 //! HEXPIRE key seconds [NX | XX | GT | LT] FIELDS number field …     an answer per field: -2 0 1 2
@@ -50,8 +51,8 @@ pub(crate) fn hpexpireat(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     set_expiries(context, arguments, ExpiryUnit::UnixMilliseconds, "hpexpireat")
 }
 
-/// Reads an expiry and converts it to milliseconds since 1970. Valkey has no limit, so a later expiry from a primary is
-/// accepted. The hash then stores the latest possible one.
+/// Reads an expiry and converts it to milliseconds since 1970. Valkey has no limit, so a later expiry from a
+/// primary is accepted. The hash then stores the latest possible one.
 pub(super) fn take_expiry(
     context: &KeyContext<'_, '_>,
     arguments: &mut Arguments<'_>,
@@ -109,7 +110,7 @@ fn set_expiries(
     let wanted_ms = u64::try_from(wanted).unwrap_or(0);
     let now_ms = context.fields_now_ms();
     context.reply.array(fields.word_count);
-    edit_expiries(context, (found, key), wanted_ms, |hash, Editor { reply, settings, .. }, touched| {
+    edit_expiries(context, found, key, wanted_ms, |hash, Editor { reply, settings, .. }, touched| {
         for field in fields.words() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
@@ -137,15 +138,17 @@ pub(super) struct Touched<'q> {
     pub persisted: Vec<&'q [u8]>,
 }
 
-/// Changes the expiries of fields; `at_ms` is the new one. Propagates absolute times and deletions, which have the same effect on
-/// all nodes.
+/// Changes the expiries of fields; `at_ms` is the new one.
+/// Propagates absolute times and deletions, which have the same effect on all nodes.
 pub(super) fn edit_expiries<'q, 'r>(
     context: &mut KeyContext<'_, 'r>,
-    (found, key): (Found, &[u8]),
+    found: Found,
+    key: &[u8],
     at_ms: u64,
     edit: impl FnOnce(&mut Hash, Editor<'_, 'r>, &mut Touched<'q>),
 ) -> Outcome {
-    let (mut touched, mut has_new_first) = (Touched::default(), false);
+    let mut touched = Touched::default();
+    let mut has_new_first = false;
     context.edit(found, key, |hash: &mut Hash, editor| {
         let first_ms = hash.first_expiry_ms();
         edit(hash, editor, &mut touched);
@@ -185,11 +188,14 @@ pub(crate) fn hpersist(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let found = context.find_hash_for_write(key, std::iter::empty())?;
     take_fields(&mut arguments)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
-    let (now_ms, mut has_new_first) = (context.fields_now_ms(), false);
-    let (names_fields, mut persisted) = (context.options.field_events, Vec::new());
+    let now_ms = context.fields_now_ms();
+    let mut has_new_first = false;
+    let names_fields = context.options.field_events;
+    let mut persisted = Vec::new();
     context.reply.array(arguments.remaining());
     context.edit(found, key, |hash: &mut Hash, Editor { reply, settings, .. }| {
-        let (first_ms, mut is_changed) = (hash.first_expiry_ms(), false);
+        let first_ms = hash.first_expiry_ms();
+        let mut is_changed = false;
         for field in arguments.rest() {
             reply.integer(if !hash.live(now_ms).contains(field) {
                 NO_FIELD
@@ -237,7 +243,8 @@ fn reply_expiries(
     let found = context.find_hash(arguments.take()?)?;
     take_fields(&mut arguments)?;
     let Some(found) = found else { return reply_without_hash(context, arguments.remaining()) };
-    let (now_ms, fields_now_ms) = (context.now.unix_ms(), context.fields_now_ms());
+    let now_ms = context.now.unix_ms();
+    let fields_now_ms = context.fields_now_ms();
     context.reply.array(arguments.remaining());
     let hash = context.keyspace.collection::<Hash>(context.database_index, found);
     let hash = hash.live(fields_now_ms);

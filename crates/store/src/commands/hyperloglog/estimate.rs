@@ -1,8 +1,8 @@
 //! The estimator that computes a count from the registers.
 //!
-//! The estimator is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017,
-//! arXiv:1702.01284), section 4. Its steps are computed in the same order as in Redis, so that the counts agree to the last
-//! digit.
+//! The estimator is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches"
+//! (2017, arXiv:1702.01284), section 4. Its steps are computed in the same order as in Redis, so that the
+//! counts agree to the last digit.
 
 use super::sketch::{REGISTERS, RUN_BITS};
 use crate::vector::Histogram;
@@ -72,7 +72,8 @@ mod tests {
         histogram[63] = REGISTERS as u32;
         assert_eq!(count(&histogram), 1 << 63);
         histogram[63] = 0;
-        (histogram[0], histogram[1]) = (REGISTERS as u32 - 1, 1);
+        histogram[0] = REGISTERS as u32 - 1;
+        histogram[1] = 1;
         assert_eq!(count(&histogram), 1);
     }
 }

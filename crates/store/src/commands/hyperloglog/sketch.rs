@@ -4,8 +4,8 @@
 //! ┌ "HYLL" 4 ┬ encoding 1 ┬ unused 3 ┬ count 8 ┬ registers … ┐
 //! ```
 //!
-//! - There are 16384 registers. The lower 14 bits of an element's hash select one. Each register keeps the length plus one
-//!   of the longest run of zeros in the other bits.
+//! - There are 16384 registers. The lower 14 bits of an element's hash select one.
+//!   Each register keeps the length plus one of the longest run of zeros in the other bits.
 //! - The count is the last estimate, little endian. The highest bit of its last byte marks it as outdated.
 //! - Encoding 0 is dense, see `dense`. Encoding 1 is sparse, see `sparse`.
 //!
@@ -132,7 +132,8 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupted> {
     if encoding(bytes).ok_or(Corrupted)? == Encoding::Dense {
         return Ok(());
     }
-    let (mut registers, mut result) = ([0; _], vec![0; DENSE_BYTES]);
+    let mut registers = [0; _];
+    let mut result = vec![0; DENSE_BYTES];
     raise(bytes, &mut registers)?;
     vector::pack_registers(&registers, &mut result[HEADER_BYTES..]);
     result[..HEADER_BYTES].copy_from_slice(&bytes[..HEADER_BYTES]);
@@ -148,7 +149,8 @@ pub fn write_dense(bytes: &mut [u8], registers: &Registers) {
     vector::pack_registers(registers, &mut bytes[HEADER_BYTES..]);
 }
 
-/// Adds an element. A sparse sketch that exceeds `max_bytes` becomes dense. True if the value of a register has increased.
+/// Adds an element. A sparse sketch that exceeds `max_bytes` becomes dense.
+/// True if the value of a register has increased.
 ///
 /// # Errors
 /// The bytes are not a valid sketch. They stay unchanged.
@@ -179,7 +181,8 @@ pub fn set_registers(
     registers: &mut Registers,
     max_bytes: usize,
 ) -> Result<(), Corrupted> {
-    let (mut cursor, mut index) = (Cursor::default(), 0);
+    let mut cursor = Cursor::default();
+    let mut index = 0;
     while encoding(bytes).ok_or(Corrupted)? == Encoding::Sparse {
         index += vector::run_length(&registers[index..], 0);
         let Some(&value) = registers.get(index) else { return Ok(()) };

@@ -6,9 +6,9 @@
 //! 1vvvvvll            VAL     1 to 4 registers of value 1 to 32
 //! ```
 //!
-//! Lengths and values are stored minus one. Several sequences can describe the same registers, and this module produces the
-//! same one as Redis. It splits a run at a changed register. Then it joins neighbouring runs of equal values as far as they
-//! fit.
+//! Lengths and values are stored minus one. Several sequences can describe the same registers, and this
+//! module produces the same one as Redis. It splits a run at a changed register. Then it joins neighbouring
+//! runs of equal values as far as they fit.
 
 use super::sketch::{Corrupted, HEADER_BYTES, REGISTERS};
 use arrayvec::ArrayVec;
@@ -31,8 +31,8 @@ struct Opcode {
 }
 
 impl Opcode {
-    /// Decodes the opcode at a position. `None` after the last one. If the second byte of an XZERO is missing, it counts as
-    /// zero.
+    /// Decodes the opcode at a position. `None` after the last one.
+    /// If the second byte of an XZERO is missing, it counts as zero.
     fn at(bytes: &[u8], place: usize) -> Option<Self> {
         let first = *bytes.get(place)?;
         Some(if first & VALUE_BIT != 0 {
@@ -75,9 +75,11 @@ fn push_run(bytes: &mut impl Extend<u8>, value: u8, run: usize) {
 /// Calls `visit` with the first register, the length and the value of each run.
 ///
 /// # Errors
-/// The runs do not describe each register exactly once. Runs visited before the error are within the valid range.
+/// The runs do not describe each register exactly once.
+/// Runs visited before the error are within the valid range.
 pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(), Corrupted> {
-    let (mut place, mut first) = (HEADER_BYTES, 0);
+    let mut place = HEADER_BYTES;
+    let mut first = 0;
     while let Some(opcode) = Opcode::at(bytes, place) {
         if first + opcode.run > REGISTERS {
             return Err(Corrupted);
@@ -89,7 +91,8 @@ pub fn runs(bytes: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> Result<(),
     if first == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
-/// Returns a cursor a little before a register. This loop has few branches, so it is much faster than [`runs`].
+/// Returns a cursor a little before a register. This loop has few branches, so it is much faster than
+/// [`runs`].
 ///
 /// # Errors
 /// The runs do not describe each register exactly once.
@@ -97,7 +100,8 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
     const STEP_BYTES: usize = 8;
     /// The number of registers for each first byte of an opcode.
     const RUNS: [u16; 256] = {
-        let (mut runs, mut first) = ([0; 256], 0);
+        let mut runs = [0; 256];
+        let mut first = 0;
         while first < 256 {
             runs[first] = match first as u8 {
                 VALUE_BIT.. => first & 3,
@@ -109,13 +113,16 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
         }
         runs
     };
-    let (mut first, mut is_second) = (0, false);
-    // The earlier of the two is before the register's opcode, so a search from there also finds the previous opcode.
+    let mut first = 0;
+    let mut is_second = false;
+    // The earlier of the two is before the register's opcode, so a search from there also finds the previous
+    // opcode.
     let mut cursors = [Cursor::default(); 2];
     for (step, part) in bytes.get(HEADER_BYTES..).unwrap_or_default().chunks(STEP_BYTES).enumerate() {
         if first <= index {
             let rest = usize::from(is_second);
-            let (at, first) = (HEADER_BYTES + step * STEP_BYTES + rest, first + rest * usize::from(part[0]));
+            let at = HEADER_BYTES + step * STEP_BYTES + rest;
+            let first = first + rest * usize::from(part[0]);
             if first <= index {
                 cursors = [cursors[1], Cursor { at, first, before: None }];
             }
@@ -131,7 +138,8 @@ pub fn locate(bytes: &[u8], index: usize) -> Result<Cursor, Corrupted> {
 
 /// Formats the runs for `PFDEBUG DECODE`.
 pub fn describe(bytes: &[u8]) -> String {
-    let (mut words, mut place) = (Vec::new(), HEADER_BYTES);
+    let mut words = Vec::new();
+    let mut place = HEADER_BYTES;
     while let Some(opcode) = Opcode::at(bytes, place) {
         words.push(match opcode {
             Opcode { value: 0, bytes: 1, run } => format!("z:{run}"),
@@ -154,7 +162,8 @@ pub enum Change {
     DoesNotFit,
 }
 
-/// The position at which the search for a register begins. It can be reused for higher registers of the same sketch.
+/// The position at which the search for a register begins.
+/// It can be reused for higher registers of the same sketch.
 #[derive(Clone, Copy, Debug)]
 pub struct Cursor {
     /// The position of the opcode.
@@ -218,18 +227,19 @@ pub fn raise(
 
 /// Joins neighbouring runs of equal values near a change. `place` is the opcode before it.
 fn join(bytes: &mut Vec<u8>, mut place: usize) {
-    /// The maximum number of opcodes that a change can affect. These are the previous one, three new parts, and the next one.
+    /// The maximum number of opcodes that a change can affect.
+    /// These are the previous one, three new parts, and the next one.
     const STEPS: usize = 5;
     for _ in 0..STEPS {
         let Some(opcode) = Opcode::at(bytes, place) else { return };
         let next = place + opcode.bytes;
         let fits = |next: &Opcode| next.value == opcode.value && next.run + opcode.run <= VALUE_RUN_MAX;
-        match Opcode::at(bytes, next).filter(|_| opcode.value > 0).filter(fits) {
-            Some(other) => {
+        match Opcode::at(bytes, next) {
+            Some(other) if opcode.value > 0 && fits(&other) => {
                 bytes[next] = value_opcode(opcode.value, opcode.run + other.run);
                 bytes.remove(place);
             }
-            None => place = next,
+            _ => place = next,
         }
     }
 }
@@ -248,7 +258,8 @@ mod tests {
             let mut bytes = vec![0; HEADER_BYTES];
             push_zeros(&mut bytes, REGISTERS);
             for (index, value) in registers {
-                let (mut searched, mut cursor) = (bytes.clone(), locate(&bytes, index).unwrap());
+                let mut searched = bytes.clone();
+                let mut cursor = locate(&bytes, index).unwrap();
                 raise(&mut searched, index, value, usize::MAX, &mut Cursor::default()).unwrap();
                 raise(&mut bytes, index, value, usize::MAX, &mut cursor).unwrap();
                 prop_assert_eq!(&bytes, &searched);

@@ -1,7 +1,7 @@
 //! Blocking list commands.
 //!
-//! Each command first does the same as its non-blocking form, and blocks if it finds no element. The node runs the same
-//! handler again when one of the keys has changed. The actual pop or move is propagated.
+//! Each command first does the same as its non-blocking form, and blocks if it finds no element. The node
+//! runs the same handler again when one of the keys has changed. The actual pop or move is propagated.
 
 use super::pop::{pop_from_first, pop_one};
 use super::relocate::move_element;
@@ -47,11 +47,13 @@ pub(crate) fn blmpop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source, destination) = (arguments.take()?, arguments.take()?);
+    let source = arguments.take()?;
+    let destination = arguments.take()?;
     let ends = arguments;
-    let (from, to) = (take_end(&mut arguments)?, take_end(&mut arguments)?);
+    let from = take_end(&mut arguments)?;
+    let to = take_end(&mut arguments)?;
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
-    if move_or_wait(context, source, destination, (from, to), timeout_ms)? {
+    if move_or_wait(context, source, destination, from, to, timeout_ms)? {
         let words = [b"LMOVE".as_slice(), source, destination];
         context.propagate_instead(words.into_iter().chain(ends.rest().take(2)));
     }
@@ -59,9 +61,10 @@ pub(crate) fn blmove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 }
 
 pub(crate) fn brpoplpush(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (source, destination) = (arguments.take()?, arguments.take()?);
+    let source = arguments.take()?;
+    let destination = arguments.take()?;
     let timeout_ms = timeout_ms(context.now, arguments.take()?)?;
-    if move_or_wait(context, source, destination, (End::Tail, End::Head), timeout_ms)? {
+    if move_or_wait(context, source, destination, End::Tail, End::Head, timeout_ms)? {
         context.propagate_instead([b"RPOPLPUSH".as_slice(), source, destination]);
     }
     Ok(())
@@ -72,15 +75,17 @@ fn move_or_wait(
     context: &mut KeyContext<'_, '_>,
     source: &[u8],
     destination: &[u8],
-    (from, to): (End, End),
+    from: End,
+    to: End,
     timeout_ms: u64,
 ) -> Result<bool, shoal_protocol::ErrorReply> {
     match context.find_collection_for_write::<List>(source)? {
         Some(found) => {
-            move_element(context, found, source, destination, (from, to))?;
+            move_element(context, found, source, destination, from, to)?;
             return Ok(true);
         }
-        // As in Redis, a client that must not block gets a null string. A client that reached its timeout gets a null array.
+        // As in Redis, a client that must not block gets a null string.
+        // A client that reached its timeout gets a null array.
         None if context.access.deny_blocking => context.reply.null(),
         None => wait(context, Type::List, &[source], timeout_ms),
     }

@@ -19,7 +19,8 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         let limits = settings.limits;
         let index =
             index_of(index, list.len()).or_else(|| index_of(cut?, list.len())).ok_or(INDEX_OUT_OF_RANGE)?;
-        // Redis converts the list as if the element were added to it. So even a shorter element makes a full list large.
+        // Redis converts the list as if the element were added to it.
+        // So even a shorter element makes a full list large.
         let old_length = list.get(index, |old| old.len()).unwrap_or(0);
         list.make_room(0, element.bytes.len().saturating_sub(old_length), limits);
         list.replace(index, element, limits);
@@ -31,7 +32,8 @@ pub(crate) fn lset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 
 pub(crate) fn ltrim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
+    let start = arguments.take_i64()?;
+    let stop = arguments.take_i64()?;
     let Some(found) = context.find_collection_for_write::<List>(key)? else {
         context.reply.ok();
         return Ok(());

@@ -28,7 +28,8 @@ pub(crate) fn lindex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 pub(crate) fn lrange(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let (start, stop) = (arguments.take_i64()?, arguments.take_i64()?);
+    let start = arguments.take_i64()?;
+    let stop = arguments.take_i64()?;
     let Some(found) = context.find_collection::<List>(key)? else { return reply_empty(context) };
     let length = context.keyspace.collection::<List>(context.database_index, found).len();
     let mut range = index_range(start, stop, length);
@@ -59,7 +60,8 @@ struct Search {
     rank: usize,
     /// The end at which counting begins, for matches and for elements.
     from: End,
-    /// The maximum number of matches, or 0 for all. With `None`, the reply is a single match and not an array.
+    /// The maximum number of matches, or 0 for all.
+    /// With `None`, the reply is a single match and not an array.
     count: Option<usize>,
     /// The maximum number of compared elements, or 0 for all.
     max_length: usize,
@@ -92,7 +94,8 @@ impl Search {
         Ok(search)
     }
 
-    /// Calls `use_index` with the index of each requested match. Returns false if that needs more than `compared_max` comparisons.
+    /// Calls `use_index` with the index of each requested match.
+    /// Returns false if that needs more than `compared_max` comparisons.
     fn run(
         &self,
         list: &List,
@@ -107,7 +110,9 @@ impl Search {
             Some(0) => usize::MAX,
             Some(count) => count,
         };
-        let (mut compared, mut matches, mut used) = (0, 0, 0);
+        let mut compared = 0;
+        let mut matches = 0;
+        let mut used = 0;
         let mut is_complete = true;
         let _ = list.walk(first, self.from.other(), |text| {
             if compared == compared_max {
@@ -131,7 +136,8 @@ impl Search {
 }
 
 pub(crate) fn lpos(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, element) = (arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let element = arguments.take()?;
     let search = Search::take(&mut arguments)?;
     let mut indexes = Vec::new();
     if let Some(found) = context.find_collection::<List>(key)? {

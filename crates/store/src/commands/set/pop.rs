@@ -12,8 +12,8 @@ use shoal_formats::intset::Intset;
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_protocol::{Arguments, Outcome, OwnedRequest, errors};
 
-/// The factor that selects the faster way to remove many members. If the remaining members times this factor are at most the
-/// removed ones, the remaining members are moved to a new set.
+/// The factor that selects the faster way to remove many members. If the remaining members times this factor
+/// are at most the removed ones, the remaining members are moved to a new set.
 const MOVE_FACTOR: usize = 5;
 /// The maximum number of members in one propagated SREM.
 const REMOVAL_BATCH: usize = 1024;
@@ -43,9 +43,12 @@ fn pop_one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
 fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Arguments<'_>) -> Outcome {
     let count = arguments.take_count(0, errors::MUST_BE_POSITIVE)?;
     let found = context.find_collection_for_write::<Set>(key)?;
-    let Some(found) = found.filter(|_| count > 0) else {
-        context.reply.set(0);
-        return Ok(());
+    let found = match found {
+        Some(found) if count > 0 => found,
+        _ => {
+            context.reply.set(0);
+            return Ok(());
+        }
     };
     let length = context.keyspace.collection::<Set>(context.database_index, found).len();
     context.event(EventClass::Set, "spop", key);

@@ -136,7 +136,8 @@ impl<'q> Query<'q> {
         context: &mut KeyContext<'_, '_>,
         use_inputs: impl FnOnce(Vec<Input<'_>>, &mut Reply<'_>) -> R,
     ) -> R {
-        let (keyspace, index) = (&context.keyspace, context.database_index);
+        let keyspace = &context.keyspace;
+        let index = context.database_index;
         let mut sources = Vec::with_capacity(self.keys.len());
         for key in &self.keys {
             // All keys were looked up before. So expired keys have been deleted, or are hidden on a replica.
@@ -310,7 +311,8 @@ fn combine(
     }
 }
 
-/// Calls `visit` with each member that all inputs have, and with its aggregated score, until `visit` returns false.
+/// Calls `visit` with each member that all inputs have, and with its aggregated score, until `visit` returns
+/// false.
 fn intersect<'a>(
     mut inputs: Vec<Input<'a>>,
     aggregate: Aggregate,

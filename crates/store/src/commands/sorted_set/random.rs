@@ -22,7 +22,8 @@ pub(crate) fn zrandmember(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         return Ok(());
     }
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-    let (reply, rng) = (&mut *context.reply, &mut *context.rng);
+    let reply = &mut *context.reply;
+    let rng = &mut *context.rng;
     let length = count.length(set.len());
     begin_members(reply, length, with_scores);
     match count {
@@ -55,8 +56,9 @@ fn one(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// Selects `count` different numbers below `length`. All combinations have the same probability, and the number of steps is
-/// `count`. The method is Floyd's algorithm (Bentley, Communications of the ACM, September 1987).
+/// Selects `count` different numbers below `length`. All combinations have the same probability, and the
+/// number of steps is `count`. The method is Floyd's algorithm (Bentley, Communications of the ACM, September
+/// 1987).
 fn distinct_indexes(length: usize, count: usize, rng: &mut Rng) -> BTreeSet<usize> {
     let mut chosen = BTreeSet::new();
     for last in length - count..length {

@@ -1,6 +1,7 @@
 //! A change of a consumer group, and the requests that repeat it on replicas.
 //!
-//! Another thread writes the reply of a *long* change, which touches many entries. See [`crate::long_read::sets_aside`].
+//! Another thread writes the reply of a *long* change, which touches many entries.
+//! See [`crate::long_read::sets_aside`].
 
 use super::{now_ms, reply_entry};
 use crate::Found;
@@ -8,7 +9,8 @@ use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::stream::{ConsumerId, Group, Log, Pending, Stream, StreamEntry};
 use shoal_protocol::{OwnedRequest, Reply};
 
-/// The maximum number of entries in one claim of a long change. Other changes have a claim for each entry, as in Redis.
+/// The maximum number of entries in one claim of a long change.
+/// Other changes have a claim for each entry, as in Redis.
 const CLAIMED_TOGETHER_MAX: usize = 1000;
 /// The words of XCLAIM before its ids.
 const CLAIM_HEAD_WORDS: usize = 5;
@@ -27,11 +29,15 @@ impl<'q> GroupTarget<'q> {
         context: &mut KeyContext<'_, '_>,
         change: impl FnOnce(&mut Parts<'_, '_, 'q>) -> R,
     ) -> Option<R> {
-        let (skip_propagation, mut done) = (context.effects.skip_propagation, None);
+        let skip_propagation = context.effects.skip_propagation;
+        let mut done = None;
         let is_long = context.effects.long_read.is_some();
         let edited = context.edit(self.found, self.key, |stream: &mut Stream, Editor { reply, .. }| {
             let Some((log, group)) = stream.log_and_group_mut(self.name) else { return Ok(Change::NONE) };
-            let (key, name, requests, open_claim) = (self.key, self.name, Vec::new(), None);
+            let key = self.key;
+            let name = self.name;
+            let requests = Vec::new();
+            let open_claim = None;
             let mut parts = Parts {
                 log,
                 group,
@@ -96,7 +102,8 @@ impl Parts<'_, '_, '_> {
         }
     }
 
-    /// Propagates a pending entry as a claim. The claim has the same effect on all nodes, even if it runs more than once.
+    /// Propagates a pending entry as a claim. The claim has the same effect on all nodes, even if it runs
+    /// more than once.
     pub fn propagate_claim(&mut self, id: &[u8], pending: Pending) {
         if self.skip_propagation {
             return;
@@ -117,7 +124,8 @@ impl Parts<'_, '_, '_> {
 
     fn close_claim(&mut self) {
         let Some((mut claim, pending)) = self.open_claim.take() else { return };
-        let (mut delivered, mut deliveries) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut delivered = itoa::Buffer::new();
+        let mut deliveries = itoa::Buffer::new();
         let options: [&[u8]; 8] = [
             b"TIME",
             delivered.format(pending.delivered_ms).as_bytes(),
@@ -136,7 +144,8 @@ impl Parts<'_, '_, '_> {
         let mut entries_read = itoa::Buffer::new();
         let entries_read = entries_read.format(self.group.entries_read.unwrap_or(-1));
         let last_id = self.group.last_id.text();
-        let (key, name) = (self.key, self.name);
+        let key = self.key;
+        let name = self.name;
         let words: [&[u8]; 7] =
             [b"XGROUP", b"SETID", key, name, &last_id, b"ENTRIESREAD", entries_read.as_bytes()];
         self.propagate(&words);
@@ -155,7 +164,8 @@ impl Parts<'_, '_, '_> {
     }
 }
 
-/// Runs a command that changes groups. If another thread writes its reply, the frame that it writes here is dropped.
+/// Runs a command that changes groups. If another thread writes its reply, the frame that it writes here is
+/// dropped.
 pub(super) fn without_reply_if_long(
     context: &mut KeyContext<'_, '_>,
     run: impl FnOnce(&mut KeyContext<'_, '_>),

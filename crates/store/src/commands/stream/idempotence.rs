@@ -1,4 +1,5 @@
-//! The options IDMP and IDMPAUTO of XADD, and the commands XCFGSET and XIDMPRECORD. Source of the rules: Redis 8.8.
+//! The options IDMP and IDMPAUTO of XADD, and the commands XCFGSET and XIDMPRECORD.
+//! Source of the rules: Redis 8.8.
 
 use super::ids;
 use crate::context::{Change, Editor, KeyContext};
@@ -16,8 +17,8 @@ const NO_ENTRY: ErrorReply = ErrorReply::new("ERR No such message in stream");
 const OTHER_ENTRY: ErrorReply =
     ErrorReply::new("ERR IID already exists for this producer with a different stream ID");
 
-/// A primary keeps its records this much longer. A replica of Redis removes its own once per second, and until then it would
-/// drop an entry that the primary has added again.
+/// A primary keeps its records this much longer. A replica of Redis removes its own once per second, and
+/// until then it would drop an entry that the primary has added again.
 const GRACE_MS: u64 = 2000;
 
 /// The option IDMP or IDMPAUTO.
@@ -40,9 +41,12 @@ impl<'q> Sender<'q> {
     }
 }
 
-/// The name that IDMPAUTO gives to a message. The order of the pairs does not matter. Redis computes the same bytes.
+/// The name that IDMPAUTO gives to a message. The order of the pairs does not matter.
+/// Redis computes the same bytes.
 pub(super) fn content_digest(words: &[&[u8]]) -> [u8; 16] {
-    let (mut sums, mut parities, mut pair) = ([0_u64; 2], [0_u64; 2], Vec::with_capacity(256));
+    let mut sums = [0_u64; 2];
+    let mut parities = [0_u64; 2];
+    let mut pair = Vec::with_capacity(256);
     for [field, value] in words.as_chunks().0 {
         pair.clear();
         [field, &(field.len() as u64).to_le_bytes()[..], value]
@@ -54,15 +58,18 @@ pub(super) fn content_digest(words: &[&[u8]]) -> [u8; 16] {
             parities[index] ^= half;
         }
     }
-    let (low, high) = (sums[0] ^ parities[1].rotate_left(1), sums[1] ^ parities[0].rotate_left(1));
+    let low = sums[0] ^ parities[1].rotate_left(1);
+    let high = sums[1] ^ parities[0].rotate_left(1);
     (u128::from(high) << 64 | u128::from(low)).to_le_bytes()
 }
 
 /// Counts a repeated message. Returns the id of its entry, or `None` for a new message.
 pub(super) fn recognise(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
-    (producer, message): (&[u8], &[u8]),
+    found: Found,
+    key: &[u8],
+    producer: &[u8],
+    message: &[u8],
 ) -> Result<Option<StreamId>, ErrorReply> {
     let mut id = None;
     context.edit(found, key, |stream: &mut Stream, _| {
@@ -79,11 +86,14 @@ pub(super) fn recognise(
 /// Records the entry of a message. Returns true for the first use of idempotence in this stream.
 pub(super) fn remember(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Found, &[u8]),
-    (producer, message): (&[u8], &[u8]),
+    found: Found,
+    key: &[u8],
+    producer: &[u8],
+    message: &[u8],
     id: StreamId,
 ) -> Result<bool, ErrorReply> {
-    let (mut is_first_use, mut was_empty) = (false, false);
+    let mut is_first_use = false;
+    let mut was_empty = false;
     context.edit(found, key, |stream: &mut Stream, Editor { settings, .. }| {
         is_first_use = stream.idempotence().is_none();
         let records = records_of(stream, settings);
@@ -97,8 +107,8 @@ pub(super) fn remember(
     Ok(is_first_use)
 }
 
-/// Propagates the window that a stream takes from the directives. Replicas and the next start may have other directives.
-/// Call it before the first message is propagated, because a new window removes the records.
+/// Propagates the window that a stream takes from the directives. Replicas and the next start may have other
+/// directives. Call it before the first message is propagated, because a new window removes the records.
 pub(super) fn propagate_window(context: &mut KeyContext<'_, '_>, key: &[u8], is_new_key: bool) {
     let window = context.options.limits.stream_idmp;
     if is_new_key {
@@ -110,7 +120,8 @@ pub(super) fn propagate_window(context: &mut KeyContext<'_, '_>, key: &[u8], is_
 }
 
 fn propagate_setting(context: &mut KeyContext<'_, '_>, key: &[u8], window: Window) {
-    let (duration, size) = (window.duration_s.to_string(), window.records_max.to_string());
+    let duration = window.duration_s.to_string();
+    let size = window.records_max.to_string();
     context.propagate_instead([
         b"XCFGSET",
         key,
@@ -133,16 +144,12 @@ pub(crate) fn xcfgset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     if arguments.is_empty() {
         return Err(NO_SETTING);
     }
-    let (mut duration_s, mut records_max) = (None, None);
+    let mut duration_s = None;
+    let mut records_max = None;
     while !arguments.is_empty() {
         let is_known =
-            take_setting(&mut arguments, ("IDMP-DURATION", "seconds"), Window::DURATIONS_S, &mut duration_s)?
-                || take_setting(
-                    &mut arguments,
-                    ("IDMP-MAXSIZE", "entries"),
-                    Window::SIZES,
-                    &mut records_max,
-                )?;
+            take_setting(&mut arguments, "IDMP-DURATION", "seconds", Window::DURATIONS_S, &mut duration_s)?
+                || take_setting(&mut arguments, "IDMP-MAXSIZE", "entries", Window::SIZES, &mut records_max)?;
         if !is_known {
             return Err(errors::SYNTAX);
         }
@@ -171,7 +178,8 @@ pub(crate) fn xcfgset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 /// Reads a setting if it is the next word. Returns false otherwise.
 fn take_setting(
     arguments: &mut Arguments<'_>,
-    (name, unit): (&str, &str),
+    name: &str,
+    unit: &str,
     range: RangeInclusive<u64>,
     setting: &mut Option<u64>,
 ) -> Result<bool, ErrorReply> {
@@ -188,15 +196,17 @@ fn take_setting(
 }
 
 pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let (key, producer, message) = (arguments.take()?, arguments.take()?, arguments.take()?);
+    let key = arguments.take()?;
+    let producer = arguments.take()?;
+    let message = arguments.take()?;
     let id = ids::strict(arguments.take()?)?;
     if producer.is_empty() || message.is_empty() {
         return Err(if producer.is_empty() { EMPTY_PRODUCER } else { EMPTY_MESSAGE });
     }
     let found = context.find_collection_for_write::<Stream>(key)?.ok_or(errors::NO_SUCH_KEY)?;
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
-    let (has_entry, known) =
-        (stream.log().contains(id), stream.idempotence().and_then(|records| records.find(producer, message)));
+    let has_entry = stream.log().contains(id);
+    let known = stream.idempotence().and_then(|records| records.find(producer, message));
     // Files and moving slots also have the records of entries that were trimmed.
     let is_checked = !context.access.from_primary;
     match known {
@@ -204,7 +214,7 @@ pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         Some(known) if known == id => {}
         Some(_) if is_checked => return Err(OTHER_ENTRY),
         _ => {
-            if remember(context, (found, key), (producer, message), id)? {
+            if remember(context, found, key, producer, message, id)? {
                 propagate_window(context, key, false);
             }
             context.propagate_instead(arguments.request().iter());
@@ -214,10 +224,11 @@ pub(crate) fn xidmprecord(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     Ok(())
 }
 
-/// Removes some expired records of a stream that the database has listed as due. Each node does this by itself. Returns true
-/// if the stream has no more work now.
+/// Removes some expired records of a stream that the database has listed as due.
+/// Each node does this by itself. Returns true if the stream has no more work now.
 pub fn expire_records(context: &mut KeyContext<'_, '_>, key: &[u8]) -> bool {
-    let (now_ms, mut next_ms) = (context.now.unix_ms(), None);
+    let now_ms = context.now.unix_ms();
+    let mut next_ms = None;
     let grace_ms = if context.effects.skip_propagation { 0 } else { GRACE_MS };
     if let Ok(Some(found)) = context.check_type(context.database().find(key), Type::Stream) {
         _ = context.edit(found, key, |stream: &mut Stream, _| {

@@ -28,7 +28,8 @@ const NEW_ID_OF_XREAD: ErrorReply = ErrorReply::new(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
 );
 
-/// The longest time between the retries of a client that waits with CLAIM. XCLAIM can make entries idle without waking it.
+/// The longest time between the retries of a client that waits with CLAIM.
+/// XCLAIM can make entries idle without waking it.
 const CLAIM_RETRY_MAX_MS: u64 = 1000;
 
 /// The group and the consumer of an XREADGROUP command.
@@ -85,7 +86,8 @@ impl<'q> Options<'q> {
                 if !in_group {
                     return Err(GROUP_OF_XREAD);
                 }
-                let (group, consumer) = (request.argument(position + 1), request.argument(position + 2));
+                let group = request.argument(position + 1);
+                let consumer = request.argument(position + 2);
                 options.reader = Some(Reader { group, consumer });
                 position += 2;
             } else if is("NOACK") {
@@ -133,7 +135,8 @@ enum After {
 pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let request = arguments.request();
     let options = Options::parse(context, request, false)?;
-    let (mut after, mut entries) = (Vec::new(), 0);
+    let mut after = Vec::new();
+    let mut entries = 0;
     for index in 0..options.stream_count {
         let found = context.find_collection::<Stream>(options.key(request, index))?;
         let id = match request.argument(options.id_position(index)) {
@@ -175,8 +178,8 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
 
 /// The number of entries after an id, up to [`many_elements`]. It is 0 at once if they cannot be that many.
 fn count_if_many(context: &KeyContext<'_, '_>, found: Found, after: StreamId, count: u64) -> usize {
-    let (stream, many) =
-        (context.keyspace.collection::<Stream>(context.database_index, found), many_elements(context));
+    let stream = context.keyspace.collection::<Stream>(context.database_index, found);
+    let many = many_elements(context);
     match after.next() {
         Some(start) if at_most(count).min(stream.log().len() as usize) >= many => {
             stream.log().entries(start, StreamId::MAX).take(many).count()
@@ -212,7 +215,8 @@ fn wait(
 ) {
     let Some(timeout_ms) = options.timeout_ms else { return context.reply.null_array() };
     let keys = (0..options.stream_count).map(|index| options.key(request, index).to_vec()).collect();
-    let (on_timeout, until_key_goes) = (TimeoutReply::NullArray, options.reader.is_some());
+    let on_timeout = TimeoutReply::NullArray;
+    let until_key_goes = options.reader.is_some();
     context.block(Block {
         keys,
         kind: Type::Stream,
@@ -257,7 +261,8 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     let request = arguments.request();
     let options = Options::parse(context, request, true)?;
     let reader = options.reader.ok_or(NO_GROUP_OPTION)?;
-    let (mut after, mut entries) = (Vec::new(), 0);
+    let mut after = Vec::new();
+    let mut entries = 0;
     for index in 0..options.stream_count {
         let key = options.key(request, index);
         let found = context.find_collection::<Stream>(key)?;
@@ -274,14 +279,15 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
         };
         entries = entries.max(match position {
             After::New => count_if_many(context, found, group.last_id, options.count),
-            After::Id(id) => count_history_if_many(context, group, reader.consumer, (id, options.count)),
+            After::Id(id) => count_history_if_many(context, group, reader.consumer, id, options.count),
         });
         after.push(position);
     }
     sets_aside(context, entries, (0..options.stream_count).map(|index| options.key(request, index)));
     context.effects.propagate_effects_only();
     without_reply_if_long(context, |context| {
-        let (mut replies, mut retry_after_ms) = (Replies::default(), CLAIM_RETRY_MAX_MS);
+        let mut replies = Replies::default();
+        let mut retry_after_ms = CLAIM_RETRY_MAX_MS;
         for (index, after) in after.into_iter().enumerate() {
             let key = options.key(request, index);
             let Some(found) = context.find_for_read(key) else { continue };
@@ -301,11 +307,15 @@ fn count_history_if_many(
     context: &KeyContext<'_, '_>,
     group: &Group,
     consumer: &[u8],
-    (after, count): (StreamId, u64),
+    after: StreamId,
+    count: u64,
 ) -> usize {
     let many = many_elements(context);
-    let consumer = group.find_consumer(consumer).filter(|_| at_most(count).min(group.pending_len()) >= many);
-    consumer
+    if at_most(count).min(group.pending_len()) < many {
+        return 0;
+    }
+    group
+        .find_consumer(consumer)
         .zip(after.next())
         .map_or(0, |(id, start)| group.consumer(id).pending_from(start).take(many).count())
 }
@@ -317,8 +327,8 @@ fn no_group_to_read(key: &[u8], group: &[u8]) -> ErrorReply {
     )
 }
 
-/// Reads one stream. The consumer is created if it does not exist, even without entries for it. With CLAIM, returns the time
-/// until the next pending entry is idle enough.
+/// Reads one stream. The consumer is created if it does not exist, even without entries for it.
+/// With CLAIM, returns the time until the next pending entry is idle enough.
 fn read_in_group(
     context: &mut KeyContext<'_, '_>,
     target: &GroupTarget<'_>,
@@ -354,7 +364,8 @@ fn read_in_group(
     })?
 }
 
-/// The pending entries that CLAIM takes, and the time until the next one is idle enough. Deleted entries stay pending.
+/// The pending entries that CLAIM takes, and the time until the next one is idle enough.
+/// Deleted entries stay pending.
 fn find_idle<'a>(
     parts: &mut Parts<'a, '_, '_>,
     options: &Options<'_>,
@@ -406,7 +417,10 @@ fn deliver(
     consumer: ConsumerId,
     now_ms: i64,
 ) -> usize {
-    let Some(start) = parts.group.last_id.next().filter(|_| room > 0) else { return 0 };
+    if room == 0 {
+        return 0;
+    }
+    let Some(start) = parts.group.last_id.next() else { return 0 };
     let mut count = 0;
     for entry in parts.log.entries(start, StreamId::MAX).take(room) {
         parts.group.advance(entry.id, parts.log);
@@ -428,7 +442,8 @@ fn deliver(
     count
 }
 
-/// Replies with the entries that the consumer has not acknowledged. Deleted entries have null instead of their fields.
+/// Replies with the entries that the consumer has not acknowledged.
+/// Deleted entries have null instead of their fields.
 fn reply_with_history(
     parts: &mut Parts<'_, '_, '_>,
     start: StreamId,

@@ -1,11 +1,12 @@
 //! INCREX, which adds to a number within bounds and changes its expiry. Source of the rules: Redis 8.8.
 //!
 //! ```text
-//! INCREX key [BYINT n | BYFLOAT x] [SATURATE] [LBOUND a] [UBOUND b] [EX … | PX … | EXAT … | PXAT … | PERSIST] [ENX]
+//! INCREX key [BYINT n | BYFLOAT x] [SATURATE] [LBOUND a] [UBOUND b]
+//!            [EX … | PX … | EXAT … | PXAT … | PERSIST] [ENX]
 //! ```
 //!
-//! The reply has the new value and the applied increment. A sum outside the bounds changes nothing, not even the expiry. With
-//! `SATURATE`, the bound replaces such a sum.
+//! The reply has the new value and the applied increment. A sum outside the bounds changes nothing, not even
+//! the expiry. With `SATURATE`, the bound replaces such a sum.
 
 use super::number::{stored_float, stored_integer};
 use crate::commands::delete_key;
@@ -64,7 +65,10 @@ impl<'q> Options<'q> {
             } else if is("PERSIST") && keeps_expiry && !options.only_first_expiry {
                 options.persist = true;
             } else {
-                let unit = ExpiryUnit::from_option(word).filter(|_| keeps_expiry).ok_or(errors::SYNTAX)?;
+                if !keeps_expiry {
+                    return Err(errors::SYNTAX);
+                }
+                let unit = ExpiryUnit::from_option(word).ok_or(errors::SYNTAX)?;
                 options.expiry = Some(ExpiryArgument { unit, number: arguments.take()? });
             }
         }
@@ -116,7 +120,7 @@ fn add_integer(
     let after = if is_applied { bounded } else { before };
     let step = after.checked_sub(before).ok_or(STEP_OVERFLOW)?;
     if is_applied {
-        store(context, (found, key), Element::Integer(after), expiry_ms, options);
+        store(context, found, key, Element::Integer(after), expiry_ms, options);
     }
     context.reply.array(2);
     context.reply.integer(after);
@@ -146,7 +150,7 @@ fn add_float(
     let step = after.plus(&before.negated()).and_then(|step| step.to_decimal());
     let (after, step) = after.to_decimal().zip(step).ok_or(INFINITE_STEP)?;
     if is_applied {
-        store(context, (found, key), Element::Bytes(after.as_bytes()), expiry_ms, options);
+        store(context, found, key, Element::Bytes(after.as_bytes()), expiry_ms, options);
     }
     context.reply.array(2);
     context.reply.double_text(after.as_bytes());
@@ -154,16 +158,18 @@ fn add_float(
     Ok(())
 }
 
-/// Stores the sum and its expiry. Propagates SET, because other machines may have another time or round differently.
+/// Stores the sum and its expiry. Propagates SET, because other machines may have another time or round
+/// differently.
 fn store(
     context: &mut KeyContext<'_, '_>,
-    (found, key): (Option<Found>, &[u8]),
+    found: Option<Found>,
+    key: &[u8],
     sum: Element<'_>,
     expiry_ms: Option<u64>,
     options: &Options<'_>,
 ) {
     let had_expiry = found.is_some_and(|found| context.database().entry(found).expiry_ms().is_some());
-    let expiry_ms = expiry_ms.filter(|_| !(options.only_first_expiry && had_expiry));
+    let expiry_ms = if options.only_first_expiry && had_expiry { None } else { expiry_ms };
     if expiry_ms.is_some_and(|at| is_already_past(context, at as i64)) {
         return found
             .into_iter()

@@ -1,5 +1,6 @@
-//! LCS, which finds the longest common subsequence of two strings. It uses a table of all prefixes with one bit for each
-//! cell (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common subsequence problem", 2001).
+//! LCS, which finds the longest common subsequence of two strings. It uses a table of all prefixes with one
+//! bit for each cell (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common
+//! subsequence problem", 2001).
 
 use crate::context::KeyContext;
 use crate::long_read::sets_aside;
@@ -47,7 +48,8 @@ pub(crate) fn lcs(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     // Both keys are looked up, and their misses counted, before the types are checked.
     let keys = [arguments.take()?, arguments.take()?];
     let [first, second] = keys.map(|key| string_of(context, key));
-    let (Some(first), Some(second)) = (first, second) else { return Err(NOT_STRINGS) };
+    let first = first.ok_or(NOT_STRINGS)?;
+    let second = second.ok_or(NOT_STRINGS)?;
     let options = Options::parse(&mut arguments)?;
     if sets_aside(context, first.len().saturating_mul(second.len()) / CELLS_PER_ELEMENT, keys) {
         return Ok(());
@@ -101,8 +103,8 @@ fn reply_ranges(context: &mut KeyContext<'_, '_>, ranges: &[Range], length: u32,
     context.reply.field("len").integer(i64::from(length));
 }
 
-/// One row for each prefix of the first string, and one bit for each byte of the second. The bit is zero if this byte makes the
-/// longest common subsequence longer.
+/// One row for each prefix of the first string, and one bit for each byte of the second.
+/// The bit is zero if this byte makes the longest common subsequence longer.
 struct Table {
     words: Vec<u64>,
     /// The number of words in a row.
@@ -123,8 +125,10 @@ impl Table {
             words.resize(count * width, word);
             Ok::<_, ErrorReply>(words)
         };
-        // Each byte of the first string has a row of its positions in the second. All other bytes share row 0.
-        let (mut row_of, mut count) = ([0_u16; 256], 0);
+        // Each byte of the first string has a row of its positions in the second.
+        // All other bytes share row 0.
+        let mut row_of = [0_u16; 256];
+        let mut count = 0;
         for &byte in first {
             if row_of[usize::from(byte)] == 0 {
                 count += 1;
@@ -132,7 +136,8 @@ impl Table {
             }
         }
         let start_of = |byte: u8| usize::from(row_of[usize::from(byte)]) * width;
-        let (mut positions, mut words) = (rows(usize::from(count) + 1, 0)?, rows(first.len() + 1, u64::MAX)?);
+        let mut positions = rows(usize::from(count) + 1, 0)?;
+        let mut words = rows(first.len() + 1, u64::MAX)?;
         for (column, &byte) in second.iter().enumerate() {
             positions[start_of(byte) + column / 64] |= 1 << (column % 64);
         }
@@ -163,7 +168,8 @@ impl Table {
         let mut common = Vec::new();
         let mut ranges = Vec::new();
         let mut open: Option<Range> = None;
-        let (mut row, mut column) = (first.len(), second.len());
+        let mut row = first.len();
+        let mut column = second.len();
         while row > 0 && column > 0 {
             if first[row - 1] == second[column - 1] {
                 common.push(first[row - 1]);

@@ -5,7 +5,8 @@
 //!       └▶ tree ─▶ chunk, chunk    each for the indexes from its key up to the next key; see `chunk`
 //! ```
 //!
-//! No chunk is empty, unless the array is. A small array has only the head. The clones of an array share its chunks.
+//! No chunk is empty, unless the array is. A small array has only the head.
+//! The clones of an array share its chunks.
 
 mod cell;
 mod chunk;
@@ -25,7 +26,8 @@ use std::ops::{Bound, ControlFlow, Range};
 
 /// The number after the highest index.
 pub const INDEX_END: u64 = u64::MAX;
-/// A digest of Redis takes a step for each gap. Arrays with more gaps get another digest, which needs no such steps.
+/// A digest of Redis takes a step for each gap. Arrays with more gaps get another digest, which needs no such
+/// steps.
 const DIGEST_GAPS_MAX: u64 = 1 << 20;
 /// The block of a chunk, with its number of owners.
 const CHUNK_BYTES: usize = size_of::<Chunk>() + size_of::<usize>();
@@ -126,12 +128,15 @@ impl Array {
         }
     }
 
-    /// Removes the elements with these indexes. Returns their number. `removal` gets the chunks that lose all elements.
+    /// Removes the elements with these indexes. Returns their number.
+    /// `removal` gets the chunks that lose all elements.
     pub fn remove(&mut self, mut indexes: Range<u64>, removal: &mut Removal<Part<Chunk>>) -> usize {
-        let (before, blocks_max) = (self.0.count, self.0.blocks_max);
+        let before = self.0.count;
+        let blocks_max = self.0.blocks_max;
         while !indexes.is_empty() && !self.is_empty() {
             let (key, chunk) = self.owner_mut(indexes.end - 1);
-            let (count, slices) = (chunk.count(), chunk.slice_count());
+            let count = chunk.count();
+            let slices = chunk.slice_count();
             if chunk.is_within(&indexes) {
                 let effort = 2 + count / CELLS_PER_ALLOCATION + blocks_max.min(count);
                 removal.add(self.take_chunk(key), |chunk| (effort, chunk.clone_bytes()));
@@ -230,7 +235,8 @@ impl Collection for Array {
     }
 
     fn mix_into(&self, digest: &mut Digest) {
-        let (has_few_gaps, mut next) = (self.end() - self.len() as u64 <= DIGEST_GAPS_MAX, 0);
+        let has_few_gaps = self.end() - self.len() as u64 <= DIGEST_GAPS_MAX;
+        let mut next = 0;
         for (index, cell) in self.iter() {
             if has_few_gaps {
                 (next..index).for_each(|_| digest.mix(b"(null)"));

@@ -1,7 +1,9 @@
-//! Maps by id, for keys that mostly arrive in order. Streams use them for nodes and for lists of pending entries.
+//! Maps by id, for keys that mostly arrive in order.
+//! Streams use them for nodes and for lists of pending entries.
 //!
-//! With ascending keys, a B-tree leaves its nodes half empty. This map stores its items in sorted runs, and finds a run by a
-//! lower bound of its ids. If the next id comes after a full run, the run stays full. The clones of a map share its runs.
+//! With ascending keys, a B-tree leaves its nodes half empty. This map stores its items in sorted runs, and
+//! finds a run by a lower bound of its ids. If the next id comes after a full run, the run stays full. The
+//! clones of a map share its runs.
 
 use crate::mover::Mover;
 use crate::sharing::{Contents, Part};
@@ -34,7 +36,8 @@ impl<V: Clone> Contents for Vec<(StreamId, V)> {
 
 #[derive(Clone, Debug)]
 pub(super) struct IdMap<V: Clone> {
-    /// The runs in order. Ids are mostly added at the end and removed at the front, so a new run moves few others.
+    /// The runs in order. Ids are mostly added at the end and removed at the front, so a new run moves few
+    /// others.
     runs: VecDeque<Run<V>>,
     length: usize,
 }
@@ -170,7 +173,8 @@ impl<V: Clone> IdMap<V> {
 
     /// Removes the first `count` items and returns them. Whole runs move without a copy.
     pub(super) fn take_first(&mut self, count: usize) -> Self {
-        let (mut runs, mut left) = (VecDeque::new(), count);
+        let mut runs = VecDeque::new();
+        let mut left = count;
         while let Some(run) = self.runs.pop_front_if(|run| run.items.len() <= left) {
             left -= run.items.len();
             runs.push_back(run);
@@ -194,7 +198,8 @@ impl<V: Clone> IdMap<V> {
         items + size_class(self.runs.capacity() * size_of::<Run<V>>())
     }
 
-    /// Moves the run with an index, and passes its values to `visit`. Skips a shared run. Returns the next index.
+    /// Moves the run with an index, and passes its values to `visit`. Skips a shared run.
+    /// Returns the next index.
     pub(super) fn move_run(
         &mut self,
         index: u64,
@@ -212,7 +217,8 @@ impl<V: Clone> IdMap<V> {
     }
 }
 
-/// Makes room for one more item. The copy of a shared run can have any capacity, and doubling that could pass [`RUN_MAX`].
+/// Makes room for one more item. The copy of a shared run can have any capacity, and doubling that could pass
+/// [`RUN_MAX`].
 fn reserve_one<T>(items: &mut Vec<T>) {
     if items.len() == items.capacity() {
         items.reserve_exact((items.len() + 1).next_power_of_two().max(4) - items.len());
@@ -279,7 +285,8 @@ mod tests {
     fn an_id_map_behaves_like_a_btree_map() {
         let mut rng = Rng::new(17);
         for spread in [10, 300, 5000] {
-            let (mut map, mut model) = (IdMap::default(), BTreeMap::new());
+            let mut map = IdMap::default();
+            let mut model = BTreeMap::new();
             for step in 0..20_000u64 {
                 let id = match rng.below(3) {
                     0 => StreamId::new(step, 0),

@@ -1,7 +1,7 @@
 //! The entries of a stream.
 
 use super::id_map::Range;
-use super::node::{Choice, Node, Place, StreamEntry, Walk};
+use super::node::{Choice, EntryStart, Node, StreamEntry, Walk};
 use super::packing::Packing;
 use super::tree::Tree;
 use crate::context::EncodingLimits;
@@ -21,7 +21,8 @@ pub struct Log {
     length: u64,
     last_id: StreamId,
     history: StreamHistory,
-    /// A node may have a deleted entry whose id is not below the base of the next node. Only XSETID can cause this.
+    /// A node may have a deleted entry whose id is not below the base of the next node.
+    /// Only XSETID can cause this.
     has_overlap: bool,
 }
 
@@ -57,7 +58,7 @@ impl TrimTo {
         node: &Node,
         mut length: u64,
         mut may_delete: impl FnMut(StreamId) -> bool,
-    ) -> Vec<Place> {
+    ) -> Vec<EntryStart> {
         node.choose(base, |id| match self.wants(id, length) {
             false => Choice::Stop,
             true if may_delete(id) => {
@@ -88,7 +89,8 @@ pub struct Trim {
 }
 
 impl Trim {
-    /// Whether the trim continues with the first node, after it has shortened the log from `before` to `length`.
+    /// Whether the trim continues with the first node, after it has shortened the log from `before` to
+    /// `length`.
     fn reaches(self, node: &Node, before: u64, length: u64) -> bool {
         let is_done = matches!(self.to, TrimTo::Length(wanted) if length <= wanted);
         !is_done && (self.limit == 0 || before - length + node.counts().0 <= self.limit)
@@ -139,12 +141,13 @@ impl Log {
         }
         let length = self.length.checked_add(node.counts().0).ok_or(Malformed)?;
         self.add_node(base, node);
-        (self.length, self.last_id) = (length, last);
+        self.length = length;
+        self.last_id = last;
         Ok(())
     }
 
-    /// Sets the length, the last id and the history, after the last [`Log::push_node`]. Without a history, the log assumes that
-    /// no entry was ever deleted.
+    /// Sets the length, the last id and the history, after the last [`Log::push_node`].
+    /// Without a history, the log assumes that no entry was ever deleted.
     ///
     /// # Errors
     /// The log has entries after `last_id`, or the number of entries is not `length`.
@@ -181,8 +184,8 @@ impl Log {
         if !Node::can_hold(words.len(), bytes) {
             return Err(AppendError::TooLarge);
         }
-        // After XSETID, the last node may begin with deleted entries that have greater ids. No entry can be added to such a
-        // node.
+        // After XSETID, the last node may begin with deleted entries that have greater ids.
+        // No entry can be added to such a node.
         let last = self.tree.last_mut();
         match last.filter(|(base, node)| *base <= id && has_room(node, words.len(), bytes, limits)) {
             Some((base, node)) => node.append(base, id, words),
@@ -205,7 +208,8 @@ impl Log {
         self.packing.node_is_full(&mut self.tree);
     }
 
-    /// The entries from `start` to `end` in order, both included. [`Entries::backwards`] returns the last one first.
+    /// The entries from `start` to `end` in order, both included.
+    /// [`Entries::backwards`] returns the last one first.
     pub fn entries(&self, start: StreamId, end: StreamId) -> Entries<'_> {
         let (start, end) = if start <= end { (start, end) } else { (StreamId::MAX, StreamId::MIN) };
         Entries { nodes: self.tree.range(start, end), walk: None, start, end }
@@ -269,14 +273,16 @@ impl Log {
 
     /// Deletes entries from the start of the log. Returns their number, and the nodes that take long to free.
     pub fn trim(&mut self, trim: Trim) -> (u64, Option<Removed>) {
-        let (before, mut removed) = (self.length, None);
+        let before = self.length;
+        let mut removed = None;
         while let Some((base, node)) = self.tree.first()
             && trim.reaches(node, before, self.length)
         {
             if trim.to.includes(base, node, self.length) {
                 // This happens at most once, because it removes all nodes that the trim includes.
                 let (count, length) = self.included_nodes(trim);
-                (removed, self.length) = (self.tree.remove_first(count), length);
+                removed = self.tree.remove_first(count);
+                self.length = length;
                 continue;
             }
             if !trim.by_node {
@@ -297,25 +303,30 @@ impl Log {
     fn included_nodes(&self, trim: Trim) -> (usize, u64) {
         /// After this part of the nodes, the search continues from the end of the log.
         const FORWARD_PART: usize = 32;
-        let (mut nodes, mut count, mut length) = (self.tree.iter(), 0, self.length);
+        let mut nodes = self.tree.iter();
+        let mut count = 0;
+        let mut length = self.length;
         while let Some((base, node)) = nodes.next()
             && trim.reaches(node, self.length, length)
             && trim.to.includes(base, node, length)
         {
-            (count, length) = (count + 1, length - node.counts().0);
+            count += 1;
+            length -= node.counts().0;
             if count == 2 + self.tree.len() / FORWARD_PART
                 && trim.limit == 0
                 && let Some((start, skipped, kept)) = self.search_from_end(trim.to)
                 && skipped > count
             {
-                (nodes, count, length) = (self.tree.from(start), skipped, kept);
+                nodes = self.tree.from(start);
+                count = skipped;
+                length = kept;
             }
         }
         (count, length)
     }
 
-    /// Finds a late node before which a trim includes all nodes. Returns its base, the number of nodes before it, and the number
-    /// of entries from it on.
+    /// Finds a late node before which a trim includes all nodes.
+    /// Returns its base, the number of nodes before it, and the number of entries from it on.
     fn search_from_end(&self, to: TrimTo) -> Option<(StreamId, usize, u64)> {
         let mut kept = 0;
         self.tree.iter().rev().zip((0..self.tree.len()).rev()).find_map(|((base, node), index)| {
@@ -328,14 +339,16 @@ impl Log {
         })
     }
 
-    /// Same as [`Log::trim`], but keeps the entries for which `may_delete` returns false. Like Redis 8.2, this function ends
-    /// after the first node that a trim would not remove as a whole. So fewer entries than possible may be deleted.
+    /// Same as [`Log::trim`], but keeps the entries for which `may_delete` returns false. Like Redis 8.2,
+    /// this function ends after the first node that a trim would not remove as a whole. So fewer entries than
+    /// possible may be deleted.
     pub fn trim_chosen(
         &mut self,
         to: TrimTo,
         mut may_delete: impl FnMut(StreamId) -> bool,
     ) -> (u64, Option<Removed>) {
-        let (before, mut removal) = (self.length, Removal::default());
+        let before = self.length;
+        let mut removal = Removal::default();
         let mut next = Some(StreamId::MIN);
         while let Some((base, node)) = next.and_then(|start| self.tree.from(start).next()) {
             let is_whole = to.includes(base, node, self.length);
@@ -348,7 +361,7 @@ impl Log {
             {
                 node.delete_all(&places);
             }
-            next = base.next().filter(|_| is_whole);
+            next = if is_whole { base.next() } else { None };
         }
         (self.trimmed(before), removal.finish())
     }

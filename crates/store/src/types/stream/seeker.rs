@@ -1,4 +1,5 @@
-//! Finds many entries by their ids. A search in the log decodes half of a node, but the next pending entry is mostly close behind.
+//! Finds many entries by their ids. A search in the log decodes half of a node, but the next pending entry is
+//! mostly close behind.
 
 use super::log::{Entries, Log};
 use super::node::StreamEntry;
@@ -42,7 +43,8 @@ mod tests {
 
     #[test]
     fn it_finds_what_the_log_contains_in_any_order() {
-        let (mut log, id) = (Log::default(), |ms| StreamId::new(ms, 0));
+        let mut log = Log::default();
+        let id = |ms| StreamId::new(ms, 0);
         for ms in 1..=500 {
             log.append(id(ms * 2), &[b"field", b"value"], &EncodingLimits::default()).unwrap();
         }
