@@ -1,7 +1,7 @@
 //! Why a request got no usable reply.
 
+use shoal_protocol::ErrorCode;
 use shoal_protocol::value::DecodeError;
-use shoal_protocol::{ErrorCode, Prospect};
 use std::fmt;
 use std::io;
 
@@ -82,9 +82,4 @@ pub fn io_error_text(error: &io::Error) -> String {
         Some(end) => text[..end].to_owned(),
         None => text.to_owned(),
     }
-}
-
-/// Whether an error reply with this code ends by itself, so that the request can be repeated.
-pub fn is_passing(code: &str) -> bool {
-    ErrorCode::of(code).prospect() == Prospect::Later
 }

@@ -11,7 +11,7 @@ mod wait;
 
 pub use address::{Address, Timeouts};
 pub use client::Client;
-pub use error::{ClientError, io_error_text, is_passing};
+pub use error::{ClientError, io_error_text};
 pub use slot_map::{SlotMap, redirection_in};
 pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
 pub use tls::{Encryption, secure, use_tls, uses_tls};

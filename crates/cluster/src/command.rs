@@ -236,7 +236,8 @@ pub fn range_error(first: u16, last: u16) -> String {
     format!("ERR start slot number {first} is greater than end slot number {last}")
 }
 
-/// Returns the error for a name that no known node has (FORGET, REPLICATE, REPLICAS, COUNT-FAILURE-REPORTS, SETSLOT NODE).
+/// Returns the error for a name that no known node has (FORGET, REPLICATE, REPLICAS, COUNT-FAILURE-REPORTS,
+/// SETSLOT NODE).
 pub fn unknown_node(name: &[u8]) -> CommandError {
     format!("ERR Unknown node {}", String::from_utf8_lossy(name)).into()
 }

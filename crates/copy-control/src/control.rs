@@ -12,7 +12,8 @@
 use crate::judge::{Basis, Held, Permit, Primary, Ruling, judge};
 use shoal_state_machine::Backoff;
 
-/// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy. It ends after a calm time.
+/// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy.
+/// It ends after a calm time.
 const PAUSES: Backoff = Backoff::new(1000, 300_000);
 const CALM_MS: u64 = 600_000;
 

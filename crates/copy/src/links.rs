@@ -2,6 +2,7 @@
 
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::scanner::ReplyScanner;
 use shoal_protocol::value::Value;
@@ -79,7 +80,7 @@ impl Link {
         if database != self.database {
             match self.client.call(&["SELECT", &database.to_string()])?.as_error() {
                 None => self.database = database,
-                Some(text) if text.starts_with("ERR") => return Ok(false),
+                Some(text) if ErrorCode::of(text.as_bytes()).is_general() => return Ok(false),
                 Some(text) => return Err(Error::of_reply(&text)),
             }
         }

@@ -2,10 +2,11 @@
 
 use crate::links::{Link, Links};
 use crate::topology::Topology;
-use shoal_client::{Address, is_passing, redirection_in};
+use shoal_client::{Address, redirection_in};
 use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
+use shoal_protocol::{ErrorCode, Prospect};
 use shoal_source::servers::Surveyor;
 use shoal_source::{Error, ErrorKind, Fingerprint, Outcome, slots, time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -304,7 +305,9 @@ fn exchange<Q: Question>(
                 further.push(Open { index: key.index, asked });
             }
             Some(_) => passing = Some(text.into_owned()),
-            None if text.split(' ').next().is_some_and(is_passing) => passing = Some(text.into_owned()),
+            None if ErrorCode::of(text.as_bytes()).prospect() == Prospect::Later => {
+                passing = Some(text.into_owned())
+            }
             None => {
                 let kind = if Error::of_reply(&text).kind == ErrorKind::Access {
                     ErrorKind::Access

@@ -1,6 +1,7 @@
 //! The errors of backups and copies. Code decides by the kind, and the user reads the text.
 
 use shoal_client::{ClientError, io_error_text};
+use shoal_protocol::ErrorCode;
 use std::{fmt, io};
 
 pub type Outcome<T = ()> = Result<T, Error>;
@@ -78,17 +79,17 @@ impl Error {
 
     /// The error reply of a server.
     pub fn of_reply(text: &str) -> Self {
-        let begins = |starts: &[&str]| starts.iter().any(|start| text.starts_with(start));
-        if text == "NOAUTH Authentication required." {
-            ErrorKind::Access.error(format!("{text} --help shows how to give the password."))
-        } else if begins(&["NOPERM", "NOAUTH", "WRONGPASS", "ERR AUTH", "ERR invalid password"]) {
-            ErrorKind::Access.error(text)
-        } else if begins(&["ERR unknown", "ERR unsupported"]) {
-            ErrorKind::Refused.error(text)
-        } else if begins(&["BUSY ", "LOADING "]) {
-            ErrorKind::Busy.error(text)
-        } else {
-            ErrorKind::Server.error(text)
+        match ErrorCode::of(text) {
+            ErrorCode::NoAuth => {
+                ErrorKind::Access.error(format!("{text} --help shows how to give the password."))
+            }
+            ErrorCode::InvalidPassword => ErrorKind::Access.error(text),
+            code if code.is_about_access() => ErrorKind::Access.error(text),
+            ErrorCode::UnknownCommand | ErrorCode::UnknownArgument | ErrorCode::Unsupported => {
+                ErrorKind::Refused.error(text)
+            }
+            ErrorCode::Busy | ErrorCode::Loading => ErrorKind::Busy.error(text),
+            _ => ErrorKind::Server.error(text),
         }
     }
 }

@@ -12,11 +12,9 @@ use crate::message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
 use crate::waiters::Need;
-use shoal_protocol::{ErrorReply, SlotRanges};
+use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
 use std::collections::VecDeque;
 
-/// The beginnings of errors that end by themselves.
-const TEMPORARY: [&[u8]; 5] = [b"TRYAGAIN ", b"LOADING ", b"CLUSTERDOWN ", b"READONLY ", b"MASTERDOWN "];
 /// A branch with more changes becomes the home, because a home writes them only once.
 const LARGE_BYTES: usize = 1024 * 1024;
 const UNSERVED: &[u8] = b"CLUSTERDOWN Hash slot not served";
@@ -541,18 +539,15 @@ impl Branch {
 impl Failure {
     /// The meaning of a participant's error.
     pub fn of(peer: Peer, text: Vec<u8>) -> Self {
-        if text.starts_with(b"LOCKED ") {
-            Self::Conflict
-        } else if text.starts_with(b"RESERVED ") {
-            Self::Reserved(peer)
-        } else if text.starts_with(b"ERR unknown command ") {
-            Self::Refused(OLD_NODE.to_vec())
-        } else if text.starts_with(b"ERR This command cannot be a part") {
-            Self::Refused([&text, UPGRADE_ADVICE].concat())
-        } else if TEMPORARY.iter().any(|start| text.starts_with(start)) {
-            Self::Temporary(text)
-        } else {
-            Self::Refused(text)
+        match ErrorCode::of(&text) {
+            ErrorCode::Locked => Self::Conflict,
+            ErrorCode::Reserved => Self::Reserved(peer),
+            ErrorCode::UnknownCommand => Self::Refused(OLD_NODE.to_vec()),
+            ErrorCode::NotInSpan => Self::Refused([&text, UPGRADE_ADVICE].concat()),
+            // A client of one server gets these errors at once, so a client of a span gets them too.
+            ErrorCode::Busy | ErrorCode::NoReplicas => Self::Refused(text),
+            code if code.is_temporary() => Self::Temporary(text),
+            _ => Self::Refused(text),
         }
     }
 }

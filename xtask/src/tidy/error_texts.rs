@@ -10,10 +10,6 @@ use std::sync::LazyLock;
 /// The module that turns the text of an error into an [`ErrorCode`].
 const PARSER: &str = "crates/protocol/src/error_code/";
 
-/// The beginnings of paths that are not converted to [`ErrorCode`] yet. This list must only get shorter.
-const NOT_CONVERTED_YET: [&str; 5] =
-    ["crates/coordinator/", "crates/copy/", "crates/node/", "crates/source/", "crates/spanning/"];
-
 /// A text that is an operand of a comparison or of a search.
 static COMPARED: LazyLock<Regex> = LazyLock::new(|| {
     let operation = r"(?:\.(?:starts_with|ends_with|contains|strip_prefix|split_once|find)\(|[=!]= )";
@@ -42,8 +38,7 @@ pub fn check(files: &[File]) -> Vec<Finding> {
 fn is_checked(path: &str) -> bool {
     let is_source = path.starts_with("crates/") && path.ends_with(".rs");
     let is_test = path.split('/').any(|name| name.contains("tests") || name.starts_with("testing"));
-    let is_exempt = path.starts_with(PARSER) || NOT_CONVERTED_YET.iter().any(|start| path.starts_with(start));
-    is_source && !is_test && !is_exempt
+    is_source && !is_test && !path.starts_with(PARSER)
 }
 
 fn compares_error_text(line: &str) -> bool {

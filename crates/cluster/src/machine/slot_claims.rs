@@ -68,8 +68,9 @@ const VOTES_REMEMBERED: usize = 64;
 /// The intervals at which this node asks the primaries again. Redis answers at once, before it has saved the
 /// epoch, so a later answer is necessary.
 const ASK_AGAIN: Backoff = Backoff::new(4, 128);
-/// The minimum time until this node asks for votes in another epoch. A random time of up to the same length is added. The
-/// votes of the first epoch may have been given to another node. The time doubles with each attempt.
+/// The minimum time until this node asks for votes in another epoch. A random time of up to the same length
+/// is added. The votes of the first epoch may have been given to another node. The time doubles with each
+/// attempt.
 const ATTEMPTS: Backoff = Backoff::new(50, 800);
 
 const CONTESTED: &str = "I have voted for a replica that claims these slots";

@@ -4,6 +4,7 @@ use super::links::{LinkId, Links, Owner};
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_cluster::view::NodeFacts;
+use shoal_protocol::ErrorCode;
 use shoal_spanning::Peer;
 use shoal_state_machine::Monotonic;
 
@@ -102,8 +103,5 @@ pub(super) fn is_failing(node: &NodeFacts) -> bool {
 
 /// Whether a later attempt can succeed after this reply, which says that the request has not run.
 pub(super) fn is_passing(reply: &[u8]) -> bool {
-    let code = reply.split(|byte| *byte == b' ').next().unwrap_or_default();
-    "-TRYAGAIN -LOADING -CLUSTERDOWN -MASTERDOWN -READONLY -BUSY -NOREPLICAS"
-        .split(' ')
-        .any(|known| known.as_bytes() == code)
+    ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_temporary)
 }

@@ -5,6 +5,7 @@ use crate::forwarding::CrossShardOrder;
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::CommandId;
+use shoal_protocol::ErrorCode;
 use shoal_protocol::scanner::bulk;
 use shoal_script_store::{Digest, digest_of, digest_text, parse_digest};
 use shoal_spanning::Peer;
@@ -61,7 +62,7 @@ impl Finding {
         }
         for Question { link, has_slots, digest, reply } in &self.0 {
             let is_missing =
-                *has_slots && reply.as_ref().is_some_and(|reply| reply.starts_with(b"-NOSCRIPT"));
+                *has_slots && reply.as_deref().and_then(ErrorCode::of_reply) == Some(ErrorCode::NoScript);
             if is_missing && let Some(text) = below.scripts().text(digest).map(<[u8]>::to_vec) {
                 links.send_words(below, *link, None, &[b"SCRIPT".as_slice(), b"LOAD", &text]);
             }

@@ -26,7 +26,7 @@ use crate::forwarding::{CrossShardOrder, Origin, SCRIPTS_MAX, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::partners::NEEDS_PARTNERS;
-use shoal_protocol::{ErrorReply, SlotRanges};
+use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::{Failure, Message, Peer, Refusal, Verb};
 use shoal_state_machine::Monotonic;
@@ -499,7 +499,7 @@ impl Job {
             return State::Ended;
         };
         let client = self.orders[index].client;
-        if text.starts_with(b"OOM ") && !self.lessons.full.contains(&client) {
+        if ErrorCode::of(text) == ErrorCode::OutOfMemory && !self.lessons.full.contains(&client) {
             self.lessons.full.push(client);
         } else if index > 0 && needs_own_commit(text) {
             self.orders.drain(index..).rev().for_each(|order| self.followers.push_front(order));
@@ -548,7 +548,8 @@ fn needs_own_commit(refusal: &[u8]) -> bool {
 
 /// Answers an order of which nothing was applied.
 fn refuse(node: &mut dyn Surroundings, order: &CrossShardOrder, text: &[u8]) {
-    let is_discarded = order.is_transaction() && (text.starts_with(b"NOPERM") || text.starts_with(b"OOM"));
+    let is_discarded =
+        order.is_transaction() && matches!(ErrorCode::of(text), ErrorCode::NoPerm | ErrorCode::OutOfMemory);
     let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
     node.below().stats_mut().forwarding_errors += 1;
     answer(node, order, &[start, text, b"\r\n"].concat(), &[]);

@@ -8,7 +8,7 @@ use crate::forwarding::address_of;
 use crate::requests::{encoded, login};
 use crate::surroundings::{Action, Below};
 use shoal_protocol::scanner::ReplyScanner;
-use shoal_protocol::{OutputBuffer, block_bytes};
+use shoal_protocol::{ErrorCode, OutputBuffer, block_bytes};
 use shoal_server_core::{ClientCore, ClientKind, Close, Handle, Identity, LINK_NAME};
 use shoal_spanning::{Message, Peer, SpanId, Verb};
 use shoal_state_machine::Monotonic;
@@ -408,7 +408,7 @@ impl Link {
         let mut start = 0;
         while let Some(length) = self.scanner.end(&self.input[start..]).map_err(|_| NOT_REDIS)? {
             let reply = &self.input[start..start + length];
-            if reply.starts_with(b"-NOAUTH ") || reply.starts_with(b"-NOPERM ") {
+            if matches!(ErrorCode::of_reply(reply), Some(ErrorCode::NoAuth | ErrorCode::NoPerm)) {
                 return Err(
                     "It refuses the login. Set cluster-secret, or primaryauth for a user with all rights.",
                 );

@@ -12,6 +12,7 @@ use crate::topology::Topology;
 use shoal_client::{Address, Client, Timeouts};
 use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
+use shoal_protocol::ErrorCode;
 use shoal_source::time::{self, uptime_ms};
 use shoal_source::{Error, ErrorKind, Outcome, count_text};
 use std::time::{Duration, Instant};
@@ -30,7 +31,8 @@ const SOURCE_LIMIT: Duration = Duration::from_secs(1);
 const EXISTS: &[u8] = b"EXISTS key\r\n";
 /// A port with TLS ignores other requests, but answers this one with an alert.
 const EMPTY_TLS_HELLO: &[u8] = &[0x16, 3, 1, 0, 4, 1, 0, 0, 0];
-const CLUSTER_DOWN: &[u8; 12] = b"-CLUSTERDOWN";
+/// This much of a reply contains the code of an error.
+const CODE_BYTES: usize = 16;
 
 /// Lets the running copy move the clients' writes to its destination, and shows its progress.
 ///
@@ -238,13 +240,13 @@ fn require_whole(writer: &Writer, advice: &str) -> Outcome {
 /// It gets no password.
 fn source_answers(writer: &Writer) -> bool {
     let answers = |address: Address| {
-        let mut reply = [0; CLUSTER_DOWN.len()];
+        let mut reply = [0; CODE_BYTES];
         let has_replied = [EXISTS, EMPTY_TLS_HELLO].iter().any(|request| {
             let exchange =
                 |mut client: Client| client.send_raw(request).and_then(|()| client.receive_raw(&mut reply));
             matches!(Client::connect(&address, Timeouts::all(SOURCE_LIMIT)).and_then(exchange), Ok(1..))
         });
-        has_replied && reply != *CLUSTER_DOWN
+        has_replied && ErrorCode::of_reply(&reply) != Some(ErrorCode::ClusterDown)
     };
     let addresses = writer.position.addresses().take(ADDRESSES_MAX).chain(address_in(&writer.peer));
     std::thread::scope(|scope| {

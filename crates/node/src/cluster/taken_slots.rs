@@ -1,8 +1,10 @@
-//! Sets keys aside before this node deletes them, if no migration has brought them to the owner of their slot.
+//! Sets keys aside before this node deletes them, if no migration has brought them to the owner of their
+//! slot.
 //!
-//! An operator can give a slot to another shard without its keys, or abandon an import. The keys here are then the last copy.
-//! They may be deleted only after the lineage has *released* their slot, which an export or a file causes. The lineage reaches
-//! the replicas and the files, so that also holds after a failover or a restart. Keys that cannot be saved stay hidden.
+//! An operator can give a slot to another shard without its keys, or abandon an import. The keys here are
+//! then the last copy. They may be deleted only after the lineage has *released* their slot, which an export
+//! or a file causes. The lineage reaches the replicas and the files, so that also holds after a failover or a
+//! restart. Keys that cannot be saved stay hidden.
 //!
 //! A loop of commands can take many slots, one after the other. So the keys also stay hidden while
 //! `set-aside-files` is reached, instead of displacing an earlier file.
@@ -29,7 +31,8 @@ pub(super) struct TakenSlots {
 }
 
 impl TakenSlots {
-    /// Must run before a primary deletes the keys of foreign slots among these. Returns false if they must stay.
+    /// Must run before a primary deletes the keys of foreign slots among these.
+    /// Returns false if they must stay.
     pub fn protect(
         &mut self,
         below: &mut Below<'_>,
@@ -117,7 +120,8 @@ impl TakenSlots {
     }
 }
 
-/// The slots of other shards whose keys may exist only here. A successor in the same shard has the keys as a replica.
+/// The slots of other shards whose keys may exist only here.
+/// A successor in the same shard has the keys as a replica.
 fn with_last_copy(below: &Below<'_>, migrations: &Migrations, slots: &SlotRanges) -> SlotRanges {
     let Some(view) = below.view() else { return SlotRanges::default() };
     if below.is_replica() {

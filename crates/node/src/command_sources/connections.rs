@@ -10,7 +10,7 @@ use crate::host::{Crash, Host};
 use crate::node::Node;
 use crate::requests::Path;
 use shoal_config::{LogLevel, PropagationErrorBehavior};
-use shoal_protocol::{CommandId, Request};
+use shoal_protocol::{CommandId, ErrorCode, Request};
 use shoal_script_store::Libraries;
 use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session, held_bytes};
 use shoal_state_machine::Now;
@@ -207,7 +207,8 @@ impl Node {
         } else if let Some(error) = error {
             let text = format!("A command of slot migration {name} has failed: {error}");
             host.log(LogLevel::Warning, &text);
-            let reason = if error.starts_with("OOM") { OUT_OF_MEMORY } else { FAILED_COMMAND };
+            let is_full = ErrorCode::of(error.as_bytes()) == ErrorCode::OutOfMemory;
+            let reason = if is_full { OUT_OF_MEMORY } else { FAILED_COMMAND };
             self.cluster.migrations.abort_import(&mut self.base.below(now, host), handle, session, reason);
         }
         status

@@ -81,6 +81,8 @@ pub enum ErrorCode {
     UnknownCommand,
     /// `ERR`: the server lacks a subcommand or an option.
     UnknownArgument,
+    /// The primary is too old for an option of `REPLCONF`, or runs another program.
+    UnknownReplconfOption,
     /// `ERR`: a proxy does not pass the command on.
     Unsupported,
     /// `ERR`: the server has reached `maxclients`.

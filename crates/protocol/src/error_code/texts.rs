@@ -40,6 +40,7 @@ const CODES: &[(&str, ErrorCode)] = &[
 const MESSAGES: &[(Pattern, ErrorCode)] = &[
     (Begins("unknown command"), ErrorCode::UnknownCommand),
     (Begins("unknown"), ErrorCode::UnknownArgument),
+    (Begins("Unrecognized REPLCONF option"), ErrorCode::UnknownReplconfOption),
     (Begins("unsupported"), ErrorCode::Unsupported),
     (Begins("max number of clients"), ErrorCode::TooManyClients),
     (Begins("AUTH <password> called without any password"), ErrorCode::NoPasswordSet),

@@ -6,7 +6,7 @@ use crate::attempt::Call;
 use crate::message::SlotCommand;
 use crate::words::parse;
 use shoal_protocol::scanner::bulk;
-use shoal_protocol::{CommandId, keys};
+use shoal_protocol::{CommandId, ErrorCode, keys};
 use std::collections::BTreeSet;
 
 /// A database and a key.
@@ -105,7 +105,7 @@ fn fetch_for_patterns(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Database
         None => plan.read(&[b"GET", key]),
     };
     let replies = plan_run.ask(|| parts().map(question).collect())?;
-    check(replies.iter().filter(|reply| !reply.starts_with(b"-WRONGTYPE ")))?;
+    check(replies.iter().filter(|reply| ErrorCode::of_reply(reply) != Some(ErrorCode::WrongType)))?;
     for ((key, field), value) in parts().zip(replies).filter_map(|(part, reply)| Some((part, bulk(reply)?))) {
         let call = match field {
             Some(field) => plan.write(&[b"HSET", key, field, value]),

@@ -20,7 +20,7 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::join::Targets;
 use shoal_protocol::partners::needs_partners;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, Request, SlotRanges, encoded, keys};
+use shoal_protocol::{Command, CommandId, ErrorCode, Request, SlotRanges, encoded, keys};
 use std::borrow::Cow;
 
 /// An empty keyspace of the coordinator, with the usual handlers.
@@ -274,7 +274,7 @@ impl Plan {
     }
 
     fn ignores(&self, reply: &[u8]) -> bool {
-        self.has_waited && reply.starts_with(b"-WRONGTYPE ")
+        self.has_waited && ErrorCode::of_reply(reply) == Some(ErrorCode::WrongType)
     }
 
     /// The same command with other words. Its reply has the client's protocol.

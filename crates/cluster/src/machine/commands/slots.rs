@@ -90,8 +90,8 @@ impl ClusterMachine {
         // The source may have reached a greater epoch since the grant.
         // But it claims the slots with that epoch only if it has cancelled the grant.
         let source_epoch = source.map_or(0, |key| self.state.nodes().config_epoch(key));
-        // No primary has voted for a claim with the greater epoch of this node. A replica that was elected meanwhile would lose
-        // the slots.
+        // No primary has voted for a claim with the greater epoch of this node.
+        // A replica that was elected meanwhile would lose the slots.
         if epoch < self.state.me().config_epoch {
             return Err(crate::CommandError::EpochIsOld);
         }

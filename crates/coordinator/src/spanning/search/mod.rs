@@ -31,7 +31,9 @@ use orphans::Permit;
 use shard_answers::ShardAnswers;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes};
+use shoal_protocol::{
+    Arguments, Command, ErrorCode, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes,
+};
 use shoal_query::{Answer, Kind, Plan, TIMEOUT_ERROR};
 use shoal_search::{
     Asker, Catalogue, DatabaseIndexes, OTHER_INDEX, Reach, Role, cursor_prefixes, read_cursor, shard, upkeep,
@@ -484,7 +486,7 @@ fn written(is_resp3: bool, write: impl FnOnce(&mut Reply<'_>) -> Outcome) -> Res
 
 /// The error for a reply that is not the expected one.
 fn refusal_of(reply: &[u8]) -> ErrorReply {
-    let text = reply.strip_prefix(b"-").filter(|text| !text.starts_with(b"ERR unknown command"));
+    let text = reply.strip_prefix(b"-").filter(|text| ErrorCode::of(text) != ErrorCode::UnknownCommand);
     text.map_or(STRANGE_REPLY, |text| String::from_utf8_lossy(text.trim_ascii_end()).into_owned().into())
 }
 

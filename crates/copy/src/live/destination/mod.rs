@@ -21,9 +21,11 @@ use super::libraries;
 use super::position::{Position, StreamPosition};
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_client::{ClientError, is_passing};
+use shoal_client::ClientError;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::CommandId;
+use shoal_protocol::ErrorCode;
+use shoal_protocol::error_code::abort_cause;
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::value::Value;
 use shoal_source::time::{lead_ms, uptime_ms};
@@ -114,7 +116,7 @@ pub(super) enum Note {
 /// Returns `None` if the server is not Shoal, or is too old.
 pub(super) fn status_of(link: &mut Link) -> Outcome<Option<Status>> {
     match link.client.call(&["DESTINATION", "STATUS"])? {
-        Value::Error(text) if text.starts_with(b"ERR unknown command") => Ok(None),
+        Value::Error(text) if ErrorCode::of(&text) == ErrorCode::UnknownCommand => Ok(None),
         reply => Status::parse(&reply).map(Some),
     }
 }
@@ -496,15 +498,19 @@ fn invalid_reply() -> Error {
 }
 
 fn error_of(text: &str) -> Error {
-    let reason = text.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(text);
-    let code = reason.split(' ').next().unwrap_or_default();
-    match Error::of_reply(reason) {
-        error if error.kind == ErrorKind::Access => error,
-        _ if code == "TAKEN" => ErrorKind::Taken.error(reason),
-        _ if code == "OOM" => {
+    let reason = abort_cause(text.as_bytes()).and_then(|cause| str::from_utf8(cause).ok()).unwrap_or(text);
+    let error = Error::of_reply(reason);
+    if error.kind == ErrorKind::Access {
+        return error;
+    }
+    match ErrorCode::of(reason) {
+        ErrorCode::Taken => ErrorKind::Taken.error(reason),
+        ErrorCode::OutOfMemory => {
             ErrorKind::Server.error("it has used all of maxmemory. The copy continues when you raise that")
         }
-        _ if is_passing(code) || matches!(code, "MISCONF" | "READONLY") => ErrorKind::Server.error(reason),
+        // A copy runs for long, so it also waits until an operator has repaired the disk.
+        ErrorCode::Misconf => ErrorKind::Server.error(reason),
+        code if code.is_temporary() => ErrorKind::Server.error(reason),
         _ => ErrorKind::Refused.error(reason),
     }
 }

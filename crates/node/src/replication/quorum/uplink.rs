@@ -4,6 +4,7 @@ use crate::base::Below;
 use crate::host::Action;
 use shoal_change_log::encoded;
 use shoal_coordinator::login;
+use shoal_protocol::ErrorCode;
 use shoal_replication::quorum::{MESSAGE_MAX_BYTES, Notice, Report};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};
 use shoal_state_machine::Monotonic;
@@ -13,8 +14,6 @@ pub(super) const CONFIRMED: &str = "+confirmed ";
 const RETRY_MS: u64 = 100;
 /// A connection without a notice for this time is replaced.
 const SILENT_MS: u64 = 2000;
-/// The reply of Redis, Valkey and older versions of Shoal.
-const NOT_UNDERSTOOD: &str = "-ERR Unrecognized REPLCONF option";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -152,10 +151,10 @@ impl Uplink {
             if let Some((Notice::Leading(lead), _)) = &mut self.heard {
                 lead.confirmed = Some(offset);
             }
-        } else if line.starts_with(NOT_UNDERSTOOD) {
+        } else if ErrorCode::of_reply(line.as_bytes()) == Some(ErrorCode::UnknownReplconfOption) {
             self.heard = Some((Notice::Async, now));
             self.state = State::Idle(handle);
-        } else if line.starts_with("-TRYAGAIN") {
+        } else if ErrorCode::of_reply(line.as_bytes()) == Some(ErrorCode::TryAgain) {
             self.close(below);
         } else if line != "+OK" {
             let refusal: String = line.escape_debug().take(200).collect();
