@@ -3,7 +3,7 @@
 
 use crate::archive::Archive;
 use crate::restore::stage::{self, Selection};
-use crate::restore::{Content, Wish};
+use crate::restore::{Content, RestorePoint};
 use crate::save::{self, SaveOptions, Status};
 use crate::{Target, importers};
 use shoal_client::Address;
@@ -41,7 +41,7 @@ pub fn restore(command: &Restore, context: &Context) -> shoal_manager::Outcome<i
     }
     restore::run(
         command,
-        &Content::of(operator, &Target::at(directory), Wish::default(), Selection::default())?.files,
+        &Content::of(operator, &Target::at(directory), RestorePoint::default(), Selection::default())?.files,
         context,
     )
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use shoal_manager::layout::{answered, listed};
 use shoal_planner::facts::{Facts, Form};
-use shoal_planner::{Layout, Node, Place, Silence};
+use shoal_planner::{Layout, Location, Node, Silence};
 use shoal_protocol::cluster_nodes::Node as ListedNode;
 
 use crate::survey::{self, Answer, NodeReport, Role};
@@ -121,7 +121,7 @@ fn add_machines(reports: &[NodeReport], nodes: &mut [Node]) {
     // The own nodes share this machine, whichever addresses they announce.
     if let Some(myself) = first.myself().filter(|own| report.added_host.is_none() && !own.host.is_empty()) {
         for (node, _) in nodes.iter_mut().zip(reports).filter(|(_, report)| report.added_host.is_none()) {
-            node.place = Place::new(&node.place.zone, &myself.host);
+            node.place = Location::new(&node.place.zone, &myself.host);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::node::{Node, format_slots, parse_address};
 use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::{check, layout, links, serving};
 use serde_json::json;
-use shoal_planner::Place;
+use shoal_planner::Location;
 use shoal_planner::plans::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
 use shoal_planner::plans::step::{Action, Cost, PlannedStep, Risk};
 
@@ -138,8 +138,9 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<Planne
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
 fn plan(members: &mut [LinkedNode], standing: Standing, replicas: usize) -> Outcome<CreatePlan> {
     // The announced hosts change when the nodes meet, but a second run must make the same plan.
-    let place = |member: &mut LinkedNode| Place::new(&layout::observe(member).place.zone, &member.node.host);
-    let places: Vec<Place> = members.iter_mut().map(place).collect();
+    let place =
+        |member: &mut LinkedNode| Location::new(&layout::observe(member).place.zone, &member.node.host);
+    let places: Vec<Location> = members.iter_mut().map(place).collect();
     let mut plan = plan_create(&places, replicas, &mut fastrand::Rng::new())
         .or_else(|needed| abort!("{}", too_few_nodes(places.len(), replicas, needed)))?;
     let nodes: Vec<&Node> = members.iter().map(|member| &member.node).collect();
@@ -363,7 +364,7 @@ mod tests {
 
     #[test]
     fn results_of_an_earlier_run_are_kept() {
-        let hosts = vec![Place::new("", "h"); 4];
+        let hosts = vec![Location::new("", "h"); 4];
         let plan = plan_create(&hosts, 0, &mut fastrand::Rng::with_seed(1)).unwrap();
         assert_eq!(plan.primaries.len(), 4, "without replicas every node is a primary");
         let three = |nodes: &[Node]| {

@@ -98,7 +98,8 @@ impl Access {
     /// The ordinary port of that same process cannot be reached.
     pub fn ordinary_port(
         &self,
-        (address, client): (&Address, &mut Client),
+        address: &Address,
+        client: &mut Client,
         info: &str,
         timeouts: Timeouts,
     ) -> Result<Option<Address>, ClientError> {
@@ -131,7 +132,7 @@ impl Access {
         let mut client = self.connect(address, timeouts).ok()?;
         let info = ask_for_info(&mut client).ok()?;
         let Some(pool) = pool_of(&info) else {
-            return self.ordinary_port((address, &mut client), &info, timeouts).ok()?;
+            return self.ordinary_port(address, &mut client, &info, timeouts).ok()?;
         };
         let is_node = |server: &Address| {
             self.facts_at(server, timeouts).is_some_and(|facts| facts.form == Form::Cluster)

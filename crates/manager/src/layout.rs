@@ -7,7 +7,7 @@ use crate::timeouts::now_ms;
 use shoal_client::ClientError;
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_planner::replies::Replies;
-use shoal_planner::{Layout, Observation, Place, Silence, SilenceKind, Standing};
+use shoal_planner::{Layout, Location, Observation, Silence, SilenceKind, Standing};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
@@ -99,7 +99,7 @@ pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
     let mut node = convert(listed(&member.node, &BTreeMap::new()), answer);
     // The user may know this machine by another name than the other nodes do.
     if !member.announced_host.is_empty() {
-        node.place = Place::new(&node.place.zone, &member.announced_host);
+        node.place = Location::new(&node.place.zone, &member.announced_host);
     }
     node
 }

@@ -110,7 +110,7 @@ impl Running {
         let request = self.request.as_request();
         core.stats.command(self.command.id).duration_us += self.later_us;
         core.stats.command_us += self.later_us;
-        core.record_if_slow(below.now, session, (self.command, &request), self.first_us + self.later_us);
+        core.record_if_slow(below.now, session, self.command, &request, self.first_us + self.later_us);
         core.record_sizes(below.now, session, (self.command, &request), self.reply_bytes);
         let garbage = self.read.end();
         if !garbage.is_empty() {

@@ -22,7 +22,7 @@ pub struct Node {
     pub id: String,
     /// The name in messages, as `host:port`.
     pub address: String,
-    pub place: Place,
+    pub place: Location,
     pub observed: Observation,
     pub role: Role,
     /// The own slots in ascending order, as ranges from the first slot to the last.
@@ -59,7 +59,7 @@ pub enum Standing {
 
 /// The parts of the world that fail together with a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct Location {
     /// The value of `availability-zone`. Empty if the node has none.
     pub zone: String,
     /// The IP address.
@@ -80,7 +80,7 @@ impl Observation {
     }
 }
 
-impl Place {
+impl Location {
     pub fn new(zone: &str, host: &str) -> Self {
         let machine = if matches!(host, "localhost" | "::1") { "127.0.0.1" } else { host };
         Self { zone: zone.to_owned(), machine: machine.to_owned() }
@@ -159,7 +159,7 @@ impl Node {
     /// Creates a primary without slots. Its place follows from its address and its facts.
     pub fn observe(id: &str, address: &str, observed: Observation) -> Self {
         let mut node = Self { id: id.to_owned(), address: address.to_owned(), observed, ..Self::default() };
-        node.place = Place::new(node.facts().map_or("", |facts| &facts.zone), host_of(address));
+        node.place = Location::new(node.facts().map_or("", |facts| &facts.zone), host_of(address));
         let is_lost = match node.observed.standing {
             Standing::Trusted => node.is_unreachable(),
             // In a cluster, one node's suspicion of a node that answers is a cut link.

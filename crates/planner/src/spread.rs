@@ -1,6 +1,6 @@
 //! Spreads nodes over zones and machines. Zones count first.
 
-use crate::layout::{Layout, Node, Place};
+use crate::layout::{Layout, Location, Node};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A pair in one zone weighs more than all pairs on one machine.
@@ -50,11 +50,11 @@ struct Failover<'a> {
 }
 
 /// The largest part of the world that fails together with a node.
-fn domain(place: &Place) -> &str {
+fn domain(place: &Location) -> &str {
     if place.zone.is_empty() { &place.machine } else { &place.zone }
 }
 
-fn machine(place: &Place) -> &str {
+fn machine(place: &Location) -> &str {
     &place.machine
 }
 
@@ -63,7 +63,7 @@ fn machine(place: &Place) -> &str {
 fn replace_unfit_primary<'a>(
     primaries: &[&'a Node],
     failovers: &[Failover<'a>],
-    group_of: fn(&Place) -> &str,
+    group_of: fn(&Location) -> &str,
 ) -> Option<&'a Node> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for primary in primaries {

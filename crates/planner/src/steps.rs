@@ -37,13 +37,13 @@ const STUCK_AFTER_MS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next<'a> {
-    Step(Step<'a>, Cause),
+    Step(HealingStep<'a>, Cause),
     Wait(Obstacle<'a>),
     Reached,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step<'a> {
+pub enum HealingStep<'a> {
     /// A spare, or a replica that its shard does not need, follows this primary.
     Replicate {
         replica: &'a Node,
@@ -125,8 +125,12 @@ pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
     let next = (members::replace_unfit_primary(&shards))
         .or_else(|| beside_silent_nodes(&shards))
         .or_else(|| founding_obstacle(goal, layout).map(Next::Wait))
-        .or_else(|| node_to_forget(&shards).map(|node| Next::Step(Step::Forget(node), Cause::LostForLong)))
-        .or_else(|| replaced_partner(&shards).map(|node| Next::Step(Step::Forget(node), Cause::Replaced)))
+        .or_else(|| {
+            node_to_forget(&shards).map(|node| Next::Step(HealingStep::Forget(node), Cause::LostForLong))
+        })
+        .or_else(|| {
+            replaced_partner(&shards).map(|node| Next::Step(HealingStep::Forget(node), Cause::Replaced))
+        })
         .or_else(|| beside_busy_nodes(&shards))
         .or_else(|| members::repair(&shards))
         .or_else(|| shards.with_open_slots().map(|node| Next::Wait(Obstacle::Busy(node))))
@@ -162,7 +166,7 @@ pub fn lacks_members(goal: &Goal, layout: &Layout) -> bool {
     Shards::new(goal, layout).owners().any(|shard| shard.running().count() < goal.members())
 }
 
-impl<'a> Step<'a> {
+impl<'a> HealingStep<'a> {
     fn silent_node(&self) -> Option<&'a Node> {
         let nodes = match *self {
             Self::Replicate { replica: one, primary: other }
@@ -269,7 +273,7 @@ fn spread_primaries<'a>(
     let replica =
         next_promotion_among(shards.layout, |node| shards.stays(node) && may_lead(unfitness(node)))?;
     Some(match unfitness(replica) {
-        None => Next::Step(Step::Promote(replica), Cause::CrowdedPrimaries),
+        None => Next::Step(HealingStep::Promote(replica), Cause::CrowdedPrimaries),
         Some(unfitness) => Next::Wait(Obstacle::Unfit(replica, unfitness)),
     })
 }

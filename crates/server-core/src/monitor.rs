@@ -38,7 +38,7 @@ impl ClientCore {
             let event = if is_fast { "fast-command" } else { "command" };
             self.latency.record(event, (now.unix_us + duration_us) / 1_000_000, duration_us / 1000);
         }
-        self.record_if_slow(now, session, (command, request), duration_us);
+        self.record_if_slow(now, session, command, request, duration_us);
     }
 
     /// Adds a command to the slow log if it has taken long, at once or in steps.
@@ -46,7 +46,8 @@ impl ClientCore {
         &mut self,
         now: Now,
         session: &Session,
-        (command, request): (&'static Command, &Request<'_>),
+        command: &'static Command,
+        request: &Request<'_>,
         duration_us: u64,
     ) {
         if self.log_command(LogKind::Slow, duration_us, now, session, command, request) {

@@ -146,7 +146,7 @@ impl Surveyor {
         } else if info_number(&info, "cluster_enabled") == 1 {
             self.ask_node(client, address, &info)
         } else if let Some(node) =
-            self.servers.access.ordinary_port((address, client), &info, Timeouts::all(ANSWER_LIMIT))?
+            self.servers.access.ordinary_port(address, client, &info, Timeouts::all(ANSWER_LIMIT))?
         {
             let client = &mut self.servers.access.connect(&node, Timeouts::all(ANSWER_LIMIT))?;
             let info = client.text(&["INFO"])?;

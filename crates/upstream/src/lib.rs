@@ -57,7 +57,7 @@ mod upstream;
 mod versions;
 mod views;
 
-pub use clients::{Client, Clients, FAILOVER_MS, Look, OPEN_REQUESTS, Shape, Unconfirmed};
+pub use clients::{Client, Clients, FAILOVER_MS, FirstAttempt, OPEN_REQUESTS, Shape, Unconfirmed};
 pub use counters::Counters;
 pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use event::{Event, Handover};

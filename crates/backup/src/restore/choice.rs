@@ -16,7 +16,7 @@ const RECENT_MS: u64 = 10 * 60_000;
 const LOSS_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wish {
+pub struct RestorePoint {
     /// A time of the clocks. `None` means the newest one.
     pub time_ms: Option<u64>,
     /// Chooses among the moments that had this time, from 1 on. The clocks may have been set back.
@@ -31,15 +31,15 @@ pub(crate) struct Choice {
     pub warnings: Vec<String>,
 }
 
-pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
+pub(crate) fn choose(catalog: &Catalog, wanted: RestorePoint) -> Outcome<Choice> {
     let whole = periods::of(catalog);
     let any = periods::of_any_shard(catalog);
-    let periods = if wish.is_partial { &any } else { &whole };
-    let time_ms = match (wish.time_ms, periods.last()) {
+    let periods = if wanted.is_partial { &any } else { &whole };
+    let time_ms = match (wanted.time_ms, periods.last()) {
         (Some(clock_ms), _) => {
-            find(&labels::spans(catalog, periods), clock_ms, wish.occurrence).map_err(|error| {
+            find(&labels::spans(catalog, periods), clock_ms, wanted.occurrence).map_err(|error| {
                 let has_some =
-                    !wish.is_partial && find(&labels::spans(catalog, &any), clock_ms, Some(1)).is_ok();
+                    !wanted.is_partial && find(&labels::spans(catalog, &any), clock_ms, Some(1)).is_ok();
                 let has_all = find(&labels::spans(catalog, &whole), clock_ms, Some(1)).is_ok();
                 let advice = if has_some && !has_all {
                     "\nOnly some shards have this time. --partial restores these."
@@ -49,16 +49,16 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
                 error.reworded(|text| format!("{text}{advice}"))
             })?
         }
-        (None, Some(newest)) if wish.is_partial => newest_of_most(catalog, *newest),
+        (None, Some(newest)) if wanted.is_partial => newest_of_most(catalog, *newest),
         (None, Some(newest)) => importers::newest_ms(catalog).unwrap_or(newest.1),
         (None, None) if any.is_empty() => fail!(Refused: "The backup has no time with all shards yet."),
         (None, None) => {
             fail!(Refused: "The backup has no time with all shards yet. --partial restores the others.")
         }
     };
-    let mut warnings = warn_of_mistakes(catalog, &whole, time_ms, wish)?;
+    let mut warnings = warn_of_mistakes(catalog, &whole, time_ms, wanted)?;
     if let Some(&(_, last_ms)) =
-        any.last().filter(|last| wish.time_ms.is_none() && last.1 > time_ms.saturating_add(HANDOVER_MS))
+        any.last().filter(|last| wanted.time_ms.is_none() && last.1 > time_ms.saturating_add(HANDOVER_MS))
     {
         let all = labels::show(catalog, time_ms);
         let some = labels::show(catalog, last_ms);
@@ -66,7 +66,7 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
             "The backup has all shards only up to {all}, but some up to {some}. --partial restores these."
         ));
     }
-    if wish.time_ms.is_none() {
+    if wanted.time_ms.is_none() {
         warnings.extend(warn_of_other_source(catalog, &whole, time_ms));
         let unread = importers::missing_at(catalog, time_ms);
         if !unread.is_empty() {
@@ -87,10 +87,15 @@ pub(crate) fn options_for(catalog: &Catalog, periods: &[Period], time_ms: u64) -
     format!("--at {}{occurrence}", time::show(clock_ms))
 }
 
-fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: Wish) -> Outcome<Vec<String>> {
+fn warn_of_mistakes(
+    catalog: &Catalog,
+    periods: &[Period],
+    time_ms: u64,
+    wanted: RestorePoint,
+) -> Outcome<Vec<String>> {
     let advice =
         |before_ms| format!("To get the keys before it, use {}.", options_for(catalog, periods, before_ms));
-    let recent_ms = if wish.time_ms.is_some() { RECENT_MS } else { LOSS_MS };
+    let recent_ms = if wanted.time_ms.is_some() { RECENT_MS } else { LOSS_MS };
     let flush = flushes::shortly_before(catalog, time_ms, recent_ms);
     let mut warnings = Vec::from_iter(
         flush.map(|flush| format!("This time is after a {}. {}", flush.command, advice(flush.time_ms))),
@@ -100,7 +105,7 @@ fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: W
         let lost = if loss.keys.is_some() { "keys" } else { "writes" };
         let text =
             format!("This time is after a loss of {lost}: {}. {}", loss.text(), advice(loss.times_ms.0));
-        if loss.is_open && age_ms <= LOSS_MS && wish.time_ms.is_none() {
+        if loss.is_open && age_ms <= LOSS_MS && wanted.time_ms.is_none() {
             fail!(Refused: "{text}\nTo get the newest state anyway, use {}.", options_for(catalog, periods, time_ms));
         }
         warnings.extend((loss.is_open || age_ms <= recent_ms).then_some(text));
@@ -172,26 +177,26 @@ mod tests {
     use crate::catalog::{Label, Timeline};
     use crate::periods::tests::{catalog, timeline};
 
-    fn at(time_ms: u64) -> Wish {
-        Wish { time_ms: Some(time_ms), ..Wish::default() }
+    fn at(time_ms: u64) -> RestorePoint {
+        RestorePoint { time_ms: Some(time_ms), ..RestorePoint::default() }
     }
 
-    fn chosen(catalog: &Catalog, wish: Wish) -> Result<u64, String> {
-        choose(catalog, wish).map(|choice| choice.time_ms).map_err(|error| error.to_string())
+    fn chosen(catalog: &Catalog, wanted: RestorePoint) -> Result<u64, String> {
+        choose(catalog, wanted).map(|choice| choice.time_ms).map_err(|error| error.to_string())
     }
 
     #[test]
     fn a_time_outside_the_periods_gets_the_nearest_ones() {
         let catalog = &catalog([timeline(&[(900, "0-16383")], 2100), timeline(&[(4900, "0-16383")], 5100)]);
         assert_eq!(
-            [Wish::default(), at(2999), at(1000)].map(|wish| chosen(catalog, wish)),
+            [RestorePoint::default(), at(2999), at(1000)].map(|wanted| chosen(catalog, wanted)),
             [Ok(5000), Ok(2000), Ok(1000)]
         );
         assert!(
             chosen(catalog, at(3000)).unwrap_err().contains("00:00:02.000Z and 1970-01-01T00:00:05.000Z.")
         );
-        assert!([at(999), at(5100)].iter().all(|wish| chosen(catalog, *wish).is_err()));
-        assert!(chosen(&Catalog::default(), Wish::default()).is_err());
+        assert!([at(999), at(5100)].iter().all(|wanted| chosen(catalog, *wanted).is_err()));
+        assert!(chosen(&Catalog::default(), RestorePoint::default()).is_err());
     }
 
     #[test]
@@ -199,11 +204,11 @@ mod tests {
         let labels = vec![Label { since_ms: 8000, shift_ms: -5000 }];
         let catalog = &Catalog { labels, ..catalog([timeline(&[(900, "0-16383")], 10_100)]) };
         assert_eq!(
-            [Wish::default(), at(2000), at(7000)].map(|wish| chosen(catalog, wish)),
+            [RestorePoint::default(), at(2000), at(7000)].map(|wanted| chosen(catalog, wanted)),
             [Ok(10_000), Ok(2000), Ok(7000)]
         );
         assert!(chosen(catalog, at(4000)).unwrap_err().contains("--occurrence"));
-        assert_eq!(chosen(catalog, Wish { occurrence: Some(2), ..at(4000) }), Ok(9000));
+        assert_eq!(chosen(catalog, RestorePoint { occurrence: Some(2), ..at(4000) }), Ok(9000));
         assert!(options_for(catalog, &periods::of(catalog), 9000).ends_with("04.000Z --occurrence 2"));
     }
 
@@ -215,11 +220,14 @@ mod tests {
         };
         let catalog = &catalog([with(1000, 50), with(9000, 0)]);
         assert!(
-            chosen(catalog, Wish::default())
+            chosen(catalog, RestorePoint::default())
                 .unwrap_err()
                 .contains("from 50 to 0 keys. To get the keys before it, use --at")
         );
-        assert_eq!([at(2000), at(10_000)].map(|wish| choose(catalog, wish).unwrap().warnings.len()), [0, 1]);
+        assert_eq!(
+            [at(2000), at(10_000)].map(|wanted| choose(catalog, wanted).unwrap().warnings.len()),
+            [0, 1]
+        );
     }
 
     #[test]
@@ -227,8 +235,8 @@ mod tests {
         let shards = [("0-9", 2100), ("10-19", 20_100), ("20-16383", 20_400)];
         let catalog = &catalog(shards.map(|(slots, last_ms)| timeline(&[(900, slots)], last_ms)));
         assert!(chosen(catalog, at(9000)).unwrap_err().contains("--partial"));
-        assert!(choose(catalog, Wish::default()).unwrap().warnings[0].contains("--partial"));
-        assert_eq!(chosen(catalog, Wish { is_partial: true, ..Wish::default() }), Ok(20_000));
+        assert!(choose(catalog, RestorePoint::default()).unwrap().warnings[0].contains("--partial"));
+        assert_eq!(chosen(catalog, RestorePoint { is_partial: true, ..RestorePoint::default() }), Ok(20_000));
     }
 
     #[test]
@@ -236,7 +244,8 @@ mod tests {
         let flushes = vec![crate::catalog::Flush { time_ms: 2000, command: "FLUSHALL".into() }];
         let catalog = &catalog([Timeline { flushes, ..timeline(&[(900, "0-16383")], LOSS_MS) }]);
         assert_eq!(
-            [Wish::default(), at(LOSS_MS / 2)].map(|wish| choose(catalog, wish).unwrap().warnings.len()),
+            [RestorePoint::default(), at(LOSS_MS / 2)]
+                .map(|wanted| choose(catalog, wanted).unwrap().warnings.len()),
             [1, 0]
         );
     }

@@ -17,7 +17,7 @@ pub(crate) mod replay_check;
 mod settings;
 pub(crate) mod stage;
 
-pub use choice::Wish;
+pub use choice::RestorePoint;
 pub use shoal_config::RenamedCommand;
 pub use shoal_manager::restore::Existing;
 
@@ -26,7 +26,7 @@ use crate::audit::Audit;
 use crate::catalog::Catalog;
 use crate::{Target, bridges, labels, periods};
 use shoal_manager::backup::NODES_FILE;
-use shoal_manager::restore::{Destination, Look, MayEvict, Restored, snapshots_in};
+use shoal_manager::restore::{Destination, KeyForecast, MayEvict, Restored, snapshots_in};
 use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::SlotRanges;
 use shoal_source::scratch::Scratch;
@@ -41,7 +41,7 @@ const INTERRUPTED: &str =
 
 pub struct RestoreOptions {
     pub servers: Servers,
-    pub wish: Wish,
+    pub wish: RestorePoint,
     /// Restores only the keys that match one of these, and no libraries.
     pub patterns: Vec<String>,
     /// Restores only this database of the backup, and no libraries.
@@ -143,7 +143,7 @@ fn plan(
     operator: &Operator,
     options: &RestoreOptions,
     target: &Target,
-) -> Outcome<(Destination, Content, Look)> {
+) -> Outcome<(Destination, Content, KeyForecast)> {
     let Servers { address, access, .. } = &options.servers;
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.survey()?;
@@ -190,7 +190,13 @@ fn plan(
     Ok((destination, content, look))
 }
 
-fn show_plan(operator: &Operator, options: &RestoreOptions, target: &Target, content: &Content, look: &Look) {
+fn show_plan(
+    operator: &Operator,
+    options: &RestoreOptions,
+    target: &Target,
+    content: &Content,
+    look: &KeyForecast,
+) {
     let selection = options.selection();
     let moment =
         content.time_ms.map_or_else(String::new, |time_ms| format!(" as of {}", time::show(time_ms)));
@@ -235,7 +241,12 @@ fn show_plan(operator: &Operator, options: &RestoreOptions, target: &Target, con
 }
 
 impl Content {
-    pub fn of(operator: &Operator, target: &Target, wish: Wish, selection: Selection<'_>) -> Outcome<Self> {
+    pub fn of(
+        operator: &Operator,
+        target: &Target,
+        wish: RestorePoint,
+        selection: Selection<'_>,
+    ) -> Outcome<Self> {
         let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
         let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
         let mut content = Self {
@@ -290,7 +301,7 @@ impl Content {
 }
 
 /// Reads the catalog, and chooses the time. A damaged part is an error if the time could need it.
-pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::Choice)> {
+pub(crate) fn open_at(target: &Target, wish: RestorePoint) -> Outcome<(Catalog, choice::Choice)> {
     let Archive { mut catalog, faults, .. } = Archive::open_existing(target)?;
     // The user may have replaced a damaged snapshot with a copy.
     let timelines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();

@@ -8,7 +8,7 @@ use super::shared_goal::{Change, SharedGoal};
 use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
 use crate::{LogLevel, NodeId};
 use shoal_planner::steps::{lacks_members, unfit_members};
-use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
+use shoal_planner::{Cause, Goal, HealingStep, Layout, Next, Node, Obstacle};
 use shoal_state_machine::{Backoff, Monotonic, record_situation};
 
 /// A shorter silence of a node is the usual delay of its reports.
@@ -228,9 +228,9 @@ impl Coordinator {
         })
     }
 
-    fn order(&mut self, turn: &mut Turn<'_>, step: &Step<'_>, cause: Cause) -> Verdict {
+    fn order(&mut self, turn: &mut Turn<'_>, step: &HealingStep<'_>, cause: Cause) -> Verdict {
         let Some((node, id, task)) = task_of(turn, step) else { return self.working() };
-        let is_promotion = matches!(step, Step::Promote(_));
+        let is_promotion = matches!(step, HealingStep::Promote(_));
         let event = Event { node: id, what: step.to_string(), why: cause.to_string(), is_promotion };
         let repeated = self.last_step.as_ref().filter(|last| last.event == event && last.slots == node.slots);
         if repeated.is_some_and(|last| turn.now.ms_since(last.ordered_at) < last.retry_ms) {
@@ -280,23 +280,23 @@ fn goal_of(turn: &Turn<'_>, shared_goal: Option<&SharedGoal>) -> Goal {
 
 /// Returns the node that a step concerns, its ID and its task. A lost node has none.
 /// The coordinator forgets it, or else its primary, if only that one knows it.
-fn task_of<'a>(turn: &Turn<'_>, step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
+fn task_of<'a>(turn: &Turn<'_>, step: &HealingStep<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
     let id_of = |node: &Node| NodeId::parse(node.id.as_bytes());
     let (node, task) = match *step {
-        Step::Replicate { replica, primary } => (replica, Some(Task::Replicate(id_of(primary)?))),
-        Step::Release(replica) => (replica, Some(Task::Release)),
-        Step::Promote(replica) => (replica, Some(Task::Promote)),
-        Step::Found(primary) => (primary, Some(Task::Found)),
-        Step::MoveSlots { source, target, ref slots } => {
+        HealingStep::Replicate { replica, primary } => (replica, Some(Task::Replicate(id_of(primary)?))),
+        HealingStep::Release(replica) => (replica, Some(Task::Release)),
+        HealingStep::Promote(replica) => (replica, Some(Task::Promote)),
+        HealingStep::Found(primary) => (primary, Some(Task::Found)),
+        HealingStep::MoveSlots { source, target, ref slots } => {
             let slots = slots.iter().flat_map(|&(first, last)| first..=last).collect();
             (source, Some(Task::MoveSlots(id_of(target)?, slots)))
         }
-        Step::Forget(lost) if turn.view.node_by_name(lost.id.as_bytes()).is_none() => {
+        HealingStep::Forget(lost) if turn.view.node_by_name(lost.id.as_bytes()).is_none() => {
             record_situation("the coordinator does not know a lost member", || true);
             let primary = NodeId::parse(lost.primary()?.as_bytes())?;
             return Some((lost, primary, Some(Task::Forget(id_of(lost)?))));
         }
-        Step::Forget(lost) => (lost, None),
+        HealingStep::Forget(lost) => (lost, None),
     };
     Some((node, id_of(node)?, task))
 }

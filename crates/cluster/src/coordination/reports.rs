@@ -7,7 +7,7 @@ use super::{Turn, address_of, known_nodes};
 use crate::view::NodeFacts;
 use crate::{ClusterView, NodeFlags, NodeId};
 use shoal_planner::fitness::Reach;
-use shoal_planner::{Layout, Node, Place, Progress, Role};
+use shoal_planner::{Layout, Location, Node, Progress, Role};
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +92,7 @@ impl Reports {
             Node {
                 id: node.id.to_string(),
                 address: address_of(node),
-                place: Place {
+                place: Location {
                     zone: node.zone.as_deref().unwrap_or_default().to_owned(),
                     machine: node.host.to_string(),
                 },

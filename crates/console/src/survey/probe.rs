@@ -54,8 +54,8 @@ impl Probe {
         let mut client = connect(access, address).map_err(silence)?;
         let mut address = address.to_owned();
         let info = ask_for_info(&mut client).map_err(silence)?;
-        let given = (&address_of(&address), &mut client);
-        let ordinary = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT));
+        let ordinary =
+            access.ordinary_port(&address_of(&address), &mut client, &info, Timeouts::all(TIMEOUT));
         let unreached = |error: ClientError| Silence::new(SilenceKind::ForwardingPort, error.to_string());
         if let Some(ordinary) = ordinary.map_err(unreached)? {
             address = ordinary.to_string();

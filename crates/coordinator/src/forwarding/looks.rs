@@ -9,7 +9,7 @@ use crate::requests::encoded;
 use crate::surroundings::{Action, Base, Below};
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
-use shoal_upstream::{Look, Upstream};
+use shoal_upstream::{FirstAttempt, Upstream};
 use std::collections::VecDeque;
 
 /// The time between two stages.
@@ -32,7 +32,7 @@ pub(super) struct Looks(VecDeque<(Monotonic, Handle, Stage)>);
 impl Looks {
     /// Must follow the deferral of a request.
     pub fn allow(&mut self, now: Monotonic, upstream: &mut Upstream, client: Handle) {
-        if let Some(look @ Look::Unknown) = upstream.client_mut(client).look() {
+        if let Some(look @ FirstAttempt::Unknown) = upstream.client_mut(client).look() {
             self.begin_stage(now, client, look, Stage::Sent);
         }
     }
@@ -50,7 +50,7 @@ impl Looks {
     ) {
         let now = below.now.monotonic;
         while let Some((at, client, stage)) = self.0.pop_front_if(|(at, ..)| *at <= now) {
-            if upstream.client_mut(client).look().is_none_or(|look| *look != Look::RunningUntil(at)) {
+            if upstream.client_mut(client).look().is_none_or(|look| *look != FirstAttempt::RunningUntil(at)) {
                 continue;
             }
             let next = match stage {
@@ -58,7 +58,7 @@ impl Looks {
                 Stage::Probed(number) if surveys.awaits_primary(number) => stage,
                 Stage::Probed(_) => Stage::Answered,
                 Stage::Answered => {
-                    end(below, upstream, client, Look::RunningUntil(at));
+                    end(below, upstream, client, FirstAttempt::RunningUntil(at));
                     continue;
                 }
             };
@@ -70,8 +70,8 @@ impl Looks {
         }
     }
 
-    fn begin_stage(&mut self, now: Monotonic, client: Handle, look: &mut Look, stage: Stage) {
-        *look = Look::RunningUntil(now.plus_ms(STAGE_MS));
+    fn begin_stage(&mut self, now: Monotonic, client: Handle, look: &mut FirstAttempt, stage: Stage) {
+        *look = FirstAttempt::RunningUntil(now.plus_ms(STAGE_MS));
         self.0.push_back((now.plus_ms(STAGE_MS), client, stage));
     }
 }
@@ -81,10 +81,10 @@ pub(super) fn end(
     below: &mut Below<'_, impl Base + ?Sized>,
     upstream: &mut Upstream,
     client: Handle,
-    state: Look,
+    state: FirstAttempt,
 ) {
     if let Some(look) = upstream.client_mut(client).look().filter(|look| **look == state) {
-        *look = Look::Ended;
+        *look = FirstAttempt::Ended;
         below.ask(Action::Resume(client));
     }
 }

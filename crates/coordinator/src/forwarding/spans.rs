@@ -21,8 +21,8 @@ use shoal_spanning::plans::uses_indexes;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::replies::Answer;
 use shoal_upstream::{
-    Call, Expected, Handover, Look, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed, Upstream,
-    WatchCheck,
+    Call, Expected, FirstAttempt, Handover, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed,
+    Upstream, WatchCheck,
 };
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -254,7 +254,7 @@ impl Forwarding {
         order: &CrossShardOrder,
     ) {
         if order.session(below.base).is_some() {
-            looks::end(below, &mut self.upstream, order.client, Look::Running);
+            looks::end(below, &mut self.upstream, order.client, FirstAttempt::Running);
         }
     }
 
@@ -451,7 +451,11 @@ impl Forwarding {
         self.upstream.client_mut(client).wait_for_replies();
         if self.routes.find(command, request) == Some(Route::Waiting) || kind == OrderKind::Replicas {
             self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
-            self.upstream.client_mut(client).look().into_iter().for_each(|look| *look = Look::Running);
+            self.upstream
+                .client_mut(client)
+                .look()
+                .into_iter()
+                .for_each(|look| *look = FirstAttempt::Running);
         }
         let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
         self.spans.waiting.push(vec![order]);

@@ -52,6 +52,6 @@ pub(super) fn record_if_slow(
     words.push(format!("... (across {shards} shards)").into_bytes());
     let Some(session) = below.core_mut().clients.take(order.client) else { return };
     let request = OwnedRequest::new(words);
-    below.base.core_mut().record_if_slow(below.now, &session, (command, &request.as_request()), duration_us);
+    below.base.core_mut().record_if_slow(below.now, &session, command, &request.as_request(), duration_us);
     below.core_mut().clients.put_back(order.client, session);
 }

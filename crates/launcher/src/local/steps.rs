@@ -5,7 +5,7 @@
 
 use shoal_planner::facts::Form;
 use shoal_planner::steps::wanted_primaries;
-use shoal_planner::{Goal, Layout, Next, Node, Place, Role, Step};
+use shoal_planner::{Goal, HealingStep, Layout, Location, Next, Node, Role};
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::plan::Plan;
@@ -49,7 +49,7 @@ pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Outcom
     let present = layout(members);
     let mut layout = present.clone();
     // A released replica keeps its primary until it has its next task. That saves a reset.
-    while let Next::Step(Step::Release(replica), _) = shoal_planner::next(&goal, &layout) {
+    while let Next::Step(HealingStep::Release(replica), _) = shoal_planner::next(&goal, &layout) {
         let id = replica.id.clone();
         layout.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.role = Role::Primary);
     }
@@ -58,10 +58,10 @@ pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Outcom
     let replicate =
         |replica, primary| Resizing::Replicate { replica: port_of(replica), primary: port_of(primary) };
     Ok(Some(match shoal_planner::next(&goal, &layout) {
-        Next::Step(Step::Promote(replica), _) => Resizing::Promote(port_of(replica)),
-        Next::Step(Step::Replicate { replica, primary }, _) => detach(&present, &[primary])
+        Next::Step(HealingStep::Promote(replica), _) => Resizing::Promote(port_of(replica)),
+        Next::Step(HealingStep::Replicate { replica, primary }, _) => detach(&present, &[primary])
             .unwrap_or(replicate(follower(&replica.id).unwrap_or(replica), primary)),
-        Next::Step(Step::MoveSlots { .. }, _) => balance(&present, &owners),
+        Next::Step(HealingStep::MoveSlots { .. }, _) => balance(&present, &owners),
         Next::Step(step, _) => fail!(Cluster, "`shoal up` cannot take this step: {step}"),
         Next::Wait(obstacle) => fail!(Cluster, "{}", obstacle.to_string().trim_end_matches('.')),
         Next::Reached if !is_balanced => balance(&present, &owners),
@@ -81,7 +81,7 @@ pub(super) fn primary_for(port: u16, members: &[Answer]) -> Option<u16> {
     layout.nodes.retain(|node| port_of(node) == port || is_in_shard(node));
     let goal = Goal { shards: owners.len(), uses_all_nodes: true, ..Goal::default() };
     match shoal_planner::next(&goal, &layout) {
-        Next::Step(Step::Replicate { primary, .. }, _) => Some(port_of(primary)),
+        Next::Step(HealingStep::Replicate { primary, .. }, _) => Some(port_of(primary)),
         _ => None,
     }
 }
@@ -103,7 +103,7 @@ fn layout(members: &[Answer]) -> Layout {
     let mut layout = layout::of(&Vec::from_iter(members.iter().map(report)), Source::Answers(Form::Cluster));
     layout.nodes.truncate(members.len());
     for node in &mut layout.nodes {
-        node.place = Place::default();
+        node.place = Location::default();
         // A failover by hand also works with `cluster-replica-no-failover`.
         node.progress.stays_replica = false;
     }

@@ -68,7 +68,7 @@ pub struct Restored {
 }
 
 /// The keys that a restore would send, and those that it would leave out.
-pub struct Look {
+pub struct KeyForecast {
     /// For the address of each primary with slots.
     pub arrivals: BTreeMap<String, Arrival>,
     pub expired: u64,
@@ -167,7 +167,7 @@ impl Destination {
     ///
     /// # Errors
     /// The snapshots cannot be restored whole.
-    pub fn look(&mut self, snapshots: &[PathBuf]) -> Outcome<Look> {
+    pub fn look(&mut self, snapshots: &[PathBuf]) -> Outcome<KeyForecast> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
             refuse_pause(member, &self.context)?;
@@ -192,7 +192,7 @@ impl Destination {
         }
         self.has_looked = true;
         self.definitions = definitions;
-        Ok(Look { arrivals, expired, unserved })
+        Ok(KeyForecast { arrivals, expired, unserved })
     }
 
     /// # Errors

@@ -5,7 +5,7 @@
 //! assignment, badly placed replicas are swapped as long as that helps. Without zones, the same input gives
 //! the same primaries, slots and first assignment as `redis-cli` 7.0.
 
-use crate::layout::Place;
+use crate::layout::Location;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -57,7 +57,7 @@ pub struct CreatePlan {
 /// # Errors
 /// There are too few nodes. The error is the required number.
 pub fn plan_create(
-    places: &[Place],
+    places: &[Location],
     replicas: usize,
     random: &mut fastrand::Rng,
 ) -> Result<CreatePlan, usize> {
@@ -123,7 +123,7 @@ impl CreatePlan {
 }
 
 /// Sorts the nodes so that the zones alternate, and in each zone the hosts.
-fn interleave(places: &[Place]) -> Vec<usize> {
+fn interleave(places: &[Location]) -> Vec<usize> {
     let by_host = alternate(0..places.len(), |node| &places[node].machine);
     alternate(by_host, |node| &places[node].zone)
 }
@@ -164,14 +164,14 @@ fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
 }
 
 /// Takes the first of the free nodes that are farthest from `primary`.
-fn take_replica(places: &[Place], primary: usize, free: &mut [Option<usize>]) -> Option<usize> {
+fn take_replica(places: &[Location], primary: usize, free: &mut [Option<usize>]) -> Option<usize> {
     let own = &places[primary];
     let closeness = |node: usize| (places[node].machine == own.machine, places[node].zone == own.zone);
     free.iter_mut().filter(|node| node.is_some()).min_by_key(|node| node.map(closeness))?.take()
 }
 
 /// Swaps the primaries of badly placed replicas at random as long as it does no harm.
-fn spread(places: &[Place], primary_of: &mut [Option<usize>], random: &mut fastrand::Rng) -> Affinity {
+fn spread(places: &[Location], primary_of: &mut [Option<usize>], random: &mut fastrand::Rng) -> Affinity {
     if rate(places, primary_of).0 == Score::PERFECT {
         return Affinity::Unchanged;
     }
@@ -214,7 +214,7 @@ impl Score {
 }
 
 /// Rates the placement of replicas. Also returns badly placed replicas.
-fn rate(places: &[Place], primary_of: &[Option<usize>]) -> (Score, Vec<usize>) {
+fn rate(places: &[Location], primary_of: &[Option<usize>]) -> (Score, Vec<usize>) {
     let mut score = Score::PERFECT;
     let mut offenders = Vec::new();
     for (has_primary, replicas) in crowds(places.iter().map(|place| &*place.machine), primary_of) {
@@ -253,8 +253,11 @@ mod tests {
     use super::*;
 
     /// A name is a host. The part before a dot is its zone.
-    fn places(hosts: &[&str]) -> Vec<Place> {
-        hosts.iter().map(|host| Place::new(host.split_once('.').map_or("", |(zone, _)| zone), host)).collect()
+    fn places(hosts: &[&str]) -> Vec<Location> {
+        hosts
+            .iter()
+            .map(|host| Location::new(host.split_once('.').map_or("", |(zone, _)| zone), host))
+            .collect()
     }
 
     fn plan(hosts: &[&str], replicas: usize) -> CreatePlan {

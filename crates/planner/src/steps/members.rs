@@ -1,7 +1,7 @@
 //! The steps that change the members of shards.
 
 use super::shards::{Shard, Shards, lacks_disk};
-use super::{Cause, Next, Obstacle, Step};
+use super::{Cause, HealingStep, Next, Obstacle};
 use crate::fitness::Unfitness;
 use crate::layout::Node;
 use crate::spread::{closeness, crowding};
@@ -47,7 +47,7 @@ pub(super) fn replace_unfit_primary<'a>(shards: &Shards<'_, 'a>) -> Option<Next<
         // The heir is busy while it takes over, and no second one may begin meanwhile.
         let is_ready = |node: &&Node| !node.progress.is_silent && node.progress.busy_for_ms.is_none();
         let heir = heirs.min_by_key(|heir| closeness(heir, shards.layout.owners())).filter(is_ready)?;
-        Some(Next::Step(Step::Promote(heir), Cause::UnfitPrimary(unfitness)))
+        Some(Next::Step(HealingStep::Promote(heir), Cause::UnfitPrimary(unfitness)))
     })
 }
 
@@ -62,7 +62,7 @@ pub(super) fn hand_over<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
         able.min_by_key(|(heir, unfitness)| (unfitness.map(Reverse), closeness(heir, primaries())))?;
     Some(match unfitness {
         Some(unfitness) if unfitness.is_brief() => Next::Wait(Obstacle::Unfit(heir, unfitness)),
-        _ => Next::Step(Step::Promote(heir), Cause::Leaving),
+        _ => Next::Step(HealingStep::Promote(heir), Cause::Leaving),
     })
 }
 
@@ -89,7 +89,7 @@ pub(super) fn release<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
         Some((replica, Cause::FaultyMember))
     };
     let (replica, cause) = orphan.or_else(of_ended_shard).or_else(leaving).or_else(replaced)?;
-    Some(Next::Step(Step::Release(replica), cause))
+    Some(Next::Step(HealingStep::Release(replica), cause))
 }
 
 /// Makes a spare of the worst placed member of a shard that has too many.
@@ -103,7 +103,7 @@ pub(super) fn trim<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let replica = staying_replicas(shards, shard)
         .filter(|replica| !lacks_disk(replica))
         .max_by_key(|replica| (is_unsuited(replica), burden(shards, shard, replica)))?;
-    Some(Next::Step(Step::Release(replica), Cause::ExtraMember))
+    Some(Next::Step(HealingStep::Release(replica), Cause::ExtraMember))
 }
 
 /// Completes a shard without slots, or begins one if there are enough nodes for it.
@@ -137,7 +137,7 @@ pub(super) fn spread<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let by_spare = members().find_map(|(shard, old)| {
         let spare =
             shards.spares.iter().copied().find(|spare| gain(shard, old, spare) > 0 && suits(shard, spare))?;
-        Some(Step::Replicate { replica: spare, primary: shard.primary })
+        Some(HealingStep::Replicate { replica: spare, primary: shard.primary })
     });
     let by_exchange = || {
         members().find_map(|(shard, old)| {
@@ -150,7 +150,7 @@ pub(super) fn spread<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
             };
             let replica =
                 lenders.find_map(|other| other.running().skip(1).find(|new| is_better(other, new)))?;
-            Some(Step::Replicate { replica, primary: shard.primary })
+            Some(HealingStep::Replicate { replica, primary: shard.primary })
         })
     };
     Some(Next::Step(by_spare.or_else(by_exchange)?, Cause::CrowdedMembers))
@@ -164,7 +164,7 @@ pub(super) fn use_extra_node<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     }
     let replica = *shards.spares.first()?;
     let shard = shards.wanted.iter().min_by_key(|shard| shards.staying(shard).count())?;
-    Some(Next::Step(Step::Replicate { replica, primary: shard.primary }, Cause::ExtraNode))
+    Some(Next::Step(HealingStep::Replicate { replica, primary: shard.primary }, Cause::ExtraNode))
 }
 
 /// Chooses the best placed node for a shard: a spare, an extra member, or the member of a shard without
@@ -203,7 +203,7 @@ fn fill<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>, cause: Cause) -> Option<
     };
     let (replica, _) =
         spares.chain(extra_members).filter(may_join).min_by_key(cost).or_else(of_empty_shard)?;
-    Some(Next::Step(Step::Replicate { replica, primary: shard.primary }, cause))
+    Some(Next::Step(HealingStep::Replicate { replica, primary: shard.primary }, cause))
 }
 
 fn has_extra_member<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>) -> bool {

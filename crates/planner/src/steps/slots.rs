@@ -1,7 +1,7 @@
 //! The steps that give slots to shards.
 
 use super::shards::{Shard, Shards};
-use super::{Cause, Next, Step};
+use super::{Cause, HealingStep, Next};
 use crate::layout::Node;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::cmp::Reverse;
@@ -17,7 +17,7 @@ pub(super) fn assign<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     }
     let owners = shards.owners().count();
     if owners == 0 {
-        return Some(Next::Step(Step::Found(shards.wanted.first()?.primary), Cause::AllNodesHaveMet));
+        return Some(Next::Step(HealingStep::Found(shards.wanted.first()?.primary), Cause::AllNodesHaveMet));
     }
     if owners == goal.shards && !goal.balances {
         return None;
@@ -39,7 +39,7 @@ pub(super) fn assign<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
         None => Cause::UnequalShares,
     };
     let source = source.0.primary;
-    let step = Step::MoveSlots { source, target: target.0.primary, slots: last_slots(source, count) };
+    let step = HealingStep::MoveSlots { source, target: target.0.primary, slots: last_slots(source, count) };
     (count > 0).then_some(Next::Step(step, cause))
 }
 

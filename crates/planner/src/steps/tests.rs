@@ -4,7 +4,7 @@ use super::*;
 use crate::fitness::tests::FIT;
 use crate::fitness::{Condition, Level, Reach};
 use crate::goal::Progress;
-use crate::layout::{Place, Role};
+use crate::layout::{Location, Role};
 use crate::spread::crowding;
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ fn start(layout: &mut Layout, machines: &str) {
     for machine in machines.chars() {
         let number = (0..).find(|number| layout.node(&format!("{machine}{number}")).is_none()).unwrap();
         let id = format!("{machine}{number}");
-        let place = Place { zone: String::new(), machine: machine.to_string() };
+        let place = Location { zone: String::new(), machine: machine.to_string() };
         layout.nodes.push(Node { address: id.clone(), id, place, ..Node::default() });
     }
 }
@@ -67,7 +67,7 @@ fn change_slots(node: &mut Node, change: impl FnOnce(&mut BTreeSet<u16>)) {
 }
 
 /// Acts as the cluster does, and asserts that the step is safe.
-fn apply(goal: &Goal, before: &Layout, step: &Step<'_>) -> Layout {
+fn apply(goal: &Goal, before: &Layout, step: &HealingStep<'_>) -> Layout {
     let mut layout = before.clone();
     let assert_can_leave = |replica: &Node| {
         let primary = replica.primary().and_then(|id| before.node(id)).filter(|primary| primary.has_slots());
@@ -76,26 +76,26 @@ fn apply(goal: &Goal, before: &Layout, step: &Step<'_>) -> Layout {
         assert!(left.is_none_or(|left| left >= goal.members().min(2)), "{step}");
     };
     match step {
-        Step::Replicate { replica, primary } => {
+        HealingStep::Replicate { replica, primary } => {
             assert_can_leave(replica);
             assert!(primary.primary().is_none() && !primary.is_lost() && primary.id != replica.id);
             node(&mut layout, &replica.id).role = Role::Replica(primary.id.clone());
         }
-        Step::Release(replica) => {
+        HealingStep::Release(replica) => {
             assert_can_leave(replica);
             node(&mut layout, &replica.id).role = Role::Primary;
         }
-        Step::Promote(replica) => promote(&mut layout, &replica.id),
-        Step::Found(primary) => {
+        HealingStep::Promote(replica) => promote(&mut layout, &replica.id),
+        HealingStep::Found(primary) => {
             assert_eq!(before.owners().count(), 0);
             node(&mut layout, &primary.id).slots = vec![(0, SLOT_COUNT - 1)];
         }
-        Step::MoveSlots { source, target, slots } => {
+        HealingStep::MoveSlots { source, target, slots } => {
             let moved = || slots.iter().flat_map(|&(first, last)| first..=last);
             change_slots(node(&mut layout, &source.id), |own| assert!(moved().all(|slot| own.remove(&slot))));
             change_slots(node(&mut layout, &target.id), |own| own.extend(moved()));
         }
-        Step::Forget(lost) => {
+        HealingStep::Forget(lost) => {
             assert!(lost.is_lost() && !lost.has_slots());
             layout.nodes.retain(|node| node.id != lost.id);
         }
@@ -324,7 +324,7 @@ fn a_durable_pair_forgets_its_lost_member_when_the_successor_has_the_data() {
     assert!(matches!(next(&goal, &layout), Next::Wait(Obstacle::Busy(_))));
     node(&mut layout, "c0").progress.busy_for_ms = None;
     assert!(
-        matches!(next(&goal, &layout), Next::Step(Step::Forget(node), Cause::Replaced) if node.id == lost)
+        matches!(next(&goal, &layout), Next::Step(HealingStep::Forget(node), Cause::Replaced) if node.id == lost)
     );
 }
 
@@ -389,7 +389,9 @@ fn a_primary_whose_port_is_closed_hands_over() {
     let primary = layout.owners().next().unwrap().id.clone();
     node(&mut layout, &primary).progress.reach = Reach::Closed;
     let cause = Cause::UnfitPrimary(Unfitness::Unreachable);
-    assert!(matches!(next(&goal(3, 2), &layout), Next::Step(Step::Promote(_), found) if found == cause));
+    assert!(
+        matches!(next(&goal(3, 2), &layout), Next::Step(HealingStep::Promote(_), found) if found == cause)
+    );
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! The texts of steps, causes and obstacles, for logs, events and `status`.
 
-use super::{Cause, Obstacle, Step};
+use super::{Cause, HealingStep, Obstacle};
 use crate::fitness::Unfitness;
 use std::fmt;
 
-impl fmt::Display for Step<'_> {
+impl fmt::Display for HealingStep<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Replicate { replica, primary } => {

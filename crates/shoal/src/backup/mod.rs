@@ -4,7 +4,7 @@ mod metrics;
 
 use crate::arguments::{check_address, database_in, flag, option, parse, refuse, tcp_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use shoal_backup::restore::{Existing, RestoreOptions, Wish};
+use shoal_backup::restore::{Existing, RestoreOptions, RestorePoint};
 use shoal_backup::save::{SaveOptions, Status};
 use shoal_backup::{Target, TargetOptions, inspect, restore, save};
 use shoal_manager::operator::{Manner, Operator};
@@ -47,7 +47,7 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
         let choices = [("replace", Existing::Replace), ("keep-existing", Existing::Keep)];
         let options = RestoreOptions {
             servers: servers(&matches, connection)?,
-            wish: Wish {
+            wish: RestorePoint {
                 time_ms: matches.get_one("at").copied(),
                 occurrence: matches.get_one("occurrence").copied(),
                 is_partial: matches.get_flag("partial"),

@@ -1,7 +1,7 @@
 //! The open requests of one client, and the rules that keep later requests from overtaking them.
 
 use super::own_links::OwnLinks;
-use super::wait::{Look, Wait};
+use super::wait::{FirstAttempt, Wait};
 use super::written::{Written, server_bit};
 use crate::expected::{Expected, Recipient};
 use crate::links::Lanes;
@@ -72,7 +72,7 @@ impl Client {
     }
 
     /// The state of the open request that waits for data, if there is one.
-    pub fn look(&mut self) -> Option<&mut Look> {
+    pub fn look(&mut self) -> Option<&mut FirstAttempt> {
         if self.replies.is_empty() {
             return None;
         }

@@ -8,7 +8,7 @@ mod written;
 
 pub use client::{Client, OPEN_REQUESTS, Shape};
 pub(crate) use own_links::{Binding, Fault, Messages};
-pub use wait::{FAILOVER_MS, Look};
+pub use wait::{FAILOVER_MS, FirstAttempt};
 pub use written::Unconfirmed;
 
 use crate::expected::Expected;
@@ -82,7 +82,7 @@ impl Clients {
 
     fn is_blocked(&self, client: Handle) -> bool {
         let wait = self.get(client).filter(|state| state.owes_replies()).and_then(Client::wait);
-        wait.is_some_and(|wait| matches!(wait.look, Look::Unknown | Look::Ended))
+        wait.is_some_and(|wait| matches!(wait.look, FirstAttempt::Unknown | FirstAttempt::Ended))
     }
 
     /// Must precede the first request of a client.

@@ -23,12 +23,12 @@ pub(crate) struct Wait {
     streams: StreamEnds,
     /// The command, for another check of its rights.
     request: OwnedRequest,
-    pub look: Look,
+    pub look: FirstAttempt,
 }
 
 /// Whether a command may still find data at once. A client that has left is served until that is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum FirstAttempt {
     /// The command counts as blocked.
     Unknown,
     Running,
@@ -55,7 +55,7 @@ impl Wait {
             failures: None,
             streams,
             request: OwnedRequest::new(request.iter()),
-            look: Look::Unknown,
+            look: FirstAttempt::Unknown,
         }
     }
 

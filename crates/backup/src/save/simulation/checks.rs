@@ -5,7 +5,7 @@ use super::{ERROR_MS, KEEP_MS, START_MS, TICK_MS, World};
 use crate::archive::{Archive, BATCHES};
 use crate::catalog::Catalog;
 use crate::restore::stage::{self, Selection};
-use crate::restore::{Wish, open_at};
+use crate::restore::{RestorePoint, open_at};
 use crate::{labels, losses, periods};
 use shoal_formats::rdb::{RdbEntry, RdbEvent, RdbString, RdbValue};
 use shoal_manager::Operator;
@@ -29,7 +29,7 @@ struct Restored {
 impl World {
     pub(super) fn check_restores(&mut self) {
         let health = self.store.set_health(Health::Good);
-        if let Ok(restored) = self.restore(Wish::default()) {
+        if let Ok(restored) = self.restore(RestorePoint::default()) {
             let is_fresh = restored
                 .spans_ms
                 .iter()
@@ -46,7 +46,9 @@ impl World {
         }
         for _ in 0..if self.has_right_majority { 2 } else { 0 } {
             let time_ms = self.now_ms - self.rng.below((self.now_ms - START_MS).min(60_000));
-            let Ok(restored) = self.restore(Wish { time_ms: Some(time_ms), ..Wish::default() }) else {
+            let Ok(restored) =
+                self.restore(RestorePoint { time_ms: Some(time_ms), ..RestorePoint::default() })
+            else {
                 continue;
             };
             let has_time = |(first_ms, end_ms): &(u64, u64)| {
@@ -93,7 +95,8 @@ impl World {
     }
 
     pub(super) fn check_time(&mut self, time_ms: u64) {
-        let restored = self.restore(Wish { time_ms: Some(time_ms), ..Wish::default() }).unwrap();
+        let restored =
+            self.restore(RestorePoint { time_ms: Some(time_ms), ..RestorePoint::default() }).unwrap();
         let is_near = |(first_ms, _): &(u64, u64)| first_ms.abs_diff(time_ms) <= DELAY_MS;
         assert!(restored.spans_ms.iter().all(is_near), "the state is not that of {time_ms}: {restored:?}");
     }
@@ -128,7 +131,7 @@ impl World {
         }
     }
 
-    fn restore(&mut self, wish: Wish) -> Outcome<Restored> {
+    fn restore(&mut self, wish: RestorePoint) -> Outcome<Restored> {
         let (catalog, choice) = open_at(&self.target, wish)?;
         let restored = self.read(&catalog, choice.time_ms, !choice.warnings.is_empty());
         // Only a missing or damaged object may stop a restore of a time that the catalog offers.
