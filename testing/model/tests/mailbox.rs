@@ -6,7 +6,7 @@ use loom::sync::{Arc, Condvar, Mutex};
 use loom::thread;
 use mailbox::Mailbox;
 
-#[path = "../../../crates/event-loop/src/io_threads/mailbox.rs"]
+#[path = "../../../crates/shells/event-loop/src/io_threads/mailbox.rs"]
 mod mailbox;
 
 mod sync {

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-const CRATE: &str = "crates/console";
+const CRATE: &str = "crates/tools/console";
 const PACKAGE_FILES: [&str; 2] = ["package.json", "package-lock.json"];
 const LIMIT: Duration = Duration::from_secs(600);
 

@@ -5,9 +5,9 @@ use regex::Regex;
 use shoal_harness::Outcome;
 use std::collections::BTreeSet;
 
-const TABLE: &str = "crates/config/src/directives.rs";
-const CONSEQUENCES: &str = "crates/config/src/reconfigure.rs";
-const WITHOUT_EFFECT: &str = "crates/config/src/without_effect.rs";
+const TABLE: &str = "crates/pure-core/config/src/directives.rs";
+const CONSEQUENCES: &str = "crates/pure-core/config/src/reconfigure.rs";
+const WITHOUT_EFFECT: &str = "crates/pure-core/config/src/without_effect.rs";
 /// The beginning of the tests in a file.
 const TESTS: &str = "#[cfg(test)]\nmod tests {";
 
@@ -63,7 +63,7 @@ fn fields_read(files: &[File]) -> Outcome<BTreeSet<&str>> {
     let mut fields = BTreeSet::new();
     for file in files.iter().filter(|file| is_source(&file.path)) {
         let code = file.text.split(TESTS).next().unwrap_or_default();
-        let access = if file.path.starts_with("crates/config/") { &own_access } else { &access };
+        let access = if file.path.starts_with("crates/pure-core/config/") { &own_access } else { &access };
         fields.extend(access.captures_iter(code).map(|access| access.extract::<1>().1[0]));
     }
     Ok(fields)
@@ -86,7 +86,7 @@ mod tests {
         let files = [
             (TABLE, table.as_str()),
             (WITHOUT_EFFECT, "    (\"listed-x\", \"A reason.\"),\n    (\"wrong-x\", REASON),\n"),
-            ("crates/node/src/a.rs", code),
+            ("crates/pure-server/node/src/a.rs", code),
         ];
         let files = files.map(|(path, text)| File { path: path.to_owned(), text: text.to_owned() });
         let texts: Vec<String> = check(&files).unwrap().into_iter().map(|finding| finding.text).collect();

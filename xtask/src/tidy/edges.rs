@@ -121,6 +121,9 @@ const PURE_LIBRARIES: &[&str] = &[
     "xxhash-rust",
 ];
 
+/// The folders in `crates`, the lowest first. A crate uses none from a higher folder.
+const FOLDERS: [&str; 6] = ["pure-core", "pure-data", "pure-server", "pure-tools", "shells", "tools"];
+
 /// The list of banned functions that all pure crates share.
 const PURE_CLIPPY: &str = "crates/pure-clippy.toml";
 
@@ -137,14 +140,16 @@ pub fn check(metadata: &Value) -> Vec<Finding> {
         for used in graph.reachable(name) {
             if !may_use(layer, &used) {
                 findings.push(Finding::new(&place, format!("{name} may not use {used}")));
+            } else if folder_of(name).is_some_and(|folder| Some(folder) < folder_of(&used)) {
+                findings.push(Finding::new(&place, format!("{name} uses {used} of a higher folder")));
             }
         }
         if layer.is_pure {
             for library in graph.libraries(name).filter(|library| !PURE_LIBRARIES.contains(library)) {
                 findings.push(Finding::new(&place, format!("{name} is pure and may not link {library}")));
             }
-            findings.extend(check_clippy(name));
         }
+        findings.extend(check_folder(layer));
     }
     findings
 }
@@ -154,11 +159,22 @@ fn may_use(layer: &Layer, used: &str) -> bool {
     lower.any(|lower| lower.name == used || may_use(lower, used))
 }
 
-fn check_clippy(name: &str) -> Option<Finding> {
-    let path = format!("crates/{name}/clippy.toml");
+/// The position in [`FOLDERS`] of the folder that has this crate. `None` for `shoal` and the crates of tests.
+fn folder_of(name: &str) -> Option<usize> {
+    FOLDERS.iter().position(|folder| workspace::root().join("crates").join(folder).join(name).is_dir())
+}
+
+/// The folder must show whether a crate is pure, and give a pure one the list of banned functions.
+fn check_folder(layer: &Layer) -> Option<Finding> {
+    let folder = folder_of(layer.name).map(|index| FOLDERS[index]).unwrap_or_default();
+    if folder.starts_with("pure-") != layer.is_pure {
+        let text = "exactly the pure crates belong into the folders crates/pure-*";
+        return Some(Finding::new(format!("Cargo.toml of {}", layer.name), text));
+    }
+    let path = format!("crates/{folder}/clippy.toml");
     let read = |path: &str| std::fs::read_to_string(workspace::root().join(path)).ok();
-    let text = format!("must be a link to {PURE_CLIPPY}");
-    (read(&path).is_none() || read(&path) != read(PURE_CLIPPY)).then(|| Finding::new(path, text))
+    let is_linked = read(&path).is_some() && read(&path) == read(PURE_CLIPPY);
+    (layer.is_pure && !is_linked).then(|| Finding::new(path, format!("must be a link to {PURE_CLIPPY}")))
 }
 
 /// The dependencies of the project's crates, without those of tests and build scripts.

@@ -8,7 +8,7 @@ use shoal_protocol::ErrorCode;
 use std::sync::LazyLock;
 
 /// The module that turns the text of an error into an [`ErrorCode`].
-const PARSER: &str = "crates/protocol/src/error_code/";
+const PARSER: &str = "crates/pure-core/protocol/src/error_code/";
 
 /// A text that is an operand of a comparison or of a search.
 static COMPARED: LazyLock<Regex> = LazyLock::new(|| {
@@ -75,9 +75,9 @@ mod tests {
             r#"const PASSING: [&str; 2] = ["TRYAGAIN", "BUSY"];"#,
             r#""NOAUTH" => log_in(),"#,
         ] {
-            assert_eq!(count("crates/cli/src/session.rs", line), 1, "{line}");
-            assert_eq!(count("crates/protocol/src/error_code/texts.rs", line), 0, "{line}");
-            assert_eq!(count("crates/cli/src/session/tests.rs", line), 0, "{line}");
+            assert_eq!(count("crates/tools/cli/src/session.rs", line), 1, "{line}");
+            assert_eq!(count("crates/pure-core/protocol/src/error_code/texts.rs", line), 0, "{line}");
+            assert_eq!(count("crates/tools/cli/src/session/tests.rs", line), 0, "{line}");
         }
     }
 
@@ -89,7 +89,7 @@ mod tests {
             r#"if name == "AUTH" || info.contains("cluster_state:ok") {"#,
             r#"// reply.starts_with("BUSY")"#,
         ] {
-            assert_eq!(count("crates/cli/src/session.rs", line), 0, "{line}");
+            assert_eq!(count("crates/tools/cli/src/session.rs", line), 0, "{line}");
         }
     }
 }

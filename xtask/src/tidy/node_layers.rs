@@ -2,7 +2,7 @@
 
 use super::{File, Finding};
 
-const SOURCES: &str = "crates/node/src/";
+const SOURCES: &str = "crates/pure-server/node/src/";
 
 /// The layers, from the lowest to the highest. ARCHITECTURE.md shows them.
 const LAYERS: [&str; 22] = [

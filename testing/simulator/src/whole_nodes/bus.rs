@@ -1,4 +1,4 @@
-//! The bus thread of a node: the real cluster machine, wired as in `crates/transport/src/bus.rs`.
+//! The bus thread of a node: the real cluster machine, wired as in `crates/shells/transport/src/bus.rs`.
 
 use super::files::Files;
 use super::journal::Journal;

@@ -1,4 +1,4 @@
-//! The executor of a node: the real [`Node`], wired as in `crates/transport/src/server.rs` and `crates/event-loop`. No other
+//! The executor of a node: the real [`Node`], wired as in `crates/shells/transport/src/server.rs` and `crates/shells/event-loop`. No other
 //! file of this simulation uses the node directly.
 
 use super::files::{CONFIGURATION_FILE, Files};

@@ -1,4 +1,4 @@
-//! The connections of a node or a Sentinel, wired as in `crates/event-loop`.
+//! The connections of a node or a Sentinel, wired as in `crates/shells/event-loop`.
 
 use super::executor::NodeHost;
 use super::heap::outside;

@@ -1,4 +1,4 @@
-//! The cluster as the [`Host`] of the executor that runs, as in `crates/transport/src/host.rs`.
+//! The cluster as the [`Host`] of the executor that runs, as in `crates/shells/transport/src/host.rs`.
 //!
 //! CLUSTER commands and MIGRATE make the executor wait. All other actors run meanwhile, so a fault can hit in the middle of a
 //! command. If the process ends there, its executor finishes the turn without any effect.
