@@ -9,6 +9,7 @@ mod english;
 mod links;
 mod node_layers;
 mod sizes;
+mod statements;
 mod words;
 
 use shoal_harness::{Outcome, workspace};
@@ -42,6 +43,7 @@ pub fn run() -> Outcome<()> {
     findings.extend(edges::check(&metadata));
     findings.extend(node_layers::check(&files));
     findings.extend(sizes::check(&files));
+    findings.extend(statements::check(&files)?);
     findings.extend(words::check(&files)?);
     findings.extend(links::check(&files));
     findings.extend(english::check(&files)?);
