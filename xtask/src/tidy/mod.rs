@@ -10,6 +10,7 @@ mod error_texts;
 mod links;
 mod node_layers;
 mod sizes;
+mod statements;
 mod words;
 
 use shoal_harness::{Outcome, workspace};
@@ -44,6 +45,7 @@ pub fn run() -> Outcome<()> {
     findings.extend(node_layers::check(&files));
     findings.extend(error_texts::check(&files));
     findings.extend(sizes::check(&files));
+    findings.extend(statements::check(&files)?);
     findings.extend(words::check(&files)?);
     findings.extend(links::check(&files));
     findings.extend(english::check(&files)?);
