@@ -1,7 +1,7 @@
 //! Values that consist of several parts.
 
+use crate::address::check_address;
 use crate::choices::not_listed;
-use crate::directives::address;
 use crate::kind::Kind;
 use crate::number::{format_memory, parse_loose, parse_memory};
 use crate::value::{RewrittenLine, Source, Value, single};
@@ -190,7 +190,7 @@ impl Value for BindAddresses {
         }
         let arguments = if matches!(arguments, [only] if only.is_empty()) { &[] } else { arguments };
         for argument in arguments {
-            address(argument)?;
+            check_address(argument)?;
         }
         let addresses: Result<Vec<_>, _> =
             arguments.iter().map(|argument| String::from_utf8(argument.clone())).collect();
@@ -517,7 +517,7 @@ impl Value for ReplicaOf {
         }
         let port = parse_loose(port).and_then(|port| u16::try_from(port).ok());
         let port = port.ok_or_else(|| kind.explain("Invalid master port"))?;
-        address(host)?;
+        check_address(host)?;
         let host = String::from_utf8(host.clone()).map_err(|_| "argument must be valid UTF-8 text")?;
         self.0 = Some((host, port));
         Ok(())

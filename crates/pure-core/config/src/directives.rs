@@ -9,6 +9,7 @@
 //! a real server. `without_effect.rs` lists the directives that nothing reads.
 
 use crate::REDIS_VERSION;
+use crate::address::check_address;
 use crate::choices::*;
 use crate::composite::*;
 use crate::field::Field;
@@ -19,7 +20,6 @@ use crate::reconfigure::Consequence;
 mod checks;
 mod row;
 
-pub(crate) use checks::address;
 pub use checks::parse_version;
 use checks::{INT, LONG, UNSIGNED, UNSIGNED_LONG};
 pub use row::Directive;
@@ -36,7 +36,7 @@ const fn memory(lower: i128, upper: i128) -> Kind {
 /// A path, password or name that is not set when it is empty.
 const OPTIONAL: Kind = Kind::OptionalText(any_text);
 /// An address that is not set when it is empty.
-const ADDRESS: Kind = Kind::OptionalText(checks::address);
+const ADDRESS: Kind = Kind::OptionalText(check_address);
 /// A text that may be empty.
 const TEXT: Kind = Kind::Text(any_text);
 

@@ -16,6 +16,7 @@
 //! directory. The caller applies changed directives, for example a new port. If that fails,
 //! [`Config::restore`] undoes the change.
 
+mod address;
 mod change;
 mod choices;
 mod command_line;

@@ -22,12 +22,6 @@ const HOST_NAME_SIZE: usize = 256;
 const TITLE_VARIABLES: &[&[u8]] =
     &[b"title", b"listen-addr", b"server-mode", b"port", b"tls-port", b"unixsocket", b"config-file"];
 
-/// An address or a host name. It must not contain the separators of `redis.conf` and `nodes.conf`.
-pub(crate) fn address(text: &[u8]) -> Result<(), &'static str> {
-    let is_fine = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._:%*[]".contains(byte) || !byte.is_ascii();
-    text.iter().all(is_fine).then_some(()).ok_or("argument must be an address or a host name")
-}
-
 /// The numbers of a version such as `7.2.4`.
 pub fn parse_version(text: &[u8]) -> Option<[u8; 3]> {
     let number = |part: &[u8]| {
@@ -171,12 +165,6 @@ mod tests {
         assert!(host_name(b"node_1").is_err());
         assert!(host_name(&[b'a'; 255]).is_ok());
         assert!(host_name(&[b'a'; 256]).is_err());
-        for valid in ["", "10.0.0.1", "::1", "-::*", "fe80::1%eth0", "my_host-1.example"] {
-            assert!(address(valid.as_bytes()).is_ok(), "{valid}");
-        }
-        for bad in ["a b", "a\n", "a,b", "a@1", "\"a\"", "a\0"] {
-            assert!(address(bad.as_bytes()).is_err(), "{bad:?}");
-        }
         assert!(proc_title_template(b"{title} {port}").is_ok());
         assert!(proc_title_template(b"no variables").is_ok());
         assert!(proc_title_template(b"{{not a variable").is_ok());
