@@ -1,8 +1,8 @@
 //! The questions of a plan, and the answers of the shards.
 
-use crate::pipeline::{Origin, Row, Table};
-use crate::portion::{Mark, Portion};
-use crate::request::{Command, Header, Request};
+use crate::pipeline::{Mark, Origin, Row, Table};
+use crate::portion::Portion;
+use crate::request::{Command, Header, Request, Round};
 use crate::wire::{Input, Wire, put_variant, wire_struct};
 use crate::{Condition, Kind, Settings, Subject};
 use shoal_index::{Facts, Failure, Statistics};
@@ -27,13 +27,6 @@ pub struct Question {
     /// The best score with BM25STD.NORM, and otherwise 1.
     pub(crate) score_divisor: f64,
     pub(crate) portion: Option<Portion>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Round {
-    Statistics,
-    BestScore,
-    Results,
 }
 
 /// The result of a task.

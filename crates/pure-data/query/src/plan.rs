@@ -2,11 +2,11 @@
 
 use crate::cursors::{Cursors, Opening, Refill};
 use crate::limits::Meter;
-use crate::message::{Answer, BAD_MESSAGE, Content, Question, Round, Terms};
+use crate::message::{Answer, BAD_MESSAGE, Content, Question, Terms};
 use crate::pipeline::Table;
 use crate::portion::Portion;
 use crate::reply::{self, Dictionaries, Profile, Rows};
-use crate::request::{Command, Header, Listing, Request};
+use crate::request::{Command, Header, Listing, Request, Round};
 use crate::{Circumstances, Kind, Subject};
 use shoal_index::Statistics;
 use shoal_protocol::{ErrorReply, Outcome, Reply};

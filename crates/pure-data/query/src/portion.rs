@@ -5,10 +5,8 @@
 //! last match. The lowest of these marks ends the portion. So each document that matches all the time appears
 //! once, even while slots move.
 
-use crate::pipeline::Table;
+use crate::pipeline::{Mark, Table};
 use crate::request::Header;
-use shoal_index::compare_keys;
-use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
 /// The matches that a shard sorts for one portion.
@@ -17,23 +15,10 @@ const MATCHES: RangeInclusive<usize> = 10_000..=100_000;
 const SERVER_SHARE: usize = 16;
 const SHARD_SHARE: usize = 64;
 
-/// A place in the order of equal rows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mark {
-    pub stamp: u64,
-    pub key: Vec<u8>,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Portion {
     pub after: Option<Mark>,
     pub matches_max: usize,
-}
-
-impl Mark {
-    pub fn compare(&self, stamp: u64, key: &[u8]) -> Ordering {
-        self.stamp.cmp(&stamp).then_with(|| compare_keys(&self.key, key))
-    }
 }
 
 impl Portion {

@@ -20,7 +20,6 @@ pub use top::Top;
 
 use crate::expression::Expression;
 use crate::limits::Meter;
-use crate::portion::Mark;
 use crate::stored::Part;
 use crate::value::Value;
 use shoal_index::{DocumentId, Query};
@@ -53,6 +52,13 @@ pub struct Table {
     pub rows: Vec<Row>,
     /// The last match of a portion, if the shard has further ones.
     pub end: Option<Mark>,
+}
+
+/// A place in the order of equal rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mark {
+    pub stamp: u64,
+    pub key: Vec<u8>,
 }
 
 /// A slot that the reply shows.
@@ -107,6 +113,12 @@ pub struct Page {
 pub struct SortKey {
     pub slot: Slot,
     pub is_descending: bool,
+}
+
+impl Mark {
+    pub fn compare(&self, stamp: u64, key: &[u8]) -> Ordering {
+        self.stamp.cmp(&stamp).then_with(|| shoal_index::compare_keys(&self.key, key))
+    }
 }
 
 impl Row {

@@ -10,7 +10,6 @@ mod steps;
 mod words;
 
 use crate::limits::SPELLING_DISTANCE_MAX;
-use crate::message::Round;
 use crate::pipeline::{Fusion, Origin, Page, PipelineStep, Property, Selection, Slot};
 use crate::reply::Markup;
 use crate::wire::put_bytes;
@@ -101,6 +100,14 @@ pub struct Spelling {
     /// The names of dictionaries.
     pub included: BTreeSet<Vec<u8>>,
     pub excluded: BTreeSet<Vec<u8>>,
+}
+
+/// The part of a request that the shards answer in one round of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Round {
+    Statistics,
+    BestScore,
+    Results,
 }
 
 impl Request {

@@ -4,9 +4,9 @@ mod candidates;
 mod run;
 
 use crate::limits::Meter;
-use crate::message::{Answer, Content, Question, Round, Terms};
+use crate::message::{Answer, Content, Question, Terms};
 use crate::pipeline::Table;
-use crate::request::Command;
+use crate::request::{Command, Round};
 use run::{Context, Run};
 use shoal_index::{Budget, Exhausted, Index, Reader, Scope};
 use shoal_protocol::{ErrorReply, Outcome};
