@@ -3,8 +3,8 @@
 #![allow(unsafe_code, reason = "Lua's allocator, and the pointer to the waiting script")]
 
 use super::budget::Budget;
+use super::fault::Fault;
 use super::pool::{self, Pool};
-use super::stack::Fault;
 use crate::server::{Command, Server, Turn};
 use corosensei::Yielder;
 use mlua_sys as ffi;

@@ -15,7 +15,7 @@ use super::arguments::ArgumentTable;
 use super::budget::MemoryLimit;
 use super::context::{Context, NativeScope, allocate};
 use super::sandbox;
-use super::stack::Stack;
+use super::stack::{Compiled, Stack};
 use crate::functions::Registration;
 use crate::reply::{self, Failure};
 use crate::server::{Command, Server, Turn};
@@ -48,10 +48,6 @@ pub enum Environment {
     /// `redis.register_function` and `redis.log`.
     Functions,
 }
-
-/// A compiled script or a function of a library. It exists until [`Interpreter::release`].
-#[derive(Debug, PartialEq, Eq)]
-pub struct Compiled(pub(super) c_int);
 
 /// The arguments of a script call.
 #[derive(Debug)]

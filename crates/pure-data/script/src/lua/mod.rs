@@ -3,6 +3,7 @@
 mod arguments;
 mod budget;
 mod context;
+mod fault;
 mod interpreter;
 mod pool;
 mod sandbox;
@@ -10,5 +11,6 @@ mod stack;
 
 pub use budget::MemoryLimit;
 pub(crate) use context::REPLICATE_ALL;
-pub use interpreter::{Compiled, Environment, Interpreter, Invocation, Progress};
-pub use stack::{Arguments, Fault, Kind, Native, Stack, upvalue};
+pub use fault::Fault;
+pub use interpreter::{Environment, Interpreter, Invocation, Progress};
+pub use stack::{Arguments, Compiled, Kind, Native, Stack, upvalue};

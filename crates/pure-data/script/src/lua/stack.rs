@@ -11,7 +11,7 @@
 #![allow(unsafe_code, reason = "Lua's C interface: values on the stack")]
 
 use super::context::{Context, NativeScope};
-use super::interpreter::Compiled;
+use super::fault::Fault;
 use super::sandbox::pause_at_every_line;
 use crate::reply::NO_MEMORY;
 use mlua_sys as ffi;
@@ -59,32 +59,10 @@ impl Kind {
     }
 }
 
-/// The error of a native function. It becomes a Lua error.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The message with the position of the caller in front (`user_script:1: `).
-    Message(Vec<u8>),
-    /// The message alone.
-    Plain(Vec<u8>),
-    /// `bad argument #index to 'function' (text)`.
-    Argument(usize, Vec<u8>),
-    /// `bad argument #index to 'function' (TYPE expected, got …)`.
-    Type(usize, &'static CStr),
-    /// A table with the message in the field `err`, as in errors of `redis` functions.
-    Table(Vec<u8>),
-    /// The value on the top of the stack.
-    Top,
-}
-
-impl Fault {
-    pub fn message(text: impl Into<String>) -> Self {
-        Self::Message(text.into().into_bytes())
-    }
-
-    pub fn argument(index: usize, text: impl Into<Vec<u8>>) -> Self {
-        Self::Argument(index, text.into())
-    }
-}
+/// A compiled script or a function of a library.
+/// It exists until [`Interpreter::release`](super::Interpreter::release).
+#[derive(Debug, PartialEq, Eq)]
+pub struct Compiled(pub(super) c_int);
 
 /// A function for scripts. It pushes its results and returns their number.
 pub type Native = for<'a> fn(Arguments<'a>, &mut Stack) -> Result<usize, Fault>;
