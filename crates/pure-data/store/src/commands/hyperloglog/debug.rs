@@ -1,6 +1,6 @@
 //! PFDEBUG and PFSELFTEST.
 
-use super::{Encoding, dense, encoding_of, sketch, sparse};
+use super::{Encoding, dense, encoding_of, layout, sketch, sparse};
 use crate::context::{Change, KeyContext};
 use crate::database::Found;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
@@ -50,8 +50,8 @@ fn registers(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8]) -> Outc
     // The edit may have moved the key.
     let found = context.find(key).ok_or(NO_KEY)?;
     let string = context.keyspace.string(context.database_index, found);
-    context.reply.array(sketch::REGISTERS);
-    let registers = string.text().with_bytes(|bytes| dense::unpack(&bytes[sketch::HEADER_BYTES..]));
+    context.reply.array(layout::REGISTERS);
+    let registers = string.text().with_bytes(|bytes| dense::unpack(&bytes[layout::HEADER_BYTES..]));
     registers.iter().for_each(|value| context.reply.integer(i64::from(*value)));
     Ok(())
 }
@@ -81,7 +81,7 @@ pub(crate) fn pfselftest(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> 
     let mut mixed = sketch::empty();
     let mut dense = sketch::empty();
     sketch::make_dense(&mut dense)?;
-    let standard_error = 1.04 / (sketch::REGISTERS as f64).sqrt();
+    let standard_error = 1.04 / (layout::REGISTERS as f64).sqrt();
     let mut checkpoint = 1;
     for number in 1..=ELEMENTS {
         let element = (number ^ seed).to_le_bytes();

@@ -1,7 +1,7 @@
 //! Dense registers. Each register has six bits, and the first one is in the lowest bits of the first byte.
 //! Four registers fill three bytes.
 
-use super::sketch::{REGISTERS, Registers};
+use super::layout::{REGISTERS, Registers};
 use crate::vector;
 
 const REGISTER_BITS: usize = 6;

@@ -4,7 +4,7 @@
 //! (2017, arXiv:1702.01284), section 4. Its steps are computed in the same order as in Redis, so that the
 //! counts agree to the last digit.
 
-use super::sketch::{REGISTERS, RUN_BITS};
+use super::layout::{REGISTERS, RUN_BITS};
 use crate::vector::Histogram;
 
 /// The estimate of the number of different elements. Data from clients can have values that no hash produces.

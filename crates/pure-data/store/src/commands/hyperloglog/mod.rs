@@ -4,6 +4,7 @@
 pub(super) mod debug;
 mod dense;
 mod estimate;
+mod layout;
 mod sketch;
 mod sparse;
 
@@ -11,8 +12,9 @@ use crate::commands::reply_zero;
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::vector;
+use layout::{Corrupted, Registers};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
-use sketch::{Check, Corrupted, Encoding, Registers};
+use sketch::{Check, Encoding};
 
 const NO_SKETCH: ErrorReply = ErrorReply::new("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const CORRUPTED: ErrorReply = ErrorReply::new("INVALIDOBJ Corrupted HLL object detected");
@@ -105,7 +107,7 @@ pub(super) fn pfcount(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
             let count = context.string(found)?.text().with_bytes(sketch::count)?;
             // The stored count changes. So replicas and the append-only file receive the command, although it
             // only reads.
-            context.edit_bytes(Some(found), key, sketch::HEADER_BYTES, |bytes| {
+            context.edit_bytes(Some(found), key, layout::HEADER_BYTES, |bytes| {
                 sketch::record_count(bytes, count);
                 Ok(Change::QUIET)
             })?;

@@ -11,26 +11,18 @@
 //!
 //! The hash is MurmurHash2 in its 64-bit form (Austin Appleby, public domain) with the seed that Redis uses.
 
+use super::layout::{Corrupted, HEADER_BYTES, INDEX_BITS, REGISTERS, RUN_BITS, Registers};
 use super::{dense, estimate, sparse};
 use crate::vector;
 use sparse::{Change, Cursor};
 
-pub const REGISTERS: usize = 1 << INDEX_BITS;
-/// Bytes before the registers.
-pub const HEADER_BYTES: usize = 16;
 /// The length of a dense sketch.
 pub const DENSE_BYTES: usize = HEADER_BYTES + dense::REGISTER_BYTES;
-
-/// The value of every register.
-pub type Registers = [u8; REGISTERS];
 
 const MAGIC: &[u8] = b"HYLL";
 const ENCODING_AT: usize = 4;
 const COUNT_AT: usize = 8;
 const OUTDATED: u8 = 0x80;
-const INDEX_BITS: u32 = 14;
-/// The number of hash bits in which runs of zeros are counted.
-pub const RUN_BITS: u32 = 64 - INDEX_BITS;
 const SEED: u64 = 0xadc8_3b19;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +32,6 @@ pub enum Encoding {
     /// Runs of equal registers.
     Sparse,
 }
-
-/// The registers of a sparse sketch are invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Corrupted;
 
 /// The part of a sparse sketch that must be valid for an addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

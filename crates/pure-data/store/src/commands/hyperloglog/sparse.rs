@@ -10,7 +10,7 @@
 //! module produces the same one as Redis. It splits a run at a changed register. Then it joins neighbouring
 //! runs of equal values as far as they fit.
 
-use super::sketch::{Corrupted, HEADER_BYTES, REGISTERS};
+use super::layout::{Corrupted, HEADER_BYTES, REGISTERS};
 use arrayvec::ArrayVec;
 
 const ZERO_MAX: usize = 64;
