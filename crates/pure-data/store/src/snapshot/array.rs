@@ -1,7 +1,7 @@
 //! Arrays in files: the cursor, then the elements with their indexes.
 
-use super::build::{BadValue, WRONG_PART};
-use super::emit::ValueSink;
+use super::bad_value::{BadValue, WRONG_PART};
+use super::sink::ValueSink;
 use crate::long_double::grisu;
 use crate::types::array::{Cell, Content, INDEX_END};
 use crate::types::{Array, Collection};

@@ -3,76 +3,13 @@
 //! The input is not trusted. The structure of every part is checked, so that no command can fail later.
 //! Listpacks are searched for duplicate members only on request.
 
+use super::bad_value::BadValue;
+use super::build_options::BuildOptions;
 use super::{array, hash, list, set, sorted_set, stream};
-use crate::context::{EncodingLimits, StoreOptions};
 use crate::entry::NewValue;
-use crate::hasher::Hasher;
-use crate::module::{self, Family};
-use crate::types::{Array, Collection, Object, Settings};
-use shoal_formats::rdb::{
-    ModuleId, RdbElement, RdbProblem, RdbString, RdbValue, ValueEvent, ValueLayout, ValueReader,
-};
-use std::fmt;
-
-/// A table is prepared for the declared number of elements, but at most for this many.
-/// That takes about 40 KiB.
-pub(super) const RESERVED_ELEMENTS_MAX: usize = 4096;
-
-/// The reason why a value is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BadValue {
-    /// A collection without elements, which no key may hold.
-    Empty,
-    /// The value is invalid, for this reason.
-    Malformed(&'static str),
-    /// The bytes cannot be read.
-    Format(RdbProblem),
-}
-
-impl fmt::Display for BadValue {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => formatter.write_str("an empty collection"),
-            Self::Malformed(what) => formatter.write_str(what),
-            Self::Format(problem) => problem.fmt(formatter),
-        }
-    }
-}
-
-impl std::error::Error for BadValue {}
-
-impl From<RdbProblem> for BadValue {
-    fn from(problem: RdbProblem) -> Self {
-        Self::Format(problem)
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct BuildOptions {
-    /// The limits at which collections change their encoding.
-    pub limits: EncodingLimits,
-    /// Small collections are searched for duplicate members.
-    pub check_duplicates: bool,
-    /// The hasher for the members of large collections.
-    pub hasher: Hasher,
-    pub families: &'static [&'static Family],
-}
-
-impl BuildOptions {
-    pub fn new(options: &StoreOptions, hasher: Hasher) -> Self {
-        Self {
-            limits: options.limits,
-            check_duplicates: options.sanitize_payload,
-            hasher,
-            families: options.families,
-        }
-    }
-
-    /// The settings with which collections choose their encoding.
-    pub(super) fn settings(&self) -> Settings<'_> {
-        Settings { limits: &self.limits, hasher: self.hasher, keep_size: false }
-    }
-}
+use crate::module;
+use crate::types::{Array, Collection, Object};
+use shoal_formats::rdb::{ModuleId, RdbElement, RdbString, RdbValue, ValueEvent, ValueLayout, ValueReader};
 
 /// A collection of many parts that is being built.
 #[derive(Debug)]
@@ -192,6 +129,3 @@ pub fn read_value<R>(
     }
     Ok(use_value(NewValue::Object(builder.finish()?)))
 }
-
-/// The error for a part that belongs to another type.
-pub(super) const WRONG_PART: BadValue = BadValue::Malformed("a part of another type");

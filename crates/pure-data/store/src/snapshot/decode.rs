@@ -1,7 +1,8 @@
 //! Decodes and checks an RDB file, and builds its entries.
 //! This work needs no keyspace, so another thread can do it.
 
-use super::build::{BadValue, Builder, whole};
+use super::bad_value::BadValue;
+use super::build::{Builder, whole};
 use super::load::{LoadError, LoadOptions};
 use crate::database::{HashedKey, Layout};
 use crate::entry::{Entry, NewValue};

@@ -1,55 +1,13 @@
 //! Writes values in the format of files and payloads.
 
+use super::sink::{Payload, ValueSink};
 use super::{array, hash, list, set, sorted_set, stream};
 use crate::context::StoreOptions;
 use crate::entry::{Text, Value};
 use crate::module::FieldWriter;
 use shoal_formats::dump_payload::PayloadWriter;
-use shoal_formats::rdb::{RdbElement, RdbString, RdbValue, VERSION_OF_REDIS_8_8, ValueLayout};
+use shoal_formats::rdb::{RdbString, RdbValue, VERSION_OF_REDIS_8_8};
 use shoal_protocol::Features;
-
-/// The destination of a value. A value comes either complete, or as an opening call followed by its parts.
-pub trait ValueSink {
-    /// Writes a complete value.
-    fn value(&mut self, value: RdbValue<'_>);
-
-    /// Begins a value with `count` parts. The parts follow.
-    fn open(&mut self, layout: ValueLayout, count: u64);
-
-    /// Begins a hash with `count` fields. The fields follow. The earliest field expiry is `base_ms`.
-    fn open_timed_hash(&mut self, base_ms: u64, count: u64);
-
-    /// Writes a part of the value.
-    fn element(&mut self, element: &RdbElement<'_>);
-
-    /// Whether more parts may follow now.
-    fn has_room(&self) -> bool;
-}
-
-/// A payload that takes parts until it has this size.
-pub(super) struct Payload<'a>(pub &'a mut PayloadWriter, pub usize);
-
-impl ValueSink for Payload<'_> {
-    fn value(&mut self, value: RdbValue<'_>) {
-        self.0.value(value);
-    }
-
-    fn open(&mut self, layout: ValueLayout, count: u64) {
-        self.0.open(layout, count);
-    }
-
-    fn open_timed_hash(&mut self, base_ms: u64, count: u64) {
-        self.0.open_timed_hash(base_ms, count);
-    }
-
-    fn element(&mut self, element: &RdbElement<'_>) {
-        self.0.element(element);
-    }
-
-    fn has_room(&self) -> bool {
-        self.0.pending_bytes() < self.1
-    }
-}
 
 /// Writes a value in the layouts of this RDB version, until the sink has no room. `at` begins at 0, and is
 /// the place for the next call. Returns true at the end. Arrays, streams and the values of modules are

@@ -1,7 +1,8 @@
 //! Hashes in files: a listpack, an older packed format, or single fields.
 
-use super::build::{BadValue, BuildOptions, RESERVED_ELEMENTS_MAX, WRONG_PART};
-use super::emit::ValueSink;
+use super::bad_value::{BadValue, WRONG_PART};
+use super::build_options::{BuildOptions, RESERVED_ELEMENTS_MAX};
+use super::sink::ValueSink;
 use crate::types::hash::EXPIRY_MAX_MS;
 use crate::types::{Collection, Hash};
 use shoal_formats::listpack::{Element as ListpackElement, Listpack};

@@ -1,7 +1,8 @@
 //! Lists in files: a sequence of nodes. Each node is a listpack or one long element.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART};
-use super::emit::ValueSink;
+use super::bad_value::{BadValue, WRONG_PART};
+use super::build_options::BuildOptions;
+use super::sink::ValueSink;
 use crate::context::EncodingLimits;
 use crate::types::List;
 use crate::types::list::{End, NewElement, Part, Quicklist};

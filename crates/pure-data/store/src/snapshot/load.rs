@@ -7,7 +7,8 @@
 //! The decoder of a large file can run on another thread.
 //! Keys and errors still arrive in the order of the file.
 
-use super::build::{BadValue, BuildOptions};
+use super::bad_value::BadValue;
+use super::build_options::BuildOptions;
 use super::decode::{
     CheckedRecord, Decoded, Decoder, DecoderThread, Key, Piece, Progress, Shape, StartDecoder,
 };

@@ -5,7 +5,9 @@
 //! stream and do other work in between.
 
 mod array;
+mod bad_value;
 mod build;
+mod build_options;
 mod commands;
 mod decode;
 mod emit;
@@ -13,15 +15,19 @@ mod hash;
 mod list;
 mod load;
 mod set;
+mod sink;
 mod sorted_set;
 mod stream;
 
-pub use build::{BadValue, BuildOptions, Builder, check_whole, read_value};
+pub use bad_value::BadValue;
+pub use build::{Builder, check_whole, read_value};
+pub use build_options::BuildOptions;
 pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};
+pub use emit::dump;
 pub(crate) use emit::dump_from;
 use emit::emit;
-pub use emit::{ValueSink, dump};
 pub use load::{LoadError, LoadOptions, Loaded, Loader, MORE_DATABASES};
+pub use sink::ValueSink;
 
 use crate::access;
 use crate::account::Account;

@@ -1,7 +1,8 @@
 //! Sets in files: an intset, a listpack, or single members.
 
-use super::build::{BadValue, BuildOptions, RESERVED_ELEMENTS_MAX, WRONG_PART};
-use super::emit::ValueSink;
+use super::bad_value::{BadValue, WRONG_PART};
+use super::build_options::{BuildOptions, RESERVED_ELEMENTS_MAX};
+use super::sink::ValueSink;
 use crate::types::{Collection, Set};
 use shoal_formats::intset::Intset;
 use shoal_formats::listpack::Listpack;

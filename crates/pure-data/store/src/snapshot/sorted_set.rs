@@ -1,7 +1,8 @@
 //! Sorted sets in files: a listpack, a ziplist, or single members.
 
-use super::build::{BadValue, BuildOptions, RESERVED_ELEMENTS_MAX, WRONG_PART};
-use super::emit::ValueSink;
+use super::bad_value::{BadValue, WRONG_PART};
+use super::build_options::{BuildOptions, RESERVED_ELEMENTS_MAX};
+use super::sink::ValueSink;
 use crate::types::sorted_set::Unsorted;
 use crate::types::{Collection, SortedSet};
 use shoal_formats::listpack::Listpack;

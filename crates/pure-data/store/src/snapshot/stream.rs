@@ -1,8 +1,9 @@
 //! Streams in files: first the nodes, then the groups with their pending entries and consumers, then the
 //! records of idempotent XADD.
 
-use super::build::{BadValue, BuildOptions, WRONG_PART};
-use super::emit::{Payload, ValueSink};
+use super::bad_value::{BadValue, WRONG_PART};
+use super::build_options::BuildOptions;
+use super::sink::{Payload, ValueSink};
 use crate::hasher::Hasher;
 use crate::types::stream::{Consumer, ConsumerId, Group, Idempotence, Log, Pending, StreamId, Window};
 use crate::types::{Collection, Stream};
