@@ -5,7 +5,7 @@
 //! ```
 //! The console keeps only the newest plan, and runs it at most once. One change runs at a time.
 
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::survey::{Level, Watch, now_ms};
 use hyper::StatusCode;
 use serde_json::{Value as Json, json};

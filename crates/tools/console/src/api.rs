@@ -1,9 +1,9 @@
 //! The requests of the page. Each is a POST to `/api/NAME` with a JSON object, and gets a JSON object.
 
 use crate::actions::Actions;
-use crate::http::Refusal;
 use crate::keys::Servers;
 use crate::nodes::Peer;
+use crate::refusal::Refusal;
 use crate::survey::{Watch, now_ms};
 use crate::{command, diagnosis, keys, search};
 use hyper::StatusCode;

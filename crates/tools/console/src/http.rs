@@ -3,6 +3,7 @@
 use crate::api::Api;
 use crate::files;
 use crate::guard::Guard;
+use crate::refusal::Refusal;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -47,28 +48,6 @@ const HEADERS: [(&str, &str); 6] = [
 ];
 
 type Response = hyper::Response<Full<Bytes>>;
-
-/// A request that has no result, with the text for the user.
-#[derive(Debug)]
-pub(crate) struct Refusal(pub StatusCode, pub String);
-
-impl Refusal {
-    pub fn new(status: StatusCode, text: &str) -> Self {
-        Self(status, text.to_owned())
-    }
-
-    /// The request must be repeated with `confirmed`, after the user has read this warning.
-    pub fn unconfirmed(warning: &str) -> Self {
-        Self::new(StatusCode::PRECONDITION_REQUIRED, warning)
-    }
-}
-
-/// A node or the manager has refused the request.
-impl From<String> for Refusal {
-    fn from(text: String) -> Self {
-        Self(StatusCode::UNPROCESSABLE_ENTITY, text)
-    }
-}
 
 struct Site {
     guard: Guard,

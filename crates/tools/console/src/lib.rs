@@ -20,6 +20,7 @@ mod http;
 mod keys;
 mod nodes;
 mod options;
+mod refusal;
 mod search;
 mod status;
 mod survey;

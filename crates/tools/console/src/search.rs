@@ -1,8 +1,8 @@
 //! Lists search indexes, and runs queries. One primary answers for its whole cluster.
 
-use crate::http::Refusal;
 use crate::keys::{Failure, Link, Servers};
 use crate::nodes::{Peer, missing};
+use crate::refusal::Refusal;
 use crate::text::{Id, Name, bytes_of, count, elements, field_text, hex, shown};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

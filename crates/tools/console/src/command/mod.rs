@@ -6,9 +6,9 @@ mod rules;
 
 pub(crate) use hints::hints;
 
-use crate::http::Refusal;
 use crate::keys::{Failure, Link, Servers, explain, is_too_long};
 use crate::nodes::{Peer, ask_all};
+use crate::refusal::Refusal;
 use crate::text::{bytes_of, escape, quoted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

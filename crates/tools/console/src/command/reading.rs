@@ -2,7 +2,7 @@
 //! It refuses each command that no rule here allows.
 
 use super::rules::is_among;
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use hyper::StatusCode;
 use shoal_protocol::Command;
 use shoal_protocol::command::{Categories, Flags};

@@ -2,7 +2,7 @@
 
 use super::link::{Failure, Link, Servers, Target};
 use super::write::{Check, Words, Write};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::text::{bytes_of, count, elements};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -7,7 +7,7 @@ use super::document::{Change, Node, Path};
 use super::link::{Servers, Target};
 use super::rename::rename;
 use super::write::{Check, Words, Write};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::text::{Id, KEY_BYTES_MAX, Name, Text};
 use serde::{Deserialize, Serialize};
 use std::hash::{BuildHasher, RandomState};

@@ -1,7 +1,7 @@
 //! The consumer groups of a stream, with the consumers and the pending entries of one group.
 
 use super::link::{Link, Servers, Target};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::text::{Id, Name, bytes_of, count, elements, field_text, shown};
 use serde::{Deserialize, Serialize};
 use shoal_client::ClientError;

@@ -1,8 +1,8 @@
 //! Finds the node that has a key, and follows the redirections of a cluster.
 
 use super::may_hold;
-use crate::http::Refusal;
 use crate::nodes::Peer;
+use crate::refusal::Refusal;
 use crate::text::{Id, bytes_of, shown};
 use serde::Deserialize;
 use shoal_client::{Client, ClientError, redirection_in};

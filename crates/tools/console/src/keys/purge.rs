@@ -2,8 +2,8 @@
 //! two.
 
 use super::scan::{Cursors, Scan};
-use crate::http::Refusal;
 use crate::nodes::Peer;
+use crate::refusal::Refusal;
 use crate::text::{count, pattern_bytes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

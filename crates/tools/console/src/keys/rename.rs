@@ -5,8 +5,8 @@
 
 use super::link::{Failure, Link, Servers, Target, explain};
 use super::write::Write;
-use crate::http::Refusal;
 use crate::nodes::Peer;
+use crate::refusal::Refusal;
 use crate::text::count;
 use shoal_planner::Durability;
 use shoal_protocol::address::host_and_port;

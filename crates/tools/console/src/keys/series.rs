@@ -2,7 +2,7 @@
 //! series.
 
 use super::link::{Failure, Link, Servers, Target};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::text::{bytes_of, count, elements, shown};
 use serde::{Deserialize, Serialize};
 use shoal_protocol::value::Value;

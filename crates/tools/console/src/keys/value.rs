@@ -8,7 +8,7 @@ use super::filter::{Filter, Progress};
 use super::link::{Failure, Link, Servers, Target, explain, is_too_long};
 use super::page::{Cell, Page};
 use super::scan::{Key, read_step};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::text::{SHOWN_BYTES_MAX, Text, bytes_of, count, elements};
 use serde::{Deserialize, Serialize};
 use shoal_protocol::slot::key_slot;

@@ -7,7 +7,7 @@
 //! ```
 
 use super::link::{Failure, Link, explain};
-use crate::http::Refusal;
+use crate::refusal::Refusal;
 use crate::text::elements;
 use hyper::StatusCode;
 use shoal_client::ClientError;
