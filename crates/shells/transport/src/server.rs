@@ -12,13 +12,12 @@ use crate::disk::SharedDisk;
 use crate::host::{ShellHost, Tick};
 use crate::reading_threads::{ReadingThreads, ThreadMemory};
 use crate::received_snapshot::ReceivedSnapshot;
-use crate::snapshot::{Progress, SnapshotWriter};
+use crate::snapshot::{Progress, SNAPSHOT, SnapshotWriter};
 use crate::spool_thread::SpoolThread;
-use mio::Token;
 use shoal_config::Reconfigure;
 use shoal_event_loop::{
-    Asker, Clock, CrashView, Describe, Listeners, Log, PROGRAM_TOKENS, Questions, Resolver, ServerState,
-    Signals, Sockets, Stopwatch, TakeSignals, questions,
+    Asker, Clock, CrashView, Describe, Listeners, Log, Questions, Resolver, ServerState, Signals, Sockets,
+    Stopwatch, TakeSignals, questions,
 };
 use shoal_node::{Action, Host, Node, NodeLink};
 use shoal_server_core::{ClientService, Committed, Io, Turn, run_turn};
@@ -27,9 +26,6 @@ use shoal_store::mover::Heap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The pipe of the snapshot child.
-pub(crate) const SNAPSHOT: Token = Token(PROGRAM_TOKENS.start);
 
 /// The buffer for the bytes of a snapshot.
 const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;

@@ -13,14 +13,14 @@
 use crate::aof;
 use crate::child_report::{ChildReport, Reporter};
 use crate::disk::{self, Disk, DiskWriter, ReadFile, SharedDisk};
-use crate::server::SNAPSHOT;
 use crate::snapshot_thread::{Batches, Permit, Shared, SnapshotThread};
 use crate::spooled_pipe::{SpooledPipe, Spooling};
 use mio::unix::pipe;
-use mio::{Interest, Registry, Waker};
+use mio::{Interest, Registry, Token, Waker};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, kill_process, waitid, waitpid,
 };
+use shoal_event_loop::PROGRAM_TOKENS;
 use shoal_node::{
     Handle, Node, SnapshotContext, SnapshotProgress, SnapshotReport, SnapshotStart, SnapshotTarget,
 };
@@ -33,6 +33,9 @@ use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
+
+/// The pipe of the snapshot child.
+pub(crate) const SNAPSHOT: Token = Token(PROGRAM_TOKENS.start);
 
 /// The buffer between snapshot and file.
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
