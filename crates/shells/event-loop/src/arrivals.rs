@@ -3,8 +3,7 @@
 //! The kernel does the reading. Its code and data displace those of the commands from the fastest processor
 //! caches. So the server reads from a group of connections at once.
 
-use crate::connection::Connection;
-use crate::receive::SHARED_BUFFER_BYTES;
+use crate::connection::{Connection, SHARED_BUFFER_BYTES};
 use shoal_server_core::Handle;
 
 const GROUP_MAX: usize = 16;

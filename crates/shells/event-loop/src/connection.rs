@@ -1,7 +1,6 @@
 //! A connection with its socket and its request reader.
 
 use crate::io_threads::ThreadId;
-use crate::links::check_addresses;
 use mio::net::{TcpStream, UnixStream};
 use shoal_config::TlsClientUser;
 use shoal_protocol::{OutputBuffer, RequestReader};
@@ -12,6 +11,9 @@ use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
+
+/// The buffer that connections without waiting input read into.
+pub(crate) const SHARED_BUFFER_BYTES: usize = 64 * 1024;
 
 /// A connection of any kind.
 #[derive(Debug)]
@@ -282,6 +284,15 @@ pub(crate) fn set_options(socket: &SockRef<'_>, keepalive_seconds: u32) {
     let _ = socket.set_tcp_keepalive(&keepalive);
 }
 
+/// Refuses a connection to itself. The system creates one if no process listens on a port, and it chooses
+/// this port for the new connection. All requests would come back as replies.
+///
+/// # Errors
+/// The connection is refused, or one of the addresses is an error.
+pub fn check_addresses(local: io::Result<SocketAddr>, peer: io::Result<SocketAddr>) -> io::Result<()> {
+    if peer? == local? { Err(io::Error::from_raw_os_error(libc::ECONNREFUSED)) } else { Ok(()) }
+}
+
 fn no_tls() -> io::Error {
     io::Error::other("TLS is not configured")
 }
@@ -399,5 +410,25 @@ impl<L> Connection<L> {
     /// Whether this is a client without remaining work from earlier turns.
     pub fn is_idle_client(&self) -> bool {
         self.link.is_none() && !self.may_have_requests && !self.is_queued
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use socket2::{Domain, Socket, Type};
+
+    #[test]
+    fn a_connection_to_itself_is_refused() {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        let own = socket.local_addr().unwrap();
+        socket.connect(&own).unwrap();
+        let stream = TcpStream::from_std(socket.into());
+        let refused = check_addresses(stream.local_addr(), stream.peer_addr()).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let other = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        assert!(check_addresses(other.local_addr(), other.peer_addr()).is_ok());
     }
 }

@@ -3,8 +3,9 @@
 use crate::connection::Stream;
 use crate::error_text::error_text;
 use crate::named_links::Addresses;
-use crate::sockets::{FIRST_OPENING, Sockets};
+use crate::sockets::Sockets;
 use crate::source;
+use crate::tokens::FIRST_OPENING;
 use mio::net::UnixStream;
 use mio::{Interest, Token};
 use shoal_server_core::{ClientService, LinkFailure};
@@ -178,36 +179,6 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     }
 }
 
-/// Refuses a connection to itself. The system creates one if no process listens on a port, and it chooses
-/// this port for the new connection. All requests would come back as replies.
-///
-/// # Errors
-/// The connection is refused, or one of the addresses is an error.
-pub fn check_addresses(local: io::Result<SocketAddr>, peer: io::Result<SocketAddr>) -> io::Result<()> {
-    if peer? == local? { Err(io::Error::from_raw_os_error(libc::ECONNREFUSED)) } else { Ok(()) }
-}
-
 fn failure(error: &io::Error) -> LinkFailure {
     LinkFailure { reason: error_text(error), is_refused: error.kind() == io::ErrorKind::ConnectionRefused }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use mio::net::TcpStream;
-    use socket2::{Domain, Socket, Type};
-
-    #[test]
-    fn a_connection_to_itself_is_refused() {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
-        let own = socket.local_addr().unwrap();
-        socket.connect(&own).unwrap();
-        let stream = TcpStream::from_std(socket.into());
-        let refused = check_addresses(stream.local_addr(), stream.peer_addr()).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let other = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        assert!(check_addresses(other.local_addr(), other.peer_addr()).is_ok());
-    }
 }

@@ -1,9 +1,10 @@
 //! Reads requests, and passes them to the service.
 
-use crate::connection::Connection;
+use crate::connection::{Connection, SHARED_BUFFER_BYTES};
 use crate::crash_view::watched;
 use crate::shares::{GREEDY_BYTES, Shares};
-use crate::sockets::{FIRST_CONNECTION, FIRST_LISTENER, FIRST_OPENING, OwnTokens, Sockets};
+use crate::sockets::Sockets;
+use crate::tokens::{FIRST_CONNECTION, FIRST_LISTENER, FIRST_OPENING, OwnTokens};
 use crate::turn_time::TurnTime;
 use mio::event::Event;
 use shoal_protocol::RequestReader;
@@ -18,8 +19,6 @@ const GREETING_COMMANDS: u64 = 4;
 const UNTIMED_REQUESTS: usize = 16;
 /// Reads in one turn from a connection that is in the middle of a large argument, which needs no copying.
 const LARGE_READS_PER_TURN: usize = 4;
-/// The buffer that connections without waiting input read into.
-pub(crate) const SHARED_BUFFER_BYTES: usize = 64 * 1024;
 
 impl<L: Copy + Send + 'static> Sockets<L> {
     /// Handles the events of the last wait. Returns the tokens of the program among them.

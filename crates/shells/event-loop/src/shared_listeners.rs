@@ -4,7 +4,7 @@
 use crate::connection::Stream;
 use crate::door::{Arrival, Door};
 use crate::listener::{ListenError, Listeners};
-use crate::sockets::{FIRST_CONNECTION, FIRST_LISTENER};
+use crate::tokens::{FIRST_CONNECTION, FIRST_LISTENER};
 use mio::{Interest, Registry, Token, Waker};
 use shoal_tls::SharedTls;
 use std::io;

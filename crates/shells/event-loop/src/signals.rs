@@ -1,6 +1,6 @@
 //! The signals of the process as the event loop sees them.
 
-use crate::sockets::SIGNALS;
+use crate::tokens::SIGNALS;
 use mio::net::UnixStream;
 use mio::{Interest, Registry};
 use shoal_server_core::ShutdownRequest;

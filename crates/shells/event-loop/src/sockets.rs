@@ -2,19 +2,19 @@
 
 use crate::arrivals::Arrivals;
 use crate::clock::Clock;
-use crate::connection::{Connection, Stream};
+use crate::connection::{Connection, SHARED_BUFFER_BYTES, Stream};
 use crate::courtesy::Courtesy;
 use crate::farewells::{self, Farewells};
 use crate::io_threads::{Crew, GiveWay};
 use crate::links::Opening;
 use crate::listener::Listeners;
 use crate::named_links::NamedLinks;
-use crate::receive::SHARED_BUFFER_BYTES;
 use crate::resolver::Resolver;
 use crate::shared_listeners::SharedListeners;
 use crate::shares::Shares;
+use crate::tokens::WAKER;
 use crate::turn_time::TurnTime;
-use mio::{Events, Poll, Registry, Token, Waker};
+use mio::{Events, Poll, Registry, Waker};
 use shoal_server_core::{ClientService, Close, CoreHost, Handle, LogLevel, Turn};
 use shoal_state_machine::Monotonic;
 use shoal_tls::Traffic;
@@ -22,40 +22,10 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The token for wakers of other threads. Their events only end the waiting.
-pub const WAKER: Token = Token(0);
-pub(crate) const SIGNALS: Token = Token(1);
-/// The tokens that a program can use for its own sources, such as pipes.
-pub const PROGRAM_TOKENS: std::ops::Range<usize> = 2..FIRST_LISTENER;
-pub(crate) const FIRST_LISTENER: usize = 8;
-/// The first token of open connections. The tokens of listeners are smaller.
-pub(crate) const FIRST_CONNECTION: usize = 64;
-/// The first token of connections to other servers that are being opened.
-pub(crate) const FIRST_OPENING: usize = usize::MAX / 2;
-
 const EVENTS_PER_TURN: usize = 1024;
 /// Waking up a little late is better than too early.
 /// A poll that ends before the deadline would only cause another turn.
 const LATENESS: Duration = Duration::from_micros(500);
-
-/// The tokens of the program for which events have arrived.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OwnTokens(u8);
-
-impl OwnTokens {
-    pub(crate) fn add(&mut self, token: usize) {
-        self.0 |= 1 << token;
-    }
-
-    pub fn contains(self, token: Token) -> bool {
-        token.0 < FIRST_LISTENER && self.0 & (1 << token.0) != 0
-    }
-
-    /// Whether a signal has arrived.
-    pub fn has_signal(self) -> bool {
-        self.contains(SIGNALS)
-    }
-}
 
 /// See the module's comment. `L` tells the purpose of connections to other servers.
 pub struct Sockets<L> {
@@ -152,7 +122,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         &self.waker
     }
 
-    /// The registry for further sources of events. They use [`PROGRAM_TOKENS`].
+    /// The registry for further sources of events. They use [`crate::PROGRAM_TOKENS`].
     pub fn registry(&self) -> &Registry {
         &self.registry
     }

@@ -6,7 +6,8 @@
 
 use crate::connection::Connection;
 use crate::receive::readers;
-use crate::sockets::{FIRST_CONNECTION, Sockets};
+use crate::sockets::Sockets;
+use crate::tokens::FIRST_CONNECTION;
 use arrayvec::ArrayVec;
 use mio::{Interest, Token};
 use shoal_server_core::{ClientService, CoreHost, Handle, LogLevel};

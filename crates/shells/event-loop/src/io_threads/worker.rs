@@ -13,7 +13,7 @@
 use super::give_way::GiveWay;
 use super::mailbox::Mailbox;
 use crate::connection::Connection;
-use crate::sockets::WAKER;
+use crate::tokens::WAKER;
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use shoal_server_core::Handle;
