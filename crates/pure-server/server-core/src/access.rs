@@ -1,27 +1,17 @@
 //! The permissions of clients: which requests their users allow, and who must leave after a change of the
 //! users.
 
-use crate::client_core::ClientCore;
+use crate::client_core::{ClientCore, configured_users};
 use crate::client_line::write_line;
 use crate::clients::Handle;
 use crate::session::{ClientKind, Close, Session};
 use crate::subscriptions::Channel;
 use shoal_acl::{Denial, DenialReason, LogContext, Refusal, Selector, User, UserId, Users};
-use shoal_config::{AclPubsubDefault, Config};
+use shoal_config::AclPubsubDefault;
 use shoal_protocol::command::Flags;
 use shoal_protocol::keys::KeyPosition;
 use shoal_protocol::{Command, ErrorReply, Outcome, Request, errors, keys};
 use shoal_state_machine::Now;
-
-/// The users that the configuration defines: `requirepass`, `user` lines or the ACL file.
-///
-/// # Errors
-/// The text to show.
-pub(crate) fn configured_users(config: &mut Config) -> Result<Users, String> {
-    let users = config.users();
-    config.file.acl_text = None;
-    users
-}
 
 /// Whether a session belongs to this server itself or to its primary. Such a session has all permissions.
 fn has_all_rights(session: &Session) -> bool {

@@ -1,14 +1,12 @@
 //! The part of a server that every program with clients has: their sessions, the configuration, the
 //! statistics.
 
-use crate::access::configured_users;
 use crate::client_memory::ClientMemory;
 use crate::clients::{Clients, Handle};
 use crate::command_log::CommandLogs;
 use crate::latency::LatencyMonitor;
 use crate::names::Names;
-use crate::places::Admission;
-use crate::session::{Close, Identity, Session};
+use crate::session::{Admission, Close, Identity, Session};
 use crate::stats::Stats;
 use crate::subscriptions::Subscribers;
 use shoal_acl::{Log, Users};
@@ -351,3 +349,13 @@ editing the Redis configuration file, and setting the protected mode option to '
 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an \
 authentication password for the default user. NOTE: You only need to do one of the above things in order for the \
 server to start accepting connections from the outside.";
+
+/// The users that the configuration defines: `requirepass`, `user` lines or the ACL file.
+///
+/// # Errors
+/// The text to show.
+pub(crate) fn configured_users(config: &mut Config) -> Result<Users, String> {
+    let users = config.users();
+    config.file.acl_text = None;
+    users
+}

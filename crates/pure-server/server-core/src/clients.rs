@@ -1,7 +1,6 @@
 //! The table of connections.
 
-use crate::places::Admission;
-use crate::session::{ClientKind, Close, Session};
+use crate::session::{Admission, ClientKind, Close, Session};
 
 /// A connection's place in the table. It is used again after the connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,12 +1,14 @@
 //! The logs of SLOWLOG and COMMANDLOG: slow commands, large requests and large replies.
 
 use crate::Session;
-use crate::monitor::REDACTED;
 use shoal_config::Config;
 use shoal_protocol::secrets::secret_words;
 use shoal_protocol::{Command, Request};
 use shoal_state_machine::Now;
 use std::collections::VecDeque;
+
+/// The replacement for secrets in logs.
+pub const REDACTED: &[u8] = b"(redacted)";
 
 /// The measure by which a log chooses its commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! INFO: the sections that every program with clients has, and the tools for writing others.
 
+pub use crate::info_text::{list_value, one_line};
+
 use crate::client_core::ClientCore;
 use crate::client_line::ClientType;
 use crate::session::Session;
@@ -7,7 +9,6 @@ use crate::stats::{Rate, SlowCalls, ThreadStats};
 use shoal_protocol::command::COMMANDS;
 use shoal_protocol::fixed_point;
 use shoal_state_machine::Now;
-use std::borrow::Cow;
 use std::fmt::Write as _;
 
 /// The interface with which the event loop waits for its sockets.
@@ -355,30 +356,6 @@ pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
             lines.field(name, Seconds(times[index]));
         }
     }
-}
-
-/// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone.
-/// A text of a user could otherwise add fields to INFO.
-pub fn one_line(text: &str) -> Cow<'_, str> {
-    replacing(text, breaks_line)
-}
-
-/// Like [`one_line`], for a value in a list such as `name=…,status=ok`. A comma would add an item.
-pub fn list_value(text: &str) -> Cow<'_, str> {
-    replacing(text, |letter| breaks_line(letter) || letter == ',')
-}
-
-/// Like [`one_line`], for the name of a field. A colon would end the name.
-pub(crate) fn field_name(text: &str) -> Cow<'_, str> {
-    replacing(text, |letter| breaks_line(letter) || letter == ':')
-}
-
-fn breaks_line(letter: char) -> bool {
-    letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}')
-}
-
-fn replacing(text: &str, is_unfit: fn(char) -> bool) -> Cow<'_, str> {
-    if text.contains(is_unfit) { text.replace(is_unfit, "_").into() } else { text.into() }
 }
 
 /// The text of [`Human`].

@@ -12,6 +12,7 @@ mod context;
 mod histogram;
 mod host;
 pub mod info;
+mod info_text;
 mod latency;
 mod limits;
 pub mod modules;
@@ -39,12 +40,11 @@ pub use host::{AclHost, CoreHost, LogLevel};
 pub use latency::{LatencyEvent, LatencyMonitor};
 pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
-pub use places::Admission;
 pub use publish::FEED_NAME;
 pub use requests::{FinishedCommand, check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
 pub use session::{
-    ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,
+    Admission, ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,
     TrackingSummary, Transaction,
 };
 pub use shoal_protocol::join::LINK_NAME;

@@ -2,6 +2,7 @@
 //! This module also records slow and large commands.
 
 use crate::client_core::ClientCore;
+use crate::command_log::REDACTED;
 use crate::{Handle, LINK_NAME, LogKind, Session};
 use shoal_protocol::command::Flags;
 use shoal_protocol::quoting::quote;
@@ -9,9 +10,6 @@ use shoal_protocol::secrets::secret_words;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_state_machine::Now;
 use std::fmt::Write as _;
-
-/// The replacement for secrets in logs.
-pub const REDACTED: &[u8] = b"(redacted)";
 
 impl ClientCore {
     /// The shortest duration in microseconds that [`ClientCore::record_duration`] records.

@@ -10,7 +10,7 @@
 
 use crate::client_core::{ClientCore, PROTECTED_MODE};
 use crate::clients::Handle;
-use crate::session::{Close, FilesLeft, Identity, Session};
+use crate::session::{Admission, Close, FilesLeft, Identity, Session};
 use shoal_acl::UserId;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::join::LINK_NAME;
@@ -28,30 +28,6 @@ const LINK_FILES_DIVISOR: u64 = 16;
 const LINK_FILES_MAX: u64 = 256;
 
 const TOO_MANY_CLIENTS: ErrorReply = ErrorReply::new("ERR max number of clients reached");
-
-/// The kind of place that a connection has. It decides which commands and limits apply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
-    Client,
-    /// The client can only manage the server (`maxclients-admin-reserve`).
-    Reserve,
-    /// The connection can only log in and begin a link.
-    Waiting,
-    /// The other side is a node or a Sentinel. The limits of clients do not apply.
-    Link,
-}
-
-impl Admission {
-    /// Whether the connection can use all commands.
-    #[inline]
-    pub fn is_granted(self) -> bool {
-        matches!(self, Self::Client | Self::Link)
-    }
-
-    pub(crate) fn is_limited(self) -> bool {
-        matches!(self, Self::Client | Self::Reserve)
-    }
-}
 
 impl ClientCore {
     /// Judges the descriptor of a new connection by the limit of the process.

@@ -2,8 +2,7 @@
 
 use crate::client_core::ClientCore;
 use crate::clients::Handle;
-use crate::places::Admission;
-use crate::session::Session;
+use crate::session::{Admission, Session};
 use crate::subscriptions::Channel;
 use shoal_protocol::{OutputBuffer, Reply, SharedBytes};
 

@@ -1,6 +1,5 @@
 //! The state of a client connection, without its socket.
 
-use crate::places::Admission;
 use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
@@ -27,6 +26,30 @@ pub enum ClientKind {
     /// Another server that this program has connected to.
     /// It is not a client, so lists and limits of clients leave it out.
     Server,
+}
+
+/// The kind of place that a connection has. It decides which commands and limits apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    Client,
+    /// The client can only manage the server (`maxclients-admin-reserve`).
+    Reserve,
+    /// The connection can only log in and begin a link.
+    Waiting,
+    /// The other side is a node or a Sentinel. The limits of clients do not apply.
+    Link,
+}
+
+impl Admission {
+    /// Whether the connection can use all commands.
+    #[inline]
+    pub fn is_granted(self) -> bool {
+        matches!(self, Self::Client | Self::Link)
+    }
+
+    pub(crate) fn is_limited(self) -> bool {
+        matches!(self, Self::Client | Self::Reserve)
+    }
 }
 
 /// The replies that a client wants to receive (`CLIENT REPLY`).

@@ -1,6 +1,7 @@
 //! The counters of a server.
 
 use crate::histogram::Histogram;
+use crate::info_text::field_name;
 use shoal_protocol::CommandId;
 use std::collections::BTreeMap;
 
@@ -181,7 +182,7 @@ impl Stats {
         // A script chooses its own codes. The client gets a space for a line end, so the code ends there.
         let word = code.split(['\r', '\n']).next().unwrap_or_default();
         let end = word.char_indices().nth(ERROR_CODE_MAX_LETTERS).map_or(word.len(), |(at, _)| at);
-        let name = crate::info::field_name(&word[..end]);
+        let name = field_name(&word[..end]);
         if let Some(count) = self.errors.get_mut(&*name) {
             *count += 1;
         } else if self.errors.len() < ERROR_CODES_MAX {
