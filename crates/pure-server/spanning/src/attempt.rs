@@ -8,10 +8,9 @@
 //! Each phase sends messages, and waits for all their answers.
 //! A failure before `deciding` aborts all branches.
 
-use crate::message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
+use crate::message::{Answer, Claim, Message, Need, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
-use crate::waiters::Need;
 use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
 use std::collections::VecDeque;
 

@@ -28,9 +28,10 @@ mod words;
 
 pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress, UNREACHABLE};
 pub use ledger::{Changes, Ledger, Record};
-pub use message::{Answer, Claim, Memory, Message, PartOf, SlotCommand, SpanId, StepKind, Verb, Wanted};
-pub use participant::{ALIVE_MS, Branch, Commit, Connection, Participant, Refusal};
+pub use message::{
+    Answer, Claim, Connection, Memory, Message, Need, PartOf, SlotCommand, SpanId, StepKind, Verb, Wanted,
+};
+pub use participant::{ALIVE_MS, Branch, Commit, Participant, Refusal};
 pub use recovery::{Recovery, Target};
 pub use rule::Rule;
-pub use waiters::Need;
 pub use words::Words;

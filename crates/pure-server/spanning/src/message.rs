@@ -1,10 +1,12 @@
 //! The words of the command `SPAN`, and its replies.
 
-use crate::waiters::Need;
 use crate::words::{Reader, Words, Writer};
 use shoal_protocol::scanner::elements;
 use shoal_protocol::{OutputBuffer, Reply, Request, SlotRanges};
 use std::fmt;
+
+/// The number of a coordinator's connection. It can carry many spans, if none of them waits.
+pub type Connection = u32;
 
 /// The name of one attempt to run a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +62,30 @@ pub enum PartOf {
     Itself,
     Rename,
     Copy,
+}
+
+/// The reason why a request needs slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Need {
+    /// An ordinary command. It keeps nothing, so it may pass waiting requests.
+    Use,
+    /// Such a command that only reads.
+    Read,
+    Lock,
+    /// A lock that other readers can have too.
+    Share,
+    /// The request begins to move the slot, so decisions count too.
+    Move,
+}
+
+impl Need {
+    pub(crate) fn only_reads(self) -> bool {
+        matches!(self, Self::Read | Self::Share)
+    }
+
+    pub(crate) fn is_lock(self) -> bool {
+        matches!(self, Self::Lock | Self::Share)
+    }
 }
 
 /// The changes for which a blocked client waits.

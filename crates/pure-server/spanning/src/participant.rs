@@ -10,11 +10,11 @@
 //! The caller must write it to the shard's stream before it replies.
 
 use crate::ledger::{Changes, Ledger, Record};
-use crate::message::{Claim, SlotCommand, SpanId};
+use crate::message::{Claim, Connection, Need, SlotCommand, SpanId};
 use crate::recovery::Recovery;
 use crate::reservations::Reservations;
 use crate::rule::Rule;
-use crate::waiters::{Need, Waiters};
+use crate::waiters::Waiters;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
@@ -31,9 +31,6 @@ const STALL_MS: u64 = 1100;
 const SPANS_MAX: usize = 4096;
 /// The maximum size of the changes of a branch. Its record is one argument, and replicas accept 512 MiB.
 pub(crate) const CHANGES_MAX_BYTES: usize = 384 * 1024 * 1024;
-
-/// The number of a coordinator's connection. It can carry many spans, if none of them waits.
-pub type Connection = u32;
 
 /// The reason why a message has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

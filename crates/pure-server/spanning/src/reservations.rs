@@ -4,7 +4,7 @@
 //! Ordinary commands wait for such a slot, and the first attempt of a span gives way.
 //! A lock that can wait ignores the reservation, so reservations cause no deadlock.
 
-use crate::participant::Connection;
+use crate::message::Connection;
 use shoal_state_machine::Monotonic;
 
 /// The time in which the node of a blocked client must have taken its element.

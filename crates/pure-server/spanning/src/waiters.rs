@@ -1,32 +1,8 @@
 //! The requests that wait for locked slots, in the order of their arrival.
 
-use crate::participant::Connection;
+use crate::message::{Connection, Need};
 use crate::reservations::Reservations;
 use shoal_protocol::SlotRanges;
-
-/// The reason why a request needs slots.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Need {
-    /// An ordinary command. It keeps nothing, so it may pass waiting requests.
-    Use,
-    /// Such a command that only reads.
-    Read,
-    Lock,
-    /// A lock that other readers can have too.
-    Share,
-    /// The request begins to move the slot, so decisions count too.
-    Move,
-}
-
-impl Need {
-    pub(crate) fn only_reads(self) -> bool {
-        matches!(self, Self::Read | Self::Share)
-    }
-
-    pub(crate) fn is_lock(self) -> bool {
-        matches!(self, Self::Lock | Self::Share)
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Waiter {
