@@ -15,6 +15,7 @@ mod feeds;
 mod held_messages;
 mod known_scripts;
 mod looks;
+mod older_nodes;
 mod peers;
 mod pipelines;
 mod pubsub;
@@ -24,13 +25,14 @@ mod sequence;
 mod spans;
 mod surveys;
 
+pub use older_nodes::all_keep_order;
 pub(crate) use peers::address_of;
 pub use peers::endpoint;
 pub(crate) use pipelines::Pipeline;
 pub use questions::Question;
 pub use requests::{Arrival, Placement};
 pub(crate) use spans::SpanInput;
-pub use spans::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, all_keep_order};
+pub use spans::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
 
 use crate::surroundings::{Action, Base, Below};
 use confirmations::Confirmations;

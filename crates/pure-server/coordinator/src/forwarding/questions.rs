@@ -1,8 +1,8 @@
 //! The requests that the other nodes get for a command whose row has the targets `nodes`.
 //! `surveys.rs` carries the questions.
 
+use super::older_nodes::all_keep_order;
 use super::peers::ClusterPeer;
-use super::spans::all_keep_order;
 use crate::requests::encoded;
 use crate::surroundings::Base;
 use shoal_cluster::messages::Publication;

@@ -1,9 +1,9 @@
 //! Checks a request on the forwarding port, and decides whether it runs on this node or goes to the relay.
 
 use super::Forwarding;
+use super::older_nodes::{all_keep_order, has_older_nodes};
 use super::pubsub::is_pubsub;
 use super::sequence::can_return;
-use super::spans::{all_keep_order, has_older_nodes};
 use crate::requests::{encoded, has_one_key};
 use crate::surroundings::{Base, Below, Router};
 use shoal_cluster::command::CLUSTER_DISABLED;

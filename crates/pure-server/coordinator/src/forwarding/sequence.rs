@@ -7,8 +7,9 @@
 //! - A request that could overtake an open one waits for the replies if one of the two writes.
 //!   If that happens often to a client, its requests are collected for a commit instead.
 
+use super::older_nodes::has_older_nodes;
 use super::pipelines::{KeptRequest, REQUEST_MAX_BYTES};
-use super::spans::{has_older_nodes, slots_of};
+use super::spans::slots_of;
 use super::{Arrival, Forwarding};
 use crate::surroundings::{Base, Below};
 use shoal_protocol::command::Properties;

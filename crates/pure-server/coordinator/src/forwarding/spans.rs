@@ -4,6 +4,7 @@
 //! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait
 //! for it. Only further scripts on the same keys can join it.
 
+use super::older_nodes::{all_keep_order, has_older_nodes};
 use super::sequence::can_return;
 use super::{Forwarding, Pipeline, looks};
 use crate::requests::has_one_key;
@@ -500,13 +501,4 @@ fn kind_for_all_shards(base: &(impl Base + ?Sized), command: &Command) -> Option
         }
         _ => None,
     }
-}
-
-/// Whether no node is known to lack DELIVER and the newer forms of SPAN.
-pub fn all_keep_order(base: &(impl Base + ?Sized)) -> bool {
-    base.view().is_some_and(|view| !view.nodes.iter().any(|node| node.lacks_order))
-}
-
-pub(super) fn has_older_nodes(base: &(impl Base + ?Sized)) -> bool {
-    base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
 }
