@@ -1,7 +1,6 @@
 //! The commands that use search indexes. In a cluster, they concern all shards.
 
 use super::labelled::Scope;
-use super::waits::Wait;
 use crate::base::{Needs, Runs};
 use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
@@ -63,23 +62,22 @@ pub(super) fn prepare(
     check_reach(base, session, &catalogue, keys.command, keys.request).map(|()| Scope::Here)
 }
 
-/// Lets a request wait for long work on an index. Each call does a slice of that work.
+/// Returns whether a request must wait for long work on an index. Each call does a slice of that work.
 ///
 /// # Errors
 /// The documents of an index may not be deleted.
 #[inline]
-pub(super) fn wait_for_indexing(
+pub(super) fn must_wait(
     node: &mut Node,
     now: Now,
     handle: Handle,
     session: &mut Session,
     needs: &Needs<'_>,
-) -> Result<Option<Wait>, ErrorReply> {
+) -> Result<bool, ErrorReply> {
     let may_search = session.kind == ClientKind::Normal
         && !node.keyspace().indexed().is_empty()
         && needs.commands_now(session).any(|(command, _)| command.family.is_some());
-    let must_wait = may_search && work_for(node, now, handle, session, needs)?;
-    Ok(must_wait.then_some(Wait::Indexing))
+    Ok(may_search && work_for(node, now, handle, session, needs)?)
 }
 
 fn work_for(

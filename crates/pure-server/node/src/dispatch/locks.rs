@@ -1,6 +1,5 @@
 //! Lets commands wait for the keys that transactions across shards have locked.
 
-use super::waits::Wait;
 use crate::base::{Base, Needs, Runs};
 use crate::dataset::Dataset;
 use shoal_protocol::command::{Flags, Properties};
@@ -12,24 +11,26 @@ use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_spanning::{Message, Need, Verb};
 use shoal_state_machine::Now;
 
-/// Puts the client into the queue of the locks if it must wait. [`Base::resume_unlocked`] then resumes it.
+/// Returns whether the client must wait, and then puts it into the queue of the locks.
+/// [`Base::resume_unlocked`] resumes it.
 #[inline]
-pub(super) fn wait_for_locks(
+pub(super) fn must_wait(
     base: &mut Base,
     now: Now,
     handle: Handle,
     session: &Session,
     needs: &Needs<'_>,
-) -> Option<Wait> {
+) -> bool {
     if !base.has_locks() || session.kind != ClientKind::Normal {
-        return None;
+        return false;
     }
-    let (need, slots) = match needs.runs {
-        Runs::Itself => slots_of_command(base, now, needs.command, &needs.request)?,
-        Runs::Queue => (Need::Use, slots_of_transaction(base.dataset(), now, session, needs)),
-        Runs::Nothing => return None,
+    let wanted = match needs.runs {
+        Runs::Itself => slots_of_command(base, now, needs.command, &needs.request),
+        Runs::Queue => Some((Need::Use, slots_of_transaction(base.dataset(), now, session, needs))),
+        Runs::Nothing => None,
     };
-    base.dataset_mut().spans.must_wait(handle.0, need, slots).then_some(Wait::Locks)
+    let Some((need, slots)) = wanted else { return false };
+    base.dataset_mut().spans.must_wait(handle.0, need, slots)
 }
 
 /// The slots that a single command needs, and its use of them. `None` if it never waits.

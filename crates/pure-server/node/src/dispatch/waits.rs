@@ -55,11 +55,11 @@ pub(super) fn find(
         .or_else(|| for_host_name(host, session, needs))
         .or_else(|| for_moving_slot(base, session, keys, needs));
     if wait.is_none() {
-        wait = indexed::wait_for_indexing(node, now, handle, session, needs)?;
+        wait = indexed::must_wait(node, now, handle, session, needs)?.then_some(Wait::Indexing);
     }
     Ok(wait
         .or_else(|| for_budget(&node.base, now, session, needs))
-        .or_else(|| locks::wait_for_locks(&mut node.base, now, handle, session, needs)))
+        .or_else(|| locks::must_wait(&mut node.base, now, handle, session, needs).then_some(Wait::Locks)))
 }
 
 fn for_pause(base: &Base, session: &Session, needs: &Needs<'_>) -> Option<Wait> {
