@@ -20,7 +20,6 @@ mod event;
 mod failover;
 pub mod file;
 mod group;
-mod handover;
 mod hello;
 mod info;
 mod interface;

@@ -1,32 +1,17 @@
-//! The phases of a failover.
-//!
-//! ```text
-//! None
-//!  ─▶ WaitStart             collects votes
-//!  ─▶ SelectReplica         chooses the best offset
-//!  ─▶ SendPromotion         sends SLAVEOF NO ONE
-//!  ─▶ WaitPromotion         waits until INFO shows a master
-//!  ─▶ ReconfigureReplicas   sends SLAVEOF with the new master
-//!  ─▶ UpdateConfig          records the new address
-//!  ─▶ None
-//! ```
-//!
-//! The failover can be given up until the replica has become a master.
+//! Starts a failover, and does the work of each of its phases.
 
+use super::Phase;
+use super::handover::Progress;
 use crate::choice::NoReplica;
 use crate::common::Common;
 use crate::group::{Group, Instance, Reconfiguration};
-use crate::handover::{Handover, Progress};
 use crate::info::Role;
 use crate::interface::{Address, Output};
 use crate::lineage::Standing;
 use crate::links::Asked;
 use crate::vote::raise_epoch;
 use crate::watch::is_due;
-use shoal_state_machine::Monotonic;
 
-/// The maximum random part of the delay between two failovers.
-const DELAY_MS: u64 = 1000;
 /// A Sentinel gives each one that comes before it this time to begin an election.
 const RANK_DELAY_MS: u64 = 200;
 /// The time that other Sentinels have to object to a forced failover.
@@ -36,80 +21,6 @@ const FORCED_WAIT_MS: u64 = 500;
 const FORCED_EPOCHS: u64 = 1 << 20;
 /// The time to wait for the current offsets of all replicas.
 const OFFSETS_WAIT_MS: u64 = 500;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    #[default]
-    None,
-    WaitStart,
-    SelectReplica,
-    SendPromotion,
-    WaitPromotion,
-    ReconfigureReplicas,
-    UpdateConfig,
-}
-
-impl Phase {
-    /// The name in the protocol.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::WaitStart => "wait_start",
-            Self::SelectReplica => "select_slave",
-            Self::SendPromotion => "send_slaveof_noone",
-            Self::WaitPromotion => "wait_promotion",
-            Self::ReconfigureReplicas => "reconf_slaves",
-            Self::UpdateConfig => "update_config",
-        }
-    }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Failover {
-    pub phase: Phase,
-    pub epoch: u64,
-    /// The last start, or the last vote for another Sentinel. The next start has to wait.
-    started_at: Option<Monotonic>,
-    /// The last attempt has lost its subject: the master was well again, or the selected replica has died.
-    is_outlived: bool,
-    /// The start of the current phase.
-    pub changed_at: Monotonic,
-    /// `SENTINEL FAILOVER` has started it. It needs no votes.
-    pub is_forced: bool,
-    pub chosen: Option<Address>,
-    has_reported_delay: bool,
-    has_reported_no_replica: bool,
-    pub handover: Option<Handover>,
-}
-
-impl Failover {
-    pub fn new(now: Monotonic) -> Self {
-        Self { changed_at: now, ..Self::default() }
-    }
-
-    /// The replica that has become the master.
-    pub fn promoted(&self) -> Option<&Address> {
-        if self.phase >= Phase::ReconfigureReplicas { self.chosen.as_ref() } else { None }
-    }
-
-    /// Lets the next failover wait.
-    pub fn delay(&mut self, common: &mut Common) {
-        self.started_at = Some(common.now.monotonic.plus_ms(common.rng.below(DELAY_MS)));
-        self.has_reported_delay = false;
-        self.is_outlived = false;
-    }
-
-    fn enter(&mut self, now: Monotonic, phase: Phase) {
-        self.phase = phase;
-        self.changed_at = now;
-    }
-
-    fn give_up(&mut self, now: Monotonic) {
-        self.enter(now, Phase::None);
-        self.chosen = None;
-        self.is_forced = false;
-    }
-}
 
 impl Group {
     /// Starts a failover if the Sentinels agree that the master is down.

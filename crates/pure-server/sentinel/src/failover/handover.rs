@@ -10,6 +10,7 @@
 //!
 //! The pause ends by itself if the Sentinel dies.
 
+use super::{Handover, Stop};
 use crate::common::Common;
 use crate::group::{Group, Instance};
 use crate::interface::Level;
@@ -23,23 +24,6 @@ const CATCH_UP_MS: u64 = 5000;
 /// It leaves time to demote the master during its pause.
 const PROMOTION_MS: u64 = 8000;
 const PAUSE_MS: u64 = 10_000;
-
-#[derive(Debug)]
-pub(crate) struct Handover {
-    began_at: Monotonic,
-    stop: Stop,
-    /// The replication ID and the offset of the master after its last write.
-    end: Option<(Option<String>, u64)>,
-}
-
-/// The way in which the master was made to stop writing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stop {
-    Asked,
-    Paused,
-    /// It has refused the pause, and was made a replica instead.
-    Demoted,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
