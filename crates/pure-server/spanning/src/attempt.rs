@@ -1,12 +1,22 @@
-//! One attempt of a coordinator to run a span.
+//! One attempt of a coordinator to run a span, with two-phase commit.
 //!
 //! ```text
-//!  locking ─▶ ready ◀─▶ running
-//!               └─ commit ─▶ preparing ─▶ deciding ─▶ committing ─▶ committed
+//!  locking ─▶ running ─▶ preparing ─▶ deciding ─▶ committing ─▶ ended
 //! ```
 //!
-//! Each phase sends messages, and waits for all their answers.
-//! A failure before `deciding` aborts all branches.
+//! - Locking: each primary locks its slots, which begins its branch.
+//! - Running: the commands change private copies. Whenever all replies have arrived, the attempt is *ready*,
+//!   and the caller adds further calls or commits.
+//! - Preparing: all branches except the home get PREPARE.
+//! - Deciding: the home gets DECIDE. The span is committed when the home has stored that decision.
+//! - Committing: the prepared branches get COMMIT. Afterwards, the home may forget the decision.
+//!
+//! Each phase sends messages, and waits for all their answers. A failure before `deciding` aborts all
+//! branches. A *queued* call runs only at the commit, so its reply arrives with the answer to DECIDE or
+//! COMMIT.
+//!
+//! The attempt does no input or output. Its caller repeats [`Attempt::proceed`], sends the results of
+//! [`Attempt::take_messages`], and passes the answers to [`Attempt::receive`].
 
 use crate::message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
@@ -33,7 +43,7 @@ pub struct Peer(pub [u8; 40]);
 /// Finds the primary of a slot.
 pub type Owners<'a> = &'a dyn Fn(u16) -> Option<Peer>;
 
-/// A step for the owner of a slot.
+/// A command for the primary that owns a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
     pub slot: u16,
@@ -44,15 +54,15 @@ pub struct Call {
 /// The end of an attempt without replies. The bytes are the text of an error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Failure {
-    /// Nothing was applied, because another span had a slot that was needed on the way.
+    /// Nothing was applied, because another span had locked a slot for which this attempt did not wait.
     Conflict,
-    /// Nothing was applied, because a blocked client has a slot at this node.
+    /// Nothing was applied, because this peer has reserved one of the slots for a blocked client.
     Reserved(Peer),
     /// Nothing was applied, and a later attempt can succeed.
     Temporary(Vec<u8>),
     /// Nothing was applied.
     Refused(Vec<u8>),
-    /// The home may have decided.
+    /// The home has not answered DECIDE, so the span may or may not be committed.
     Unknown,
     /// The span is committed, but a participant has not sent the replies of its queued commands.
     RepliesLost,
@@ -90,7 +100,7 @@ enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Awaited {
     Lock,
-    /// The places of the replies.
+    /// The indexes in `Attempt::replies` at which the replies belong. This file calls them *places*.
     Run(Vec<usize>),
     Queue,
     Hold,
@@ -104,6 +114,7 @@ struct Branch {
     peer: Peer,
     slots: SlotRanges,
     stage: Stage,
+    /// The number of locks and commands that were sent. PREPARE and DECIDE carry it.
     steps: usize,
     may_write: bool,
     /// The size of its calls that can write, also of the unsent ones.
@@ -246,8 +257,8 @@ impl Attempt {
         self.need = Need::Share;
     }
 
-    /// Keeps all locks until the owner sends LEAVE.
-    /// The attempt must be ready, and is ready again when no participant has an unconfirmed message.
+    /// Keeps all locks beyond the commit, until the caller sends LEAVE. A span with Pub/Sub messages needs
+    /// this. The attempt must be ready, and is ready again when no participant has an unconfirmed message.
     pub fn hold(&mut self) {
         self.holds = true;
         for index in 0..self.branches.len() {
@@ -385,7 +396,7 @@ impl Attempt {
         self.phase == Phase::Locking && self.branches.get(1).is_some_and(|branch| branch.stage != Stage::New)
     }
 
-    /// Whether a participant may keep its branch after the end. The owner must then send LEAVE.
+    /// Whether a participant may keep its branch after the end. The caller must then send LEAVE.
     pub fn leaves_branches(&self) -> bool {
         self.holds || self.is_incomplete || self.phase == Phase::Ended(Some(Failure::Unknown))
     }
@@ -394,12 +405,17 @@ impl Attempt {
 /// The phases.
 impl Attempt {
     fn is_waiting(&self) -> bool {
+        // A rule always applies, except in the tests that show why it is necessary.
         let is_hasty = self.phase == Phase::Preparing && !Rule::PrepareFirst.applies();
         !is_hasty && self.branches.iter().any(|branch| !branch.awaited.is_empty())
     }
 
-    /// Locks that wait go to one node after another. Others go to all at once, but the home must have its
-    /// branch before another one prepares. Otherwise it could answer ASK, and then still decide.
+    /// Requests the next locks. An attempt that waits for locks asks one node after another, which prevents
+    /// deadlocks. Any other attempt asks all nodes at once, but the home first.
+    ///
+    /// The home must have its branch before another branch prepares, because a prepared branch can ask it for
+    /// the decision with [`Verb::Ask`]. Otherwise the home could answer that it has none, and then still
+    /// decide.
     fn lock_next(&mut self) {
         let is_new = |index: &usize| self.branches[*index].stage == Stage::New;
         let mut chosen: Vec<usize> = (0..self.branches.len()).filter(is_new).collect();

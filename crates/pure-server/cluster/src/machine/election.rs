@@ -1,9 +1,19 @@
 //! Elections. A replica asks for votes when its primary has failed.
 //!
+//! ```text
+//!  Idle ─▶ Scheduled ─▶ Saving ─▶ Voting ─▶ promotion
+//!              ▲                    │
+//!              └─── no majority ────┘
+//! ```
+//!
+//! The replica waits for a delay that depends on its rank, saves a new epoch in `nodes.conf`, and then asks
+//! the voters. `vote.rs` has their side. A manual failover has the same phases, without the delay. A durable
+//! shard also replaces a primary that is up but cannot serve (`replacement.rs`).
+//!
 //! Not every replica starts an election at once:
 //!
 //! - A replica whose link was down before the crash of its primary waits for node-timeout.
-//! - A replica without data, or with those of another node (`neverInStep`), starts none unless
+//! - A replica without data, or with those of another node (`never_synced`), starts none unless
 //!   `cluster-replica-validity-factor` is 0, as in Redis. A former primary that has paused its writes for its
 //!   successor has the data of that successor.
 //! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts
@@ -11,7 +21,7 @@
 //! - A replica with `replica-priority 0` has the flag `nofailover` and starts none.
 //!   CLUSTER FAILOVER still promotes it.
 //!
-//! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
+//! Such a replica logs its reason at once. Redis logs it only after node-timeout plus five seconds.
 
 use super::effects::{Action, Check, Effect, Timer};
 use super::provisional_primary::ReplacementSupport;
@@ -68,8 +78,8 @@ pub(super) struct Election {
     cannot_failover: BTreeMap<&'static str, Monotonic>,
     /// The reason why this replica does not begin the election that is due.
     pub obstacle: Option<&'static str>,
-    /// Whether this replica does not have the data of its primary.
-    /// It has received none since it began to follow this primary.
+    /// Whether this replica does not have the data of its primary. It has received none since it began to
+    /// follow this primary. `nodes.conf` stores this as `neverInStep`.
     never_synced: bool,
     /// The time at which this node has handed its slots over to its present primary.
     /// Both had the same data then.

@@ -6,6 +6,9 @@
 //!                                                              hold ◀─ output ◀─ queue ◀┘
 //! ```
 //!
+//! [`Relay`] and [`Upstream`] are the same parts that the proxy uses. The queue puts the replies into the
+//! order of the requests. In a durable shard, the output is held until a majority has confirmed the writes.
+//!
 //! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and
 //! its waiting commands move with their slots like all others. The ordinary port never forwards, so no
 //! request is forwarded twice.
@@ -67,14 +70,21 @@ pub struct Forwarding {
     relay: Relay,
     upstream: Upstream,
     routes: Routes,
+    /// The addresses of the other nodes.
     peers: Peers,
+    /// The requests with keys of several slots, until the coordinator takes them.
     spans: Spans,
+    /// The subscriptions that bring the keyspace events of all primaries to this node.
     feeds: Feeds,
+    /// The commands that ask several nodes, such as CLIENT LIST.
     surveys: Surveys,
     pipelines: Pipelines,
+    /// The replies that wait until the other nodes have the Pub/Sub messages of their commands.
     confirmations: Confirmations,
+    /// The Pub/Sub messages that wait for the majority of this node's shard.
     held_messages: HeldMessages,
     known_scripts: KnownScripts,
+    /// The checks whether a forwarded blocking command really blocks.
     looks: Looks,
     /// The running script or transaction has published a message.
     has_published: bool,
@@ -84,6 +94,7 @@ pub struct Forwarding {
     spare_output: OutputBuffer,
     /// Clients may have got output whose size was not checked yet.
     has_new_output: bool,
+    /// The time of the next [`Forwarding::keep_awake`].
     awake_at: Monotonic,
 }
 
@@ -194,14 +205,15 @@ impl Forwarding {
         self.upstream.open_link(below.base.core_mut(), below.now, link, identity)
     }
 
-    /// Ends the forwarded commands that wait without the right to do so.
+    /// Ends the forwarded blocking commands whose users have lost the permission for them.
     pub fn users_changed(&mut self, below: &mut Below<'_, impl Base + ?Sized>) {
         self.upstream.end_forbidden_waits(below.base.core_mut(), below.now);
         self.spans.add_input(SpanInput::UsersChanged);
         self.settle(below);
     }
 
-    /// Ends the forwarded commands that wait for a job. Returns whether one of them could still take one.
+    /// Takes back the forwarded blocking writes, such as BLPOP, before a shutdown. Otherwise one of them
+    /// could remove an element that its client never gets. The caller repeats this while it returns true.
     pub fn recall_workers(&mut self, below: &mut Below<'_, impl Base + ?Sized>) -> bool {
         let has_workers = self.upstream.recall_waits(below.base.core_mut(), below.now);
         self.settle(below);
@@ -333,7 +345,7 @@ impl Forwarding {
         }
     }
 
-    /// A client that waits for a reply is not idle.
+    /// Keeps the directive `timeout` from disconnecting the clients that wait for a forwarded reply.
     fn keep_awake(&self, core: &mut ClientCore, now: Now) {
         let waiting = core
             .clients

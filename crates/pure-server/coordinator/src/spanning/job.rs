@@ -8,8 +8,12 @@
 //!                └─────────────────────────────────────────────────┘
 //! ```
 //!
-//! A job has one order, or several scripts with common slots.
-//! These run one after another under the same locks.
+//! An *order* is a command, script or transaction of one client that needs several shards. A *job* has one
+//! order, or several scripts with common slots, which run one after another under the same locks.
+//!
+//! Each attempt is a [`Run`]. A failed attempt leaves [`Lessons`] for the next one, such as further slots to
+//! lock. An [`Errand`] is a wait outside of an attempt, for example for the function libraries. *Publishing*
+//! means that the reply waits until the other nodes have the Pub/Sub messages of the attempt.
 
 use super::carrier::{Carrier, delivery_of, failover_ms};
 use super::errands::{Ending, Errand};
@@ -54,17 +58,20 @@ const NO_LIBRARIES: &[u8] = b"CLUSTERDOWN No primary has sent its functions. Not
 enum State {
     /// The node that should coordinate the script, unless it is this one.
     New(Option<Peer>),
+    /// The job waits for an errand, and has no attempt.
     Away(Errand),
+    /// The next attempt begins at `wake_at`.
     Due,
     Running(Box<Run>),
     /// The committed attempt keeps its locks until the other nodes have its messages.
     /// Then the orders get these replies.
     Publishing(Box<Run>, Vec<Vec<u8>>),
+    /// A blocking command has found no data, and waits for a change of its keys.
     Awaiting,
     Ended,
 }
 
-/// The results of failed attempts.
+/// The facts from failed attempts that the next attempt uses.
 #[derive(Default)]
 struct Lessons {
     /// The slots that scripts have used without declaring them.
@@ -72,11 +79,13 @@ struct Lessons {
     conflicts: u32,
     yields: u32,
     failing_since: Option<Monotonic>,
-    /// The silence that the participants must allow. See [`Run::stall_ms`].
+    /// The time for which this node may send nothing before the participants give it up. See
+    /// [`Run::stall_ms`].
     silence_ms: u64,
     /// The clients whose scripts have met a node without memory.
     full: Vec<Handle>,
     expects_partners: bool,
+    /// The calls in scripts whose replies were guessed wrongly. The next attempt waits for their replies.
     wrong_guesses: Vec<Site>,
     libraries: Option<Codes>,
 }
@@ -90,6 +99,7 @@ pub(super) struct Job {
     wake_at: Monotonic,
     began_at: Monotonic,
     lessons: Lessons,
+    /// The connections on which a blocking command waits for changes at other nodes.
     observers: Observers,
     /// The end of the timeout of a blocking command.
     ends_at: Option<Monotonic>,
@@ -97,6 +107,7 @@ pub(super) struct Job {
 }
 
 impl Job {
+    /// `site` is the node that should coordinate a script instead of this one. It is unrelated to [`Site`].
     pub fn new(now: Monotonic, number: u64, orders: Vec<CrossShardOrder>, site: Option<Peer>) -> Self {
         Self {
             number,
@@ -147,8 +158,8 @@ impl Job {
         matches!(self.state, State::Awaiting).then_some(&self.observers)
     }
 
-    /// Returns false at the end of the job. With `is_prompted`, the job stops waiting for data or for its
-    /// messages.
+    /// Continues the job as far as possible now. Returns false at its end. With `is_prompted`, the job stops
+    /// waiting for data or for the delivery of its Pub/Sub messages.
     pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut is_prompted: bool) -> bool {
         loop {
             let now = node.below().now.monotonic;
@@ -469,6 +480,8 @@ impl Job {
                 let message = Message { id: run.carrier.attempt.id(), verb };
                 State::Away(Errand::give_way(below, tools, owner, peer, &message))
             }
+            // A slow Lua function may have kept this node silent for so long that the participants gave up.
+            // The next attempt asks them for more time, which older releases cannot grant.
             Failure::Temporary(_) if run.stall_ms > lessons.silence_ms && all_keep_order(below.base) => {
                 lessons.silence_ms = 2 * run.stall_ms;
                 lessons.failing_since = Some(now);
@@ -519,6 +532,7 @@ impl Job {
         match self.observers.receive(&mut tools.links, self.owner()) {
             None if !is_late => (State::Awaiting, false),
             None if self.ends_at.is_some_and(|at| at <= now) => (self.end_with_null(node), false),
+            // A connection has failed, so a change could go unnoticed.
             Some(false) => {
                 self.observers.end(&mut node.below(), tools, self.owner());
                 (self.due_at(now.plus_ms(*RETRY_MS.end())), false)
@@ -538,7 +552,8 @@ impl Job {
     }
 }
 
-/// The limits of time and size are for each script, and waiting clients are served between two scripts.
+/// Whether a refused script can succeed if it does not share its attempt with earlier scripts. The limits of
+/// time and size are meant for one script, and blocked clients must be served between two scripts.
 fn needs_own_commit(refusal: &[u8]) -> bool {
     refusal == SLOW_SCRIPT
         || [Refusal::TooLarge, Refusal::ServeFirst]

@@ -1,4 +1,15 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
+//!
+//! The source of a request decides which checks apply. A connection gets all of them:
+//!
+//! - `admit_connection` applies `maxclients` and the memory limit of clients, waits for the shared settings,
+//!   and evicts keys.
+//! - `check` tests authentication, permissions, the slot, the majority of a durable shard, and `maxmemory`.
+//! - `check_state` tests the disk, the role, loading, and busy scripts.
+//! - `waits::find` then looks for a reason to wait, such as CLIENT PAUSE.
+//!
+//! A command from the append-only file is not checked. A command that EXEC runs gets only a second check of
+//! its permissions. A script has its own rules.
 
 use super::waits::{self, Wait};
 use super::{Admission, Refusal};
@@ -60,6 +71,7 @@ impl Node {
     ) -> Result<Admission, Refusal> {
         let command = keys.command;
         let base = &mut self.base;
+        // A *place* is the room for one connection under `maxclients`.
         base.core_mut().check_place(session, command, &keys.request)?;
         let needs = &keys.needs(session, base.dataset().flags_of(command, &keys.request));
         if session.is_stopped && uses_keys_now(session, needs) {
@@ -154,7 +166,8 @@ impl Node {
         let route =
             self.base.is_cluster().then(|| self.cluster.router.check(&self.base, now, session, keys, flags));
         let misroute = route.and_then(Result::err);
-        // ASK and TRYAGAIN show which keys exist.
+        // The gate stops commands while no majority could confirm their replies. It also stops those that
+        // would get ASK or TRYAGAIN, because these errors reveal whether a key exists.
         if let Some(gate) = self.base.pauses().gate()
             && !self.base.is_loading()
             && matches!(
@@ -193,7 +206,8 @@ impl Node {
         {
             return Err(ErrorReply::new("ERR Replica can't interact with the keyspace"));
         }
-        // A new shard of a closed destination needs the indexes of the others too.
+        // A destination of `shoal copy` refuses the writes of clients while it is closed. This command is an
+        // exception, because a new shard of the destination needs the search indexes of the others.
         if command.id == CommandId::FtShardMerge && session.choices.copy_token == 0 {
             self.replication.check_writable(config)?;
         } else if writes {
@@ -236,8 +250,8 @@ impl Node {
         Ok(())
     }
 
-    /// Checks that the other nodes can hold the data of a request.
-    /// An old node may have arrived since a transaction began.
+    /// Refuses a command whose data a node of this shard could not load, because it runs an older release.
+    /// EXEC checks its queue again, because such a node may have joined since MULTI.
     fn check_releases(&self, session: &Session, needs: &Needs<'_>) -> Outcome {
         let outdated = &self.replication.outdated;
         if outdated.is_empty() {
@@ -254,7 +268,8 @@ fn needs_primary(session: &Session, needs: &Needs<'_>) -> bool {
     needs.writes() || needs.any_flags.contains(Flags::READONLY) && !session.choices.is_readonly
 }
 
-/// A transaction with a refused command runs nothing, and its reply names the cause.
+/// Whether the request would use keys at once. EXEC does not if one of its commands was refused, because it
+/// then only replies with an error.
 fn uses_keys_now(session: &Session, needs: &Needs<'_>) -> bool {
     match needs.runs {
         Runs::Itself => !needs.command.key_specs.is_empty(),
@@ -320,8 +335,8 @@ fn check_protected(config: &Config, session: &Session, command: &Command) -> Res
     )))
 }
 
-/// Disconnects the largest clients if all together use too much memory.
-/// Returns false if this client is among them.
+/// Disconnects the largest clients if all together use too much memory. Returns false if this client is among
+/// them. With `is_measured`, the memory of this client is measured first.
 #[inline]
 pub(super) fn limit_clients(
     base: &mut Base,

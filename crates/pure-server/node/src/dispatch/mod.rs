@@ -1,5 +1,16 @@
 //! Takes the requests of all sources: finds the command, checks whether it can run now, and queues or runs
 //! it.
+//!
+//! ```text
+//!  find ─▶ admit ─┬─▶ proceed: run, queue for EXEC, or defer
+//!                 └─▶ refuse: reply with an error
+//! ```
+//!
+//! `checks.rs` decides whether a command is admitted, and `waits.rs` whether it must wait first. A *deferred*
+//! request has not started, so the event loop passes it in again after its client is resumed. A *blocked*
+//! one, such as BLPOP, has started and waits for its reply.
+//!
+//! Most commands on keys skip these steps, and take `fast_path.rs`.
 
 mod checks;
 mod fast_path;
@@ -28,12 +39,14 @@ use waits::Wait;
 
 /// The reason why a command does not run.
 enum Refusal {
+    /// This node cannot serve the slot of the keys. The reply is an error such as MOVED or ASK.
     Route(Misroute),
-    /// The client must ask the primary.
+    /// This node is a replica outside a cluster, and sends the client to its primary with REDIRECT.
     Redirect(ErrorReply),
-    /// No majority could confirm the reply.
+    /// The shard is durable, and no majority of its members could confirm the reply now.
     Gate,
-    /// The forwarding node must first repeat an earlier request.
+    /// The client is a forwarding node, and must repeat an earlier request that was redirected. Until then
+    /// its later requests on keys are refused, because they would overtake that one.
     Stopped,
     Error(ErrorReply),
 }
@@ -81,6 +94,7 @@ impl Node {
         RequestStatus::Done
     }
 
+    /// Looks up the command of a request. A command that was queued or blocked is known already.
     fn find(
         &mut self,
         caller: &Caller<'_>,
@@ -106,6 +120,7 @@ impl Node {
     ) -> RequestStatus {
         match admission {
             Admission::Run => {
+                // A trial may have to be undone, so the old values are saved before each of its writes.
                 if self.base.trial().is_some()
                     && !matches!(caller.source, Source::Connection)
                     && may_write(keys.command, keys.command.flags)
@@ -129,7 +144,7 @@ impl Node {
                     );
                 } else {
                     self.run(now, host, &mut caller, keys);
-                    // The trial of a script has met a lock.
+                    // The trial of the script has met a locked key and was undone. It runs again later.
                     if caller.session.is_deferred && keys.command.has(Properties::SCRIPT) {
                         return RequestStatus::Deferred;
                     }

@@ -1,12 +1,17 @@
 //! Replication, for primaries and replicas.
 //!
 //! ```text
-//!  primary ══ link ══▶ Upstream ── commands, applied ──▶ ┌────────────┐ ── Primary ══▶ replicas
-//!                                  own writes ─────────▶ │ the stream │    (each an offset into it)
-//!                                                        └────────────┘
+//!  primary ══▶ ReplicaLink ── commands, applied ──▶ ┌────────────┐ ── Primary ══▶ replicas
+//!                             own writes ─────────▶ │ the stream │    (each an offset into it)
+//!                                                   └────────────┘
 //! ```
 //!
 //! The stream is a part of the change log. A replica serves its own replicas in the same way as a primary.
+//!
+//! [`Replication`] changes the role of the node, and passes each input to one of its parts. [`Primary`] sends
+//! the stream to the replicas of this node, so it exists in both roles. [`ReplicaLink`] receives the stream
+//! of another node. That link usually makes this node a replica. The exception is a candidate of a durable
+//! shard, which uses the link to *fetch* newer data from a voter.
 
 mod failover;
 mod info;
@@ -59,11 +64,15 @@ pub(crate) enum Reason {
 pub(crate) struct Replication {
     /// The replicas of this node.
     pub primary: Primary,
+    /// The clients that wait in WAIT or WAITAOF.
     pub waits: Waits,
+    /// The election and the confirmation of writes in a durable shard.
     pub quorum: Quorum,
+    /// The nodes of this shard that run an older release, and so cannot load new kinds of data.
     pub outdated: Outdated,
     /// The primary that this node follows, or the voter whose data this candidate copies.
     replica_link: Option<ReplicaLink>,
+    /// Decides which servers this node may copy, so that a wrong primary does not replace its data.
     guard: Guard,
     /// The running failover to a replica, if there is one.
     failover: Option<Failover>,
@@ -111,8 +120,7 @@ impl Replication {
         quorum.open(below, &mut wiring)
     }
 
-    /// Begins or ends the promise after a change of `durability`.
-    /// In a transaction, that waits for the end of the turn.
+    /// Applies a change of the directive `durability`. In a transaction, that waits for the end of the turn.
     pub fn follow_durability(&mut self, below: &mut Below<'_>, aof: &mut Aof) {
         if !below.changes().is_collecting() {
             let (quorum, mut wiring) = self.wiring(aof);
@@ -198,8 +206,8 @@ impl Replication {
         !config.replica_serve_stale_data && !self.is_link_up()
     }
 
-    /// Whether this was a durable primary, and has not reached its successor yet.
-    /// Its clients may not know that.
+    /// Whether this node was a durable primary, and has not synchronised with its successor yet. Its data may
+    /// be outdated, while its clients still take it for the primary.
     pub fn has_replaced_data(&self) -> bool {
         self.quorum.was_replaced()
             && self
@@ -514,11 +522,13 @@ impl Replication {
         }
     }
 
+    /// The link to the primary of this node. A link on which a candidate fetches data does not count.
     fn followed(&self) -> Option<&ReplicaLink> {
         let replica_link = self.replica_link.as_ref()?;
         if self.quorum.is_fetching() { None } else { Some(replica_link) }
     }
 
+    /// Borrows the quorum together with the other parts that it uses.
     fn wiring<'a>(&'a mut self, aof: &'a mut Aof) -> (&'a mut Quorum, Wiring<'a>) {
         let Self { quorum, replica_link, primary, guard, failover, .. } = self;
         let hands_over = failover.as_ref().is_some_and(Failover::is_in_progress);

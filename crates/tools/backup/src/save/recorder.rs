@@ -7,6 +7,14 @@
 //!  Recording ─┬─ a single backup has its moment, or the credentials stay refused ─┬─▶ Closing ─▶ the end
 //!             └─ a signal ─▶ Stopping: reads the writes up to the signal ─────────┘
 //! ```
+//!
+//! The *target* is the storage of the backup. A *reader* receives the snapshot and the stream of one primary.
+//! A *survey* lists the present primaries of the source. [`Streams`] assigns the readers, and [`Journal`]
+//! turns their data into *jobs*, such as the upload of a batch. The caller reports each result as [`News`].
+//!
+//! A *single* backup ends as soon as it has a *moment*: one time that can be restored for all slots. A
+//! *follower* (`--follow`) records until it is stopped. Times are *steady times*, which a monotonic clock
+//! counts, unless a comment names the clocks. [`labels`] converts between the two.
 
 use super::journal::{Job, Journal, Rules, StateNews};
 use super::notices::Notices;
@@ -29,7 +37,7 @@ use std::time::Duration;
 
 /// A single backup fails after a fault has lasted this long.
 pub(super) const FAULT_LIMIT_MS: u64 = 30_000;
-/// The time for which a single backup waits for the target of a migration after its last snapshot.
+/// The time for which a single backup waits, after its last snapshot, for a node that imports a slot.
 const IMPORTER_LIMIT_MS: u64 = 5000;
 /// The time between two checks of the age of the timelines.
 const REVIEW_MS: u64 = 1000;
@@ -53,6 +61,7 @@ pub(super) enum News {
     /// The next batch or catalog is stored.
     Stored,
     Snapshot(TimelineId, Snapshot),
+    /// The result of an audit, a merge or a cleaning of the target.
     Upkept(Upkept),
     /// The job is tried again.
     Failed(Error),
@@ -433,7 +442,8 @@ impl Recorder {
         self.notices.warn(&text);
     }
 
-    /// Spells out the unit, because `m` can be mistaken for months.
+    /// Reports that a cleaning has deleted the oldest times. The message spells out the unit of `--keep`,
+    /// because `m` can be mistaken for months.
     fn report_removal(&mut self) {
         let catalog = self.journal.catalog();
         let oldest_ms = periods::of(catalog).first().map(|oldest| oldest.0);

@@ -1,4 +1,17 @@
-//! Carries out the actions of [`Control`], and reports their results to it.
+//! The main loop of `shoal copy`. [`Control`] makes the decisions. This module carries out each of its
+//! actions, and reports the result to it as an [`Observation`].
+//!
+//! A copy usually has these steps:
+//!
+//! - *Admit* reads the record of the destination, checks that it may be overwritten, and makes this process
+//!   its only writer.
+//! - *Resume* continues the replication streams from the stored position, if that is possible.
+//! - Otherwise the snapshots of the source *replace* the data of the destination, or a *scan* copies key by
+//!   key. Data that the source may lack are first *set aside* in files.
+//! - *Follow* applies the changes of the source in batches, until the copy ends or fails.
+//!
+//! After a temporary failure, the copy begins again with the admission. The destination is *closed* during
+//! the copy, so it refuses the writes of clients. A *foreign* destination does not run Shoal.
 
 use super::admission::{Facts, Start, admit, loss_text};
 use super::batch::{Filter, Flow, Halt, Supply};
@@ -24,7 +37,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::Duration;
 
-/// The time between two looks at the addresses of the source.
+/// The time between two updates of the source's addresses, and between two checks of its proxy file.
 const LOOK_MS: u64 = 1000;
 const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
     changes without an event are missed. So a switch compares all keys, and pauses the writes for that long.";
@@ -47,8 +60,10 @@ pub(super) struct Driver<'a> {
 /// The results that one action keeps for a later action. Each admission drops them.
 #[derive(Default)]
 struct Product {
+    /// The offsets and lineages of the primaries of the source, from [`Action::Look`].
     look: SourceState,
     snapshots: Option<Snapshots>,
+    /// The producer of the batches that [`Action::Follow`] applies.
     supply: Option<Box<dyn Supply>>,
 }
 
@@ -129,7 +144,7 @@ impl<'a> Driver<'a> {
         Ok(Continue(Observation::Done))
     }
 
-    /// Fails if no further attempt can help.
+    /// Turns the failure of an action into an observation. Returns an error if no further attempt can help.
     fn see_halt(&mut self, halt: Halt) -> Outcome<Observation> {
         let error = match halt {
             Halt::Changed => return Ok(Observation::Failed),
@@ -211,8 +226,8 @@ impl<'a> Driver<'a> {
         )))
     }
 
-    /// Shows the plan, and ends what an earlier process has left. The destination has this many keys.
-    /// Returns `None` after a dry run.
+    /// Decides how the copy starts, shows the plan, and claims the destination, which has `keys` keys. Also
+    /// recovers from a switch that an earlier process has not finished. Returns `None` after a dry run.
     fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
         let Self { source, writer, options, .. } = self;
         let source_record = record_of(source).unwrap_or_default();

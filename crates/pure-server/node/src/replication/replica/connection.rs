@@ -7,11 +7,21 @@
 //!    └────────────── broken, timed out, refused ◀──────────┴───────┘
 //! ```
 //!
+//! If the connection ends after a snapshot has arrived completely, the link is `Loading` until that snapshot
+//! is loaded. Then it is `Waiting` again.
+//!
 //! `snapshot_receive.rs` describes the old dataset during a transfer.
 //! `dual_channel.rs` describes the separate snapshot connection.
 //!
 //! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before
 //! the shell reports the result.
+//!
+//! *Kept* bytes are the part of the stream that was buffered during a dual-channel snapshot. The input is
+//! *held* while the shell must not read the connection. The stream is *delayed* while a pause, such as CLIENT
+//! PAUSE, stops its next command.
+//!
+//! Before a snapshot replaces the dataset, `keep_old_dataset` saves the old one in a file if it may have data
+//! that the snapshot lacks. If that fails, the old dataset stays and the synchronisation fails.
 
 use super::dual_channel::{DualChannel, Fault, Joined, converse};
 use super::guard::{Guard, Standing};
@@ -210,7 +220,8 @@ impl PrimaryConnection {
         below.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
     }
 
-    /// Begins to receive a snapshot on the main connection. Returns its progress, because it may be empty.
+    /// Begins to receive a snapshot on the main connection. `origin` is its replication ID and offset.
+    /// Returns its progress, because a snapshot of zero bytes is complete at once.
     pub(super) fn begin_transfer(
         &mut self,
         below: &mut Below<'_>,
@@ -546,7 +557,8 @@ impl PrimaryConnection {
                     incoming.feed(&early);
                 }
                 self.finish_synchronisation(below, keeper, incoming);
-                // After a streamed snapshot, the primary sends nothing until the replica has acknowledged it.
+                // The snapshot has ended with an EOF mark instead of a known length. The primary then sends
+                // nothing until the replica has acknowledged it.
                 if is_marked {
                     self.send_ack(below, &keeper.persistence.aof);
                 }
