@@ -17,6 +17,10 @@
 //! A node announces a change of its own state only after the change is saved and in force. Message headers
 //! follow the tables only after nodes.conf is on disk and the executor has confirmed the view. Votes,
 //! requests for votes and the announcement of a promotion wait for the same two events, as [`Action`]s.
+//!
+//! The *executor* is the thread that runs commands, and a change is *in force* once the executor has applied
+//! a view that contains it. An [`Effect`] is work that this file does at once for a part. An [`Output`] is
+//! work for the shell, such as sending a message.
 
 mod announce;
 mod commands;
@@ -282,6 +286,7 @@ impl ClusterMachine {
         }
     }
 
+    /// Carries out an action that has waited until the earlier changes were saved and in force.
     fn act(&mut self, action: Action) {
         match action {
             Action::BroadcastPong => {
@@ -637,7 +642,8 @@ impl ClusterMachine {
         self.slot_claims.record_asked(&mut self.state);
     }
 
-    /// Continues the comparison with the replicas after a start.
+    /// Continues the check after a start whether a replica has data that this primary has lost. If so, the
+    /// primary hands its role over to that replica.
     fn compare_with_replicas(&mut self) {
         match self.health.update_restart_stage(&mut self.state) {
             Some(RestartAction::Ask(replicas)) => self.carry_out(replicas.into_iter().map(Effect::Ping)),

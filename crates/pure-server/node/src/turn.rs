@@ -1,5 +1,15 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster
 //! messages.
+//!
+//! `run_turn` of `server-core` fixes the order of these calls:
+//!
+//! - [`ClientService`] has the calls for one connection. Its *links* are the connections that this node opens
+//!   to other nodes, and [`NodeLink`] says which part owns each one.
+//! - [`Service::work`] runs the timers that are due, and then a short slice of each background task.
+//! - [`Service::commit`] flushes the append-only file before any reply leaves. In a durable shard, it also
+//!   decides which replies must wait for a majority.
+//!
+//! A *tick* runs the periodic tasks. It happens `hz` times per second, or earlier if a deadline has passed.
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking};
 use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
@@ -33,6 +43,8 @@ impl Service for Node {
     fn take_actions(&mut self) -> Vec<Action> {
         let mut actions = self.base.take_actions();
         if let Some(spanning) = &mut self.spanning {
+            // The coordinator of spans also has links to this node. These have no socket, so the shell cannot
+            // resume them.
             actions.retain(
                 |action| !matches!(action, Action::Resume(handle) if spanning.own_links().resume(*handle)),
             );
@@ -284,6 +296,7 @@ impl ClientService for Node {
         must_wait
     }
 
+    /// Whether only its own requests cause output for a client, so that an I/O thread may serve it.
     fn only_answers(&self, handle: Handle) -> bool {
         let is_simple = |session: &Session| session.only_answers() && !session.output.has_held();
         !self.is_waiting(handle)
@@ -575,6 +588,7 @@ impl Node {
         deadlines.iter().filter_map(|deadline| *deadline).min()
     }
 
+    /// Whether this replica has more to load from a snapshot file, or from the stream that it has buffered.
     pub(crate) fn has_piece_to_load(&self) -> bool {
         self.replication.connection().is_some_and(PrimaryConnection::has_piece_to_load)
     }
@@ -589,8 +603,8 @@ impl Node {
         self.next_deadline().map_or(regular, |deadline| deadline.min(regular))
     }
 
-    /// Decides which output may leave. No output must follow in this turn, because it would not be held.
-    /// So its events wait for the next turn.
+    /// Decides which output may leave in a durable shard. Any later output of this turn would leave without
+    /// that check, so the events that this function raises wait for the next turn.
     #[inline(never)]
     fn advance_quorum(&mut self, host: &mut dyn Host) {
         let (observers, mut audience) = self.base.observers_with(None);
@@ -631,7 +645,8 @@ impl Node {
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
             cluster.migrations.tick(below, |offset, heirs| replication.has_spread(offset, heirs));
             cluster.tick_taken_slots(below, persistence);
-            // The reply of a timeout would show that the keys are empty.
+            // The null reply of a timeout would reveal that the keys are empty. No majority can confirm that
+            // now, so the client gets an error instead.
             let refusal = below.pauses().gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);
             while let Some(handle) = below.observers().blocking.first_expired(now.monotonic) {
                 end_blocking(below, handle, refusal.clone());

@@ -8,6 +8,14 @@
 //!
 //! A method that returns a [`Record`] has applied it.
 //! The caller must write it to the shard's stream before it replies.
+//!
+//! This is the participant's side of two-phase commit, and `attempt.rs` has the coordinator's side. The words
+//! in capitals are the messages of the protocol. Only the home gets DECIDE. The other branches get PREPARE,
+//! and then COMMIT or ABORT. ASK is the question of a recovery for the decision, and not the redirection of
+//! Redis.
+//!
+//! A working branch exists only in the memory of this node, and ends if its coordinator is silent. Prepared
+//! branches and decisions are in the [`Ledger`], which belongs to the shard and so survives a failover.
 
 use crate::ledger::{Changes, Ledger, Record};
 use crate::message::{Claim, SlotCommand, SpanId};
@@ -45,7 +53,7 @@ pub enum Refusal {
     Lost,
     Full,
     TooLarge,
-    /// See [`crate::StepKind::Pipelined`].
+    /// A blocked client must be served between two requests. See [`crate::StepKind::Pipelined`].
     ServeFirst,
 }
 
@@ -58,7 +66,7 @@ pub struct Commit<W> {
     pub work: Option<W>,
 }
 
-/// The part of a span at this node. `W` has the owner's data for it.
+/// The part of a span at this node. `W` is the caller's data for it, such as the private copies of its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Branch<W> {
     connection: Connection,
@@ -69,9 +77,9 @@ pub struct Branch<W> {
     steps: usize,
     changes: Changes,
     changes_bytes: usize,
-    /// Without it, the ledger has the span.
+    /// `None` after PREPARE or DECIDE. The ledger then has the span.
     work: Option<W>,
-    /// The data of a prepared branch.
+    /// The `work` of a prepared branch, which the commit returns to the caller.
     kept: Option<W>,
     heard_at: Monotonic,
     extension_ms: u64,
@@ -93,7 +101,7 @@ pub struct Participant<W> {
     reservations: Reservations,
     waiters: Waiters,
     ticked_at: Option<Monotonic>,
-    /// Slots or places have become free since the last [`Participant::wake`].
+    /// Slots, or room for further spans, have become free since the last [`Participant::wake`].
     has_room: bool,
 }
 
@@ -338,7 +346,7 @@ impl<W> Participant<W> {
         self.branches.get(&id).is_some_and(|branch| branch.is_shared)
     }
 
-    /// Must follow each message.
+    /// Records that the coordinator of a span is alive. The caller must call this after each message.
     pub fn heard(&mut self, now: Monotonic, connection: Connection, id: SpanId) {
         let branch = self.branches.get_mut(&id).filter(|branch| branch.connection == connection);
         branch.into_iter().for_each(|branch| branch.heard_at = now);
@@ -393,10 +401,11 @@ impl<W> Participant<W> {
         self.locks(true).next().is_some() || !self.reservations.is_empty()
     }
 
-    /// Whether an ordinary command on a key of this slot must wait.
-    /// `conflicts` tells that from the data of a working branch.
+    /// Whether an ordinary command on a key of this slot must wait. `conflicts` tells from the data of a
+    /// working branch whether that branch has used the key.
     ///
-    /// No node shows the changes of such a branch. So a command without a conflict can come before it.
+    /// The changes of a working branch are not visible at any node yet. So a command without a conflict can
+    /// run at once, and counts as earlier than the span.
     pub fn stops(&self, slot: u16, conflicts: impl Fn(&W) -> bool) -> bool {
         let mut ending = self.prepared_locks().chain(self.held.values().map(|held| &held.slots));
         let mut working = self.branches.values().filter(|branch| branch.slots.contains(slot));

@@ -1,6 +1,11 @@
 //! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its
 //! orders. Outside a cluster it only remembers the targets of MIGRATE, and the imports of a primary or a
 //! file.
+//!
+//! The state machine runs on the thread of the bus. It sends a [`ClusterView`] together with [`NodeOrder`]s,
+//! such as to follow a primary or to drop the keys of lost slots. `apply_view` shows the view to each part,
+//! runs the orders, and confirms with [`NodeMessage::Applied`]. Orders wait while a dataset is being loaded.
+//! In the other direction, [`ClusterState::report`] sends the status of replication, which elections need.
 
 mod claims;
 mod events;
@@ -61,15 +66,23 @@ const REPORT_MIN_INTERVAL_MS: u64 = 100;
 
 #[derive(Default)]
 pub(crate) struct ClusterState {
+    /// Decides whether this node serves the slot of a request.
     pub router: Router,
     /// The slots that are moving from or to this node.
     pub migrations: Migrations,
+    /// The targets of earlier MIGRATE commands.
     pub targets: Targets,
+    /// Keeps the late keys of an abandoned MIGRATE from replacing newer values.
     pub fences: Fences,
+    /// The pause of writes during a planned failover.
     pub failover_pause: FailoverPause,
+    /// In a durable shard, delays serving a slot until most primaries have saved that this node owns it.
     claims: Claims,
+    /// Moves the slots that this node has kept after a failover to its successor.
     leftovers: Leftovers,
+    /// Passes the lineage of a slot to its next owner. It is unrelated to the handover of a failover.
     handovers: Handovers,
+    /// Saves the keys of slots that this node has lost without a migration, before it deletes them.
     taken_slots: TakenSlots,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
@@ -172,6 +185,7 @@ impl ClusterState {
             MachineMessage::DeliverPublish { publication, sharded } => {
                 below.core_mut().deliver(&publication.channel, &publication.message, sharded, None);
             }
+            // A sealed message carries shared settings, encrypted with `cluster-secret`.
             MachineMessage::Sealed { from, bytes } => match &mut self.shared {
                 Some(shared) => shared.receive(below, from, &bytes),
                 None if bytes.is_empty() => {}
@@ -314,7 +328,9 @@ impl ClusterState {
         below.notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots) });
     }
 
-    /// Continues after this primary was elected by its shard, or has lost that lead.
+    /// Continues after this primary was elected by its shard, or has lost that lead. A new leader resumes the
+    /// key-by-key migrations of the previous one. `has_passed_slots` is true once the cluster has taken
+    /// these.
     pub fn see_lead(
         &mut self,
         below: &mut Below<'_>,

@@ -1,4 +1,4 @@
-//! Decides whom a question for several nodes still waits for, when to ask again, and when to give up.
+//! Tracks a question for several nodes: which answers are missing, when to ask again, and when to give up.
 //!
 //! ```text
 //!  want ─▶ missing ── take_due ──▶ caller ── record_request ──▶ asked ── end_request ──▶ caller
@@ -9,6 +9,9 @@
 //! A *part* is a piece of the question that one request can answer, such as some slots or one node. The
 //! question is answered when no part is missing or asked.
 //! The caller sends the requests and joins the answers.
+//!
+//! A *gap* is a part that was given up, so the result is partial. [`Gaps`] says whether the caller accepts
+//! that.
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,13 @@
 //!
 //! `resending.rs` decides whether a request may be sent again.
 //! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
+//!
+//! A *held* request waits for its next attempt. Its *home* is the slot, group or server to which its keys
+//! belong, and is unrelated to the home of a span. An *overtaker* is a later request of the same client that
+//! a server has run while an earlier one on the same keys was held.
+//!
+//! A script can return an error that looks like a redirection. So a *probe* first asks the server whether it
+//! really refuses the keys of that script.
 
 mod holds;
 mod order;
@@ -39,9 +46,10 @@ const PAUSES: Backoff = Backoff::new(10, 250);
 /// The number of servers that a request is sent to without a pause.
 const REDIRECTIONS_MAX: u8 = 5;
 
-/// The error instead of a redirection that the proxy could not follow.
-/// A client for clusters would leave the proxy.
+/// The error instead of a redirection that the proxy could not follow. The redirection itself would make a
+/// cluster client connect to the servers directly.
 const UNSETTLED: &[u8] = b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
+/// The error for a blocked XREAD that could skip entries if it were sent again.
 const PLACE_LOST: &[u8] =
     b"-UNBLOCKED the server has changed, and the last id of the stream is not known\r\n";
 
@@ -124,7 +132,7 @@ impl Retries {
         }
     }
 
-    /// The servers are others now, so no held request can find its server.
+    /// Refuses all held requests, because the servers of the pool were replaced.
     pub fn end_all(&mut self, state: &mut State, core: &mut ClientCore) {
         for client in self.holds.begin_round() {
             refuse_all(state, core, self.holds.extract(client, |_| true));
@@ -492,8 +500,8 @@ fn way_of(state: &mut State, held: &Held) -> Option<Way> {
     })
 }
 
-/// Whether the pool can follow a redirection, or the error will end by itself.
-/// Independent servers only end to load.
+/// Whether the pool can follow a redirection, or the error will end by itself. If the servers of a pool never
+/// change, only LOADING counts as temporary.
 fn is_temporary(state: &State, redirection: &Redirection, reply: &[u8]) -> bool {
     match redirection {
         Redirection::Later => {
@@ -503,7 +511,7 @@ fn is_temporary(state: &State, redirection: &Redirection, reply: &[u8]) -> bool 
     }
 }
 
-/// The home of an encoded request or transaction, and whether a replica may answer it.
+/// Parses an encoded request or transaction again. Returns its home, and whether a replica may answer it.
 fn read_again(state: &mut State, core: &ClientCore, client: Handle, request: &[u8]) -> (Option<usize>, bool) {
     let mut reader = RequestReader::new();
     reader.feed(request);

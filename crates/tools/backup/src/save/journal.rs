@@ -3,6 +3,14 @@
 //!
 //! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as
 //! [`Job`]s.
+//!
+//! The stream of each timeline fills one *chunk* of the open batch. *Sealing* ends that batch and queues it
+//! for the target. A new catalog follows after a change that no batch describes, such as a new timeline.
+//!
+//! Three kinds of upkeep run beside that. A *merge* joins batches into a pack. An *audit* checks that the
+//! target still has its objects, and a timeline that has lost one is *harmed*. A *cleaning* deletes the
+//! objects that the catalog no longer needs. `--keep` makes old timelines *obsolete*, but they are dropped
+//! only after an audit has shown that the remaining ones are whole.
 
 use super::counts::Counts;
 use super::retention::{self, Keep, Plan};
@@ -63,7 +71,8 @@ pub(super) enum Job {
     Upkeep(Upkeep),
 }
 
-/// A change in the fate of an old state that has no proven successor.
+/// News about an old state of the data that no later timeline is proven to contain. Such a state is set
+/// aside, which keeps it beyond `--keep`. It is given up if there are too many of them.
 #[derive(Debug)]
 pub(super) enum StateNews {
     SetAside(SetAside),
@@ -112,6 +121,7 @@ pub(super) struct Journal {
     /// The offset of the last data that each reader has passed on. A timeline ends at its last point.
     read_offsets: BTreeMap<TimelineId, u64>,
     chunks: BTreeMap<TimelineId, (Chunk, Vec<u8>)>,
+    /// The time at which the last batch was sealed.
     sealed_ms: u64,
     changed_ms: u64,
     jobs: Vec<Job>,
@@ -630,6 +640,7 @@ impl Journal {
             .then(|| numbers.start..numbers.end.min(numbers.start + PACK_BATCHES.1))
     }
 
+    /// Ends the open batch, and queues it for the target unless it is empty.
     fn seal(&mut self) -> Outcome {
         self.sealed_ms = self.now_ms;
         if self.chunks.is_empty() {

@@ -4,6 +4,14 @@
 //!  query:   (exchange) ─▶ sweep ─▶ join ─▶ sweep ─▶ join        list:  exchange
 //!  change:  exchange ─▶ (sweep that deletes) ─▶ the owner of the first slot decides ─▶ spread
 //! ```
+//!
+//! Each primary has a *catalogue* with the definitions of the indexes. An *exchange* makes the catalogues of
+//! the primaries equal. A *sweep* asks the owners of all slots, and a *join* merges their answers. The plan
+//! of a query can then have another question, which needs another sweep.
+//!
+//! A *change*, such as FT.CREATE, is decided by one node: the owner of the first slot, which this file calls
+//! the *leader*. Its new records are then *spread* to the other primaries. If a change deletes the documents
+//! of an index, a sweep *purges* them first.
 
 mod comparisons;
 mod exchange;
@@ -77,8 +85,10 @@ pub(super) struct Search {
     /// The digest of the index that the plan knows, or whose documents are deleted.
     digest: u64,
     phase: Phase,
-    /// The answers and the reply are not data, so they must cause no eviction.
+    /// Accounts for the memory of the answers and the reply. They are not data, so they must cause no
+    /// eviction.
     memory: Arc<Claim>,
+    /// Lets a long query continue after its client has closed its side. [`Orphans`] limits such queries.
     permit: Option<Permit>,
 }
 
@@ -101,7 +111,7 @@ enum Joined {
 }
 
 enum Failure {
-    /// The catalogues must be exchanged first.
+    /// A shard has another definition of the index, or a change has failed for now. An exchange must follow.
     OtherDefinition,
     Reply(Vec<u8>),
 }
@@ -237,7 +247,7 @@ impl Search {
         Ok(())
     }
 
-    /// Takes replies. Returns true at the end of the phase.
+    /// Takes the replies that have arrived. Returns true if the present phase is complete.
     fn has_waited(
         &mut self,
         context: &mut CallContext<'_, '_>,

@@ -9,6 +9,13 @@
 //!
 //! The cluster, the Sentinels or an operator give a node its role. For them a candidate is a primary already,
 //! but it serves no data. With `durability async` the role is `Off`.
+//!
+//! [`Quorum::advance`] runs at the end of each turn. It syncs the files if necessary, continues an election,
+//! and releases the replies that a majority has confirmed.
+//!
+//! Each replica sends [`Report`]s to its primary, on a connection beside that of the stream. A report is also
+//! its vote. The primary sends [`Notice`]s with its own state. The *promise* is the guarantee of `durability`
+//! that a failover loses no confirmed write. To *found* a shard means to become its first and only member.
 
 mod campaign;
 mod file;
@@ -72,14 +79,15 @@ pub(super) struct Wiring<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Quorum {
     role: Role,
-    /// `None` while `durability` has always been `async`.
+    /// The voter of this node, and its files. `None` while `durability` has always been `async`.
     own: Option<Own>,
+    /// The connections on which other nodes report to this one.
     peers: Peers,
     process: u64,
     /// The time at which this primary gives up the other members, because an operator has forced its
     /// promotion.
     force_at: Option<Monotonic>,
-    /// This node was a primary with a promise, before it was told to follow its present one.
+    /// This node was a candidate or a leader, before it was told to follow its present primary.
     was_replaced: bool,
     /// The number of times that the end of a role has dropped the held replies.
     abdications: u64,
@@ -227,7 +235,7 @@ impl Quorum {
         if let Role::Follower(following) = &self.role { following.notice() } else { None }
     }
 
-    /// 0 without a shard.
+    /// The number of present members, or 0 if this node belongs to no durable shard.
     pub(super) fn member_count(&self) -> usize {
         self.members().map_or(0, |members| members.current.len())
     }
@@ -547,7 +555,8 @@ impl Quorum {
         config.durability == Durability::Disk || members.any(|members| members.needs_disk)
     }
 
-    /// Ends the present role.
+    /// Ends the present role, and takes the new one. A leader drops the replies that no majority has
+    /// confirmed, unless `durability` was turned off.
     fn enter(&mut self, below: &mut Below<'_>, role: Role) {
         match std::mem::replace(&mut self.role, role) {
             Role::Follower(mut following) => {
@@ -673,7 +682,8 @@ impl Quorum {
         }
     }
 
-    /// Continues the election of a candidate. Returns the epoch that it wanted before.
+    /// Continues the election of a candidate. Returns the vote that it asked for before this step, so that
+    /// the caller can announce a change at once.
     fn elect(
         &mut self,
         below: &mut Below<'_>,

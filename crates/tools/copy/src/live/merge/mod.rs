@@ -1,12 +1,17 @@
 //! Merges the streams of the source's shards into one order of transactions.
 //! It has no clock and no connection.
 //!
-//! A *round* has an offset of each stream. All of them were read after those of the round before. So the
-//! causes of a change in one round lie within the next round, which is its *horizon*. The streams advance
-//! round by round, with these exceptions:
+//! The order matters if a key moves between shards, and for a span, which must reach the destination whole.
+//! A *unit* is a transaction of one stream, or a command outside of one. The *place* of a stream is the
+//! position up to which it is applied, and a *scout* reads ahead of it. A stream *holds* a slot once no other
+//! stream has earlier changes of that slot left.
 //!
-//! - A key that arrives, or one in a slot that the stream does not hold yet, waits for the changes of that
-//!   key in other streams, up to the horizon.
+//! In each *round*, the copy asks all primaries for their offsets. A round begins after the previous one has
+//! ended. So if a change lies within one round, all changes that came before it at other shards lie within
+//! the next round, which is its *horizon*. The streams advance round by round, with these exceptions:
+//!
+//! - A key that MIGRATE brings, or one in a slot that the stream does not hold yet, waits for the changes of
+//!   that key in other streams, up to the horizon.
 //! - The decision of a span waits for its prepared branches. Their changes are then read ahead, and applied
 //!   with the decision.
 //! - The end of a branch waits for the decision.
@@ -306,7 +311,7 @@ impl Merger {
         }
     }
 
-    /// Another stream that has changed one of these keys before it came to this one.
+    /// Finds another stream with an unapplied change of one of these keys, from before the key moved here.
     fn earlier_owner(
         &mut self,
         own: usize,
@@ -344,7 +349,8 @@ impl Merger {
         Ok(())
     }
 
-    /// Another stream with such a change of a key ahead.
+    /// Finds another stream with an unapplied change of this key, up to the horizon. `is_meant` selects the
+    /// changes that count. Its argument says whether a change is the arrival of the key.
     fn other_with(
         &mut self,
         own: usize,
@@ -479,6 +485,7 @@ impl Stream {
         add_steps(place, unit.steps, batch);
     }
 
+    /// Updates `changed_earlier`, the offset of the last change that is too old for a usual failover to undo.
     fn age(&mut self, at_ms: u64) {
         let (since_ms, changed) = *self.changed_at.get_or_insert((at_ms, self.place.changed));
         if at_ms >= since_ms + UNDOABLE_MS {
