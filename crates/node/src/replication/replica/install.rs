@@ -49,7 +49,10 @@ pub(super) fn keep_old_dataset(
     }
     // The other writes of a member were never confirmed.
     let is_given_up = guard.has_consent_of_user() || below.is_durable() && guard.common_end().is_some();
+    // A proof that depends on no file of discarded writes covers the confirmed writes too.
+    let is_whole = !guard.has_saved_tail() && !below.stream().lineage.has_own_writes();
     let doubt = match judge(below, guard, new) {
+        Verdict::Contains(_) if is_whole => None,
         _ if is_vital => Some("This member has no proof that its primary has all confirmed writes."),
         _ if is_given_up => None,
         _ if below.stream().lineage.has_own_writes() => Some("Clients have written to this replica."),
