@@ -153,11 +153,14 @@ impl Answer {
         for id in sentinels.iter().filter_map(|sentinel| text(sentinel, "runid")) {
             fingerprint.add_id(&format!("{id} watches {name}"));
         }
+        let epoch: u64 = text(primary, "config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
+        // The leader of a failover shows the new epoch with the old address, until all replicas follow.
+        let is_ahead = text(primary, "failover-state").is_some_and(|state| state == "reconf_slaves");
         let view = SourceView {
             fingerprint,
             primaries: Vec::from_iter(address_of(primary).map(Primary::alone)),
             reserves,
-            epoch: text(primary, "config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0),
+            epoch: epoch.saturating_sub(is_ahead.into()),
             ..SourceView::default()
         };
         Self { view, peers: sentinels.iter().filter_map(address_of).collect() }
