@@ -383,9 +383,11 @@ impl Timeline {
     pub fn usable_ms(&self) -> Option<(u64, u64)> {
         self.snapshot.as_ref()?;
         let (first, last) = self.times_ms?;
-        let margin_ms = self.margin_ms;
-        Some((first.saturating_add(margin_ms), last.saturating_sub(margin_ms)))
-            .filter(|(first, last)| first <= last)
+        let first_ms = first.saturating_add(self.margin_ms);
+        let last_ms = last.saturating_sub(self.margin_ms);
+        // Only the steps of the marks can be restored.
+        let has_step = first_ms <= last_ms / STEP_MS * STEP_MS;
+        has_step.then_some((first_ms, last_ms))
     }
 
     /// The last time that it can restore. A timeline that is too short for its margins has the time of its

@@ -22,15 +22,6 @@ pub(crate) fn missing_at(catalog: &Catalog, time_ms: u64) -> SlotRanges {
     missing
 }
 
-/// The slots that are migrating from this timeline to a node that none of its times has.
-pub(crate) fn missing_for(catalog: &Catalog, owner: &Timeline) -> SlotRanges {
-    let Some((first_ms, last_ms)) = owner.usable_ms() else { return SlotRanges::default() };
-    let overlaps = |other: &&Timeline| {
-        other.usable_ms().is_some_and(|(first, last)| first <= last_ms && first_ms <= last)
-    };
-    without_target(owner, catalog.timelines.values().filter(overlaps))
-}
-
 /// The newest time that has all slots. It is a little earlier if only that time has all targets.
 pub(crate) fn newest_ms(catalog: &Catalog) -> Option<u64> {
     let newest_ms = periods::newest_ms(catalog)?;

@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 
 /// With fewer keys than this, only the disappearance of all keys counts as a loss.
 const KEYS_MIN: u64 = 10;
+/// A timeline has counted its keys at least once within this time.
+const COUNT_INTERVAL_MS: u64 = 1000;
 /// A FLUSHDB that repeats within this time explains no loss. It probably empties another, small database.
 const ROUTINE_MS: u64 = 600_000;
 
@@ -80,7 +82,13 @@ fn before_timeline<'a>(catalog: &'a Catalog, id: TimelineId, timeline: &'a Timel
         other.usable_ms().is_some() && other.last_slots().is_some_and(|own| own.intersects(slots))
     };
     let (&earlier_id, earlier) = catalog.timelines.range(..id).rfind(|(_, other)| shares_slots(other))?;
-    if earlier.last_slots() != Some(slots) {
+    // The last count can be older than a move of slots, and a migration takes keys before their slot.
+    let last_move_ms = earlier.owned.iter().skip(1).map(|dated| dated.time_ms).next_back();
+    let is_young = timeline.last_ms().saturating_sub(first_ms) < HANDOVER_MS;
+    let has_moves = last_move_ms
+        .is_some_and(|time_ms| earlier.last_ms().saturating_sub(time_ms) < COUNT_INTERVAL_MS)
+        || is_young && !timeline.holding.migrating.is_empty();
+    if earlier.last_slots() != Some(slots) || has_moves {
         return None;
     }
     let (_, before) = earlier.keys?;

@@ -5,7 +5,6 @@
 //! Each of these places is a [`DataPoint`], and any timeline that reaches a later time can contain it.
 
 use crate::catalog::{Catalog, Departure, HANDOVER_MS, Timeline, TimelineId};
-use crate::importers;
 use crate::periods::{self, Period};
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, Lineage, Proof, ReplicationId, Successor, Verdict, compare};
@@ -40,6 +39,8 @@ pub(crate) struct Succession<'a> {
     heirs: BTreeMap<TimelineId, Heir>,
     /// The heirs whose lineages name each stream.
     heirs_by_stream: BTreeMap<ReplicationId, BTreeSet<TimelineId>>,
+    /// The slots whose proof can still arrive, in the stream of their next owner.
+    on_their_way: SlotRanges,
 }
 
 /// Data that a timeline leaves behind, and that need a successor.
@@ -55,8 +56,6 @@ struct Legacy {
 struct Heir {
     /// All slots that it has had, and those that it is importing.
     slots: SlotRanges,
-    /// The slots that it migrates to a node that the backup lacks. They are not among `slots`.
-    unread: SlotRanges,
     lineage: Lineage,
     last_ms: u64,
 }
@@ -75,6 +74,28 @@ pub(crate) fn record_contents(catalog: &mut Catalog, id: TimelineId, contents: O
     }
 }
 
+/// The slots that have left a timeline a moment before the newest time, or that are migrating then. A
+/// migration does not count if it was already open at the end of an older timeline.
+fn slots_on_their_way(catalog: &Catalog, newest_ms: u64) -> SlotRanges {
+    let since_ms = newest_ms.saturating_sub(HANDOVER_MS);
+    let mut moving = SlotRanges::default();
+    let mut stuck = SlotRanges::default();
+    let mut left = SlotRanges::default();
+    for timeline in catalog.timelines.values() {
+        if timeline.last_ms() < since_ms {
+            stuck.add(&timeline.holding.migrating);
+            continue;
+        }
+        moving.add(&timeline.holding.migrating);
+        let changes = timeline.owned.windows(2).rev();
+        for pair in changes.take_while(|pair| pair[1].time_ms >= since_ms) {
+            left.add(&pair[0].slots.minus(&pair[1].slots));
+        }
+    }
+    left.add(&moving.minus(&stuck));
+    left
+}
+
 impl<'a> Succession<'a> {
     /// `periods` are those of the catalog.
     pub fn new(catalog: &'a Catalog, periods: &'a [Period]) -> Self {
@@ -89,7 +110,14 @@ impl<'a> Succession<'a> {
                 heirs_by_stream.entry(stream).or_default().insert(*id);
             }
         }
-        Self { catalog, periods, heirs, heirs_by_stream }
+        let newest_ms = periods.last().map_or(0, |(_, last_ms)| *last_ms);
+        Self {
+            catalog,
+            periods,
+            heirs,
+            heirs_by_stream,
+            on_their_way: slots_on_their_way(catalog, newest_ms),
+        }
     }
 
     pub fn fate(&self, id: TimelineId, timeline: &Timeline) -> Fate {
@@ -147,9 +175,7 @@ impl<'a> Succession<'a> {
             Verdict::Contains(proof) => return Fate::Contained(proof),
             Verdict::Lacks(slots) | Verdict::Unknown(slots) => slots,
         };
-        // The stream of a new target can arrive a moment later. A second snapshot without it ends the wait.
-        let others = heirs.iter().filter(|other| **other > id).filter_map(|other| self.heirs.get(other));
-        if others.filter(|heir| open.minus(&heir.unread).is_empty()).count() == 1 {
+        if open.minus(&self.on_their_way).is_empty() {
             return Fate::Newest;
         }
         // The state that follows tells "lacks" from "unknown".
@@ -161,7 +187,11 @@ impl<'a> Succession<'a> {
         heirs.extend(next.into_iter().map(|(other, _)| other));
         let (slots, is_certain) = match verdict(&heirs) {
             Verdict::Contains(proof) => return Fate::Contained(proof),
-            Verdict::Lacks(slots) => (slots, !is_unread),
+            Verdict::Lacks(slots) => {
+                let later = heirs.iter().filter_map(|other| self.catalog.timelines.get(other));
+                let lost = later.fold(slots.clone(), |lost, later| lost.minus(&later.holding.migrating));
+                (slots, !is_unread && !lost.is_empty())
+            }
             Verdict::Unknown(slots) => (slots, false),
         };
         Fate::Broken(Break { timeline: id, time_ms: last_ms_with(&slots), slots, is_certain })
@@ -230,9 +260,9 @@ impl Heir {
         for dated in &timeline.owned {
             others = others.minus(&dated.slots);
         }
-        let unread = importers::missing_for(catalog, timeline);
-        let slots = SlotRanges::all().minus(&others).minus(&unread);
-        Some(Self { slots, unread, lineage, last_ms })
+        // Nothing shows that the target of an open migration still has the keys that have moved.
+        let slots = SlotRanges::all().minus(&others).minus(&timeline.holding.migrating);
+        Some(Self { slots, lineage, last_ms })
     }
 }
 
@@ -279,15 +309,22 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_migrating_slot_has_a_successor_only_together_with_its_target() {
+    fn a_migrating_slot_has_no_successor_yet() {
         let fate = |later: &[Timeline]| {
             let catalog = catalog([descendant(1000, 1, &[])].into_iter().chain(later.to_vec()));
             Succession::new(&catalog, &periods::of(&catalog)).fate(0, &catalog.timelines[&0])
         };
         let owner = |first_ms, stream| migrating(descendant(first_ms, stream, &[(1, 100)]));
-        assert!(matches!(fate(&[owner(3000, 2), importer(3000, 4000)]), Fate::Contained(_)));
-        assert_eq!(fate(&[owner(3000, 2), importer(4000, 5000)]), Fate::Newest);
-        assert!(matches!(fate(&[owner(3000, 2), owner(5000, 3)]), Fate::Broken(_)));
+        assert_eq!(fate(&[owner(3000, 2), importer(3000, 4000)]), Fate::Newest);
+        let stuck = fate(&[owner(3000, 2), owner(60_000, 3)]);
+        assert!(matches!(stuck, Fate::Broken(Break { is_certain: false, .. })), "{stuck:?}");
+    }
+
+    #[test]
+    fn a_timeline_without_a_step_between_its_margins_contains_nothing() {
+        let short = Timeline { margin_ms: 104, times_ms: Some((3000, 3300)), ..descendant(3000, 1, &[]) };
+        let catalog = catalog([descendant(1000, 1, &[]), short, descendant(9000, 2, &[])]);
+        assert!(breaks(&catalog).contains(&(0, 1900, true)));
     }
 
     #[test]

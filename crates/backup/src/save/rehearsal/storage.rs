@@ -60,6 +60,12 @@ impl Storage {
         self.catalog.next_timeline - self.catalog.timelines.len() as u64
     }
 
+    /// A line of JSON for each timeline, for the log of a simulation.
+    pub fn describe(&self) -> String {
+        let line = |(id, timeline)| format!("\n    {id} {}", serde_json::json!(timeline));
+        self.catalog.timelines.iter().map(line).collect()
+    }
+
     /// The reason for the oldest state that is set aside.
     pub fn set_aside(&self) -> Option<String> {
         Some(self.catalog.set_aside.first()?.reason())

@@ -147,7 +147,9 @@ impl Backups {
                 Writes::new()
             }
         };
-        source.cluster.record(|| format!("backup: {:?} has {} writes", storage.newest_ms(), newest.len()));
+        source.cluster.record(|| {
+            format!("backup: {:?} has {} writes{}", storage.newest_ms(), newest.len(), storage.describe())
+        });
         source.cluster.journal.count("restored writes", newest.len() as u64);
         self.restores.check(storage, &newest, &source.flushed)?;
         Ok(newest)
