@@ -33,7 +33,16 @@ impl Backoff {
 
     /// The time of the next attempt of a task that has failed since `since`. The pause is half of that time.
     pub fn retry_at(self, now: Monotonic, since: Monotonic) -> Monotonic {
-        now.plus_ms(self.within_limits(now.ms_since(since) / 2))
+        now.plus_ms(self.after_failing_ms(now.ms_since(since)))
+    }
+
+    /// The pause of a task that has failed for `failing_ms`, which is half of that time.
+    pub fn after_failing_ms(self, failing_ms: u64) -> u64 {
+        self.within_limits(failing_ms / 2)
+    }
+
+    pub fn longest_ms(self) -> u64 {
+        self.longest_ms
     }
 
     fn within_limits(self, pause_ms: u64) -> u64 {

@@ -2,7 +2,7 @@
 //! They succeeded on the server that wrote them, so the datasets differ after such a failure.
 
 use shoal_protocol::command::{Categories, Flags};
-use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, Request, errors};
 use shoal_store::snapshot::MORE_DATABASES;
 use std::fmt;
 
@@ -37,7 +37,7 @@ impl FailedEffect {
     /// Whether this server did not understand the command.
     /// Errors with their own code, such as `WRONGTYPE`, depend on the data.
     pub fn is_unknown(&self) -> bool {
-        self.error.code() == "ERR"
+        ErrorCode::of(self.error.as_bytes()).is_general()
     }
 
     /// Whether the other server has more databases.

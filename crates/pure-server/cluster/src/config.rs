@@ -156,7 +156,7 @@ impl ClusterConfig {
     }
 
     /// Whether this node, as a replica, replaces a failed primary without a command.
-    pub fn stands_by_itself(&self) -> bool {
+    pub fn may_fail_over(&self) -> bool {
         !self.replica_no_failover && self.replica_priority != 0
     }
 

@@ -101,7 +101,7 @@ impl Shutdown {
             && cluster.run_command(below, persistence, replication, ClusterCommand::HandOver).is_ok();
         let is_ready = are_replicas_up_to_date(below, replication) && !awaits_aof(persistence, request);
         let is_urgent = request.now || timeout_ms == 0;
-        if !is_handing_over && (is_urgent || !recall_workers(below, cluster) && is_ready) {
+        if !is_handing_over && (is_urgent || !recall_blocked_writes(below, cluster) && is_ready) {
             return self.finish(below, persistence, replication, request);
         }
         if let Some(pending) = &mut self.pending {
@@ -164,7 +164,8 @@ impl Shutdown {
             cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.allow_workers(below.core_mut()));
             return;
         };
-        let awaits_workers = recall_workers(below, cluster) && below.now.monotonic < pending.recall_deadline;
+        let awaits_workers =
+            recall_blocked_writes(below, cluster) && below.now.monotonic < pending.recall_deadline;
         let request = pending.request;
         let is_over = below.now.monotonic >= pending.deadline;
         if pending.is_handing_over && is_replica && !is_over {
@@ -283,11 +284,11 @@ fn awaits_aof(persistence: &Persistence, request: ShutdownRequest) -> bool {
 }
 
 /// Returns whether a forwarded command could still take a job.
-fn recall_workers(below: &mut Below<'_>, cluster: &mut ClusterState) -> bool {
+fn recall_blocked_writes(below: &mut Below<'_>, cluster: &mut ClusterState) -> bool {
     cluster
         .forwarding
         .as_mut()
-        .is_some_and(|forwarding| forwarding.recall_workers(&mut below.for_forwarding()))
+        .is_some_and(|forwarding| forwarding.recall_blocked_writes(&mut below.for_forwarding()))
 }
 
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {

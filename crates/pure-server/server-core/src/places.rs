@@ -139,7 +139,7 @@ impl ClientCore {
     /// # Errors
     /// The error for the client.
     #[inline]
-    pub fn check_place(
+    pub fn check_connection_limit(
         &mut self,
         session: &mut Session,
         command: &Command,

@@ -32,7 +32,7 @@ impl ClientCore {
         let (command, refusal) = match self.names.find(request) {
             Ok(command) => {
                 session.last_command = Some(command);
-                let checked = self.check_place(session, command, request);
+                let checked = self.check_connection_limit(session, command, request);
                 let checked = checked.and_then(|()| self.check_client(now, session, command, request));
                 (Some(command), checked.err())
             }

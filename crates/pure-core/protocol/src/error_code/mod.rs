@@ -14,7 +14,7 @@ mod texts;
 
 pub use texts::{
     abort_cause, is_refused_handshake, is_script_refusal, is_unknown_command, lacks_contact,
-    without_arguments,
+    names_dump_version, without_arguments,
 };
 
 /// The kind of an error reply. Most kinds are named after the first word of the error. Errors with the

@@ -113,6 +113,11 @@ pub fn lacks_contact(message: &str) -> bool {
     ["has not heard from", "Unknown node name"].iter().any(|part| message.contains(part))
 }
 
+/// Whether a message quotes the error of a server for a value in a newer format.
+pub fn names_dump_version(message: &str) -> bool {
+    message.contains("DUMP payload version")
+}
+
 pub(super) fn parse(text: &[u8]) -> ErrorCode {
     let word = text.split(u8::is_ascii_whitespace).next().unwrap_or_default();
     let message = text.get(word.len() + 1..).unwrap_or_default();

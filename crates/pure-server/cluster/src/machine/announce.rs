@@ -300,7 +300,7 @@ pub(super) fn apply_config(state: &mut State, config: Arc<ClusterConfig>) {
     let me = state.me_mut();
     let mut flags = me.flags;
     flags.clear(NodeFlags::NO_FAILOVER);
-    if !config.stands_by_itself() {
+    if !config.may_fail_over() {
         flags.set(NodeFlags::NO_FAILOVER);
     }
     let host = config.announce_host.clone().map_or_else(|| me.host.clone(), HostAddress::from);

@@ -418,7 +418,7 @@ impl Election {
     /// Handles the request of the primary to take over.
     /// The primary is about to shut down, or has lost its disk or its data.
     fn on_hand_over(&mut self, state: &mut State, sender: NodeKey) -> Option<Effect> {
-        if state.my_primary() != Some(sender) || self.is_manual() || !state.config().stands_by_itself() {
+        if state.my_primary() != Some(sender) || self.is_manual() || !state.config().may_fail_over() {
             return None;
         }
         state.log(LogLevel::Notice, "My master asks this replica to take over.");
@@ -497,7 +497,7 @@ impl Election {
     /// Checks whether this replica may start an election by itself. The error is the reason for the log.
     fn check_fitness(&self, state: &State, status: &NodeStatus) -> Result<(), &'static str> {
         let config = state.config();
-        if !config.stands_by_itself() {
+        if !config.may_fail_over() {
             return Err("'cluster-replica-no-failover' is set, or 'replica-priority' is 0.");
         }
         if should_wait_for_primary(state, status) {

@@ -96,7 +96,7 @@ impl ProvisionalPrimary {
         let is_ready = support == ReplacementSupport::OfMajority
             && is_founded
             && status.follows_member
-            && state.config().stands_by_itself()
+            && state.config().may_fail_over()
             && !state.is_silent()
             && replaces_primaries(state)
             && self.progress_at.is_none_or(|at| state.ms_since(at) >= ATTEMPT_MS);

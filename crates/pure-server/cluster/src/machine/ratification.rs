@@ -20,14 +20,12 @@ use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeId, NodeStatus, SlotSet};
 use shoal_replication::quorum::Rule;
-use shoal_state_machine::{Monotonic, Rng, record_situation};
+use shoal_state_machine::{Backoff, Monotonic, Rng, record_situation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The minimum time of an attempt. A random time of up to the same length is added.
-const ATTEMPT_MS: u64 = 400;
-/// The time doubles with each of this number of attempts.
-const DOUBLINGS: u32 = 2;
+const ATTEMPTS: Backoff = Backoff::new(400, 1600);
 
 /// See the module's comment.
 #[derive(Debug, Default)]
@@ -84,7 +82,7 @@ impl Ratification {
             state.record_ratification(epoch);
             self.seen = epoch;
             state.when_safe(Action::AskShards);
-            let attempt_ms = ATTEMPT_MS << self.attempts.min(DOUBLINGS);
+            let attempt_ms = ATTEMPTS.doubled_ms(self.attempts);
             self.next_at = state.now().plus_ms(attempt_ms + rng.below(attempt_ms));
             self.attempts = self.attempts.saturating_add(1);
             self.request = Some(RatificationRequest { epoch, leftovers });
@@ -141,7 +139,7 @@ impl Ratification {
     fn give_way(&mut self, state: &State) {
         let last = state.last_ratification();
         if std::mem::replace(&mut self.seen, last) < last && !state.me().is_provisional {
-            self.waits_until = state.now().plus_ms(ATTEMPT_MS);
+            self.waits_until = state.now().plus_ms(ATTEMPTS.first_ms());
         }
     }
 

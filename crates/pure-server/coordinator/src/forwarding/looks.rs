@@ -27,9 +27,9 @@ enum Stage {
 
 /// Each with the end of its stage. A client has at most one for each of its commands within [`STAGE_MS`].
 #[derive(Debug, Default)]
-pub(super) struct Looks(VecDeque<(Monotonic, Handle, Stage)>);
+pub(super) struct BlockingChecks(VecDeque<(Monotonic, Handle, Stage)>);
 
-impl Looks {
+impl BlockingChecks {
     /// Must follow the deferral of a request.
     pub fn allow(&mut self, now: Monotonic, upstream: &mut Upstream, client: Handle) {
         if let Some(look @ FirstAttempt::Unknown) = upstream.client_mut(client).look() {

@@ -43,7 +43,7 @@ use feeds::Feeds;
 use held_messages::HeldMessages;
 pub use held_messages::Majority;
 use known_scripts::KnownScripts;
-use looks::Looks;
+use looks::BlockingChecks;
 use peers::Peers;
 use pipelines::Pipelines;
 use shoal_config::Config;
@@ -87,7 +87,7 @@ pub struct Forwarding {
     held_messages: HeldMessages,
     known_scripts: KnownScripts,
     /// The checks whether a forwarded blocking command really blocks.
-    looks: Looks,
+    looks: BlockingChecks,
     /// The running script or transaction has published a message.
     has_published: bool,
     /// Replies wait for the majority of this node's shard.
@@ -116,7 +116,7 @@ impl Forwarding {
                 confirmations: Confirmations::default(),
                 held_messages: HeldMessages::default(),
                 known_scripts: KnownScripts::default(),
-                looks: Looks::default(),
+                looks: BlockingChecks::default(),
                 has_published: false,
                 is_holding: false,
                 spare_output: OutputBuffer::new(),
@@ -216,7 +216,7 @@ impl Forwarding {
 
     /// Takes back the forwarded blocking writes, such as BLPOP, before a shutdown. Otherwise one of them
     /// could remove an element that its client never gets. The caller repeats this while it returns true.
-    pub fn recall_workers(&mut self, below: &mut Below<'_, impl Base + ?Sized>) -> bool {
+    pub fn recall_blocked_writes(&mut self, below: &mut Below<'_, impl Base + ?Sized>) -> bool {
         let has_workers = self.upstream.recall_waits(below.base.core_mut(), below.now);
         self.settle(below);
         has_workers

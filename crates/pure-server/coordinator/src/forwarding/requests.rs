@@ -365,7 +365,7 @@ impl Forwarding {
             return Err(shoal_protocol::errors::NO_AUTH);
         };
         let allowed = core
-            .check_place(&mut session, command, request)
+            .check_connection_limit(&mut session, command, request)
             .and_then(|()| core.check_login(&session, command.flags))
             .and_then(|()| core.check_rights(now, &session, command, request))
             .and_then(|()| check_subscriber(&session, command));

@@ -33,14 +33,13 @@ use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::{Failure, Message, Peer, Refusal, Verb};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Backoff, Monotonic};
 use shoal_upstream::FAILOVER_MS;
 use shoal_upstream::resending::{Effect, may_send_again};
 use std::collections::VecDeque;
-use std::ops::RangeInclusive;
 
 /// The time between two attempts after a temporary failure. It grows with the duration of the failures.
-const RETRY_MS: RangeInclusive<u64> = 2..=100;
+const RETRIES: Backoff = Backoff::new(2, 100);
 /// The number of conflicts after which a job locks all slots.
 /// The first attempt waits for no lock, so it often has one.
 const CONFLICTS_MAX: u32 = 5;
@@ -258,7 +257,7 @@ impl Job {
             self.orders.iter().for_each(|order| refuse(node, order, text));
             return State::Ended;
         }
-        self.due_at(now.plus_ms((failing_ms / 2).clamp(*RETRY_MS.start(), *RETRY_MS.end())))
+        self.due_at(now.plus_ms(RETRIES.after_failing_ms(failing_ms)))
     }
 
     fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
@@ -390,7 +389,7 @@ impl Job {
             let mut below = node.below();
             self.lessons = Lessons::default();
             if run.carrier.attempt.leaves_branches() || run.observers.is_empty() {
-                return self.due_at(now.plus_ms(*RETRY_MS.start()));
+                return self.due_at(now.plus_ms(RETRIES.first_ms()));
             }
             self.observers.await_change(&mut below, tools, self.owner(), std::mem::take(&mut run.observers));
             self.wake_at = look_at.min(self.ends_at.unwrap_or(NEVER));
@@ -535,7 +534,7 @@ impl Job {
             // A connection has failed, so a change could go unnoticed.
             Some(false) => {
                 self.observers.end(&mut node.below(), tools, self.owner());
-                (self.due_at(now.plus_ms(*RETRY_MS.end())), false)
+                (self.due_at(now.plus_ms(RETRIES.longest_ms())), false)
             }
             _ => (self.due_at(now), true),
         }

@@ -39,7 +39,7 @@ pub(crate) fn end_blocking(below: &mut Below<'_>, handle: Handle, error: Option<
     }
     base.core.account(command, spent_us);
     base.core.record_duration(*now, &session, command, &request.as_request(), spent_us);
-    base.observers.tracking.end_caching_word(handle, &session, Some(command));
+    base.observers.tracking.end_client_caching(handle, &session, Some(command));
     end_asking(&mut session);
     base.ask(Action::Resume(handle));
     base.core.put_back(*now, *host, handle, session, mark);

@@ -72,7 +72,7 @@ impl Node {
         let command = keys.command;
         let base = &mut self.base;
         // A *place* is the room for one connection under `maxclients`.
-        base.core_mut().check_place(session, command, &keys.request)?;
+        base.core_mut().check_connection_limit(session, command, &keys.request)?;
         let needs = &keys.needs(session, base.dataset().flags_of(command, &keys.request));
         if session.is_stopped && uses_keys_now(session, needs) {
             return Err(Refusal::Stopped);

@@ -202,7 +202,7 @@ impl Node {
             Refusal::Stopped => {
                 session.transaction = None;
                 session.is_asking = false;
-                self.base.observers_mut().tracking.end_caching_word(handle, session, command);
+                self.base.observers_mut().tracking.end_client_caching(handle, session, command);
                 return session.output.extend(STOPPED);
             }
         };
@@ -219,7 +219,7 @@ impl Node {
         }
         session.spoil_transaction();
         if !self.base.changes().is_collecting() {
-            self.base.observers_mut().tracking.end_caching_word(handle, session, command);
+            self.base.observers_mut().tracking.end_client_caching(handle, session, command);
         }
         if let Some(command) = command {
             self.base.core_mut().stats.command(command.id).rejected_calls += 1;

@@ -16,10 +16,10 @@
 #[cfg(test)]
 mod tests;
 
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Backoff, Monotonic};
 
-/// The longest pause between two attempts.
-const PAUSE_MAX_MS: u64 = 200;
+/// The pauses between two attempts.
+const PAUSES: Backoff = Backoff::new(1, 200);
 
 /// The state of one question. `P` is the type of its parts.
 #[derive(Debug)]
@@ -193,7 +193,7 @@ impl Retries {
             Some(at) if now < at => return Ok(false),
             Some(_) => now.ms_since(*self.failing_since.get_or_insert(now)),
         };
-        self.next_at = Some(now.plus_ms((failing_ms / 2).clamp(1, PAUSE_MAX_MS)));
+        self.next_at = Some(now.plus_ms(PAUSES.after_failing_ms(failing_ms)));
         if failing_ms <= patience_ms {
             return Ok(true);
         }

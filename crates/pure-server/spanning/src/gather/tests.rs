@@ -81,8 +81,8 @@ fn pauses_grow_until_the_patience_ends() {
     let pauses = Vec::from_iter(times.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(pauses.is_sorted());
     assert_eq!(pauses.first(), Some(&1));
-    assert_eq!(pauses.last(), Some(&PAUSE_MAX_MS));
-    assert!(times.last().is_some_and(|last| last + PAUSE_MAX_MS > PATIENCE_MS));
+    assert_eq!(pauses.last(), Some(&PAUSES.longest_ms()));
+    assert!(times.last().is_some_and(|last| last + PAUSES.longest_ms() > PATIENCE_MS));
     assert_eq!(error, GatherError::Unanswered);
     assert_eq!(refuse_always(Some(BUSY)).1, GatherError::Refused(BUSY.to_vec()));
 }

@@ -27,6 +27,7 @@ use shoal_manager::operator::Unit;
 use shoal_manager::{Operator, Progress, now_ms};
 use shoal_protocol::info::{numbered_fields, property};
 use shoal_source::{ErrorKind, Outcome};
+use shoal_state_machine::Backoff;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
@@ -45,8 +46,7 @@ const SMALL_BYTES_MAX: u64 = 128 << 10;
 /// The usual bound for the difference between the clocks of both sides.
 pub(crate) const CLOCKS_APART_MS: u64 = 1000;
 /// The pause between two rounds doubles between these bounds.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const PAUSES: Backoff = Backoff::new(10, 500);
 
 #[derive(Clone, Debug)]
 pub struct CompareOptions {
@@ -368,22 +368,19 @@ struct Rounds {
     /// The end of the wait, after the first round.
     until: Option<Instant>,
     /// The pause before the next round, which is `None` before the first.
-    pause: Option<Duration>,
+    pause_ms: Option<u64>,
     is_over: bool,
 }
 
 impl Rounds {
     fn new(wait: Duration) -> Self {
-        Self { wait, until: None, pause: None, is_over: false }
+        Self { wait, until: None, pause_ms: None, is_over: false }
     }
 
     /// Waits for the next round. Returns false after the last one.
     fn begin_next(&mut self) -> bool {
-        let Some(pause) =
-            self.pause.replace(self.pause.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX)))
-        else {
-            return true;
-        };
+        let next_ms = PAUSES.next_ms(self.pause_ms.unwrap_or(0));
+        let Some(pause) = self.pause_ms.replace(next_ms).map(Duration::from_millis) else { return true };
         if self.is_over || self.wait.is_zero() {
             return false;
         }

@@ -10,6 +10,7 @@ use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
+use shoal_protocol::error_code::names_dump_version;
 use shoal_source::time::uptime_ms;
 use shoal_source::{Error, ErrorKind, Outcome};
 use std::time::Duration;
@@ -180,11 +181,8 @@ impl Writer {
     /// A change of the source has failed here, so a key differs.
     fn see_fault(&mut self, fault: &str) -> Flow {
         if self.destination.is_foreign() {
-            let remedy = if fault.contains("DUMP payload version") {
-                " Set rdb-version-compat at the source first."
-            } else {
-                ""
-            };
+            let remedy =
+                if names_dump_version(fault) { " Set rdb-version-compat at the source first." } else { "" };
             warn(&self.operator, &format!("{fault}. A switch copies that key again.{remedy}"));
             let is_first = self.position.fault.replace(fault.to_owned()).is_none();
             return if is_first { self.write(&[], self.record().state, None) } else { Ok(()) };

@@ -114,7 +114,7 @@ impl TrackingClient {
     }
 
     /// The command or transaction that `CLIENT CACHING` applied to has ended.
-    pub(super) fn end_caching_word(&mut self) {
+    pub(super) fn end_client_caching(&mut self) {
         self.has_caching_word = false;
     }
 

@@ -125,13 +125,13 @@ impl Tracking {
     }
 
     /// Ends the effect of `CLIENT CACHING` after the next command. Subcommands of CLIENT do not count.
-    pub fn end_caching_word(&mut self, client: Handle, session: &Session, command: Option<&Command>) {
+    pub fn end_client_caching(&mut self, client: Handle, session: &Session, command: Option<&Command>) {
         let is_about_clients = command.is_some_and(|command| command.parent == Some(CommandId::Client));
         if !is_about_clients
             && session.transaction.is_none()
             && let Some(client) = self.clients.get_mut(&client)
         {
-            client.end_caching_word();
+            client.end_client_caching();
         }
     }
 
@@ -227,7 +227,7 @@ impl Tracking {
             && !session.is_blocked
             && session.tracking != TrackingSummary::OFF
         {
-            self.end_caching_word(*handle, session, Some(command));
+            self.end_client_caching(*handle, session, Some(command));
         }
     }
 

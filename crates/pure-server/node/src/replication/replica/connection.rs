@@ -20,12 +20,14 @@
 //! *held* while the shell must not read the connection. The stream is *delayed* while a pause, such as CLIENT
 //! PAUSE, stops its next command.
 //!
-//! Before a snapshot replaces the dataset, `keep_old_dataset` saves the old one in a file if it may have data
+//! Before a snapshot replaces the dataset, `set_aside_old_dataset` saves the old one in a file if it may have data
 //! that the snapshot lacks. If that fails, the old dataset stays and the synchronisation fails.
 
 use super::dual_channel::{DualChannel, Fault, Joined, converse};
 use super::guard::{Guard, Standing};
-use super::install::{Keeper, cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
+use super::install::{
+    Keeper, cancel_snapshot_for_load, install_dataset, replace_keyspace, set_aside_old_dataset,
+};
 use super::retries::is_stopped_by_disk;
 use super::snapshot_receive::{Arrival, LoadKind, SnapshotReceiver};
 use super::stream::Incoming;
@@ -498,7 +500,7 @@ impl PrimaryConnection {
             let has_kept = !kept.is_empty();
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            keep_old_dataset(below, keeper, &loaded.facts(Some((end.id, end.offset))))
+            set_aside_old_dataset(below, keeper, &loaded.facts(Some((end.id, end.offset))))
                 .map_err(Fault::Snapshot)?;
             install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
             self.finish_synchronisation(below, keeper, Incoming::new(main, false, kept));
@@ -512,7 +514,7 @@ impl PrimaryConnection {
     fn begin_file_load(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), String> {
         cancel_snapshot_for_load(below);
         let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
-        keep_old_dataset(below, keeper, &receiver.check_file()?)?;
+        set_aside_old_dataset(below, keeper, &receiver.check_file()?)?;
         receiver.begin_file(below)?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
         let empty = below.keys().empty_like();
@@ -529,7 +531,7 @@ impl PrimaryConnection {
         let mut finish = |below: &mut Below<'_>, receiver: SnapshotReceiver| {
             let origin = receiver.origin;
             let loaded = receiver.finish()?;
-            keep_old_dataset(below, keeper, &loaded.facts(origin)).map(|()| loaded)
+            set_aside_old_dataset(below, keeper, &loaded.facts(origin)).map(|()| loaded)
         };
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // The connection has ended. The next one can continue the stream behind the snapshot.

@@ -35,7 +35,7 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
 ///
 /// # Errors
 /// The dataset cannot be saved, so it must stay.
-pub(super) fn keep_old_dataset(
+pub(super) fn set_aside_old_dataset(
     below: &mut Below<'_>,
     keeper: &mut Keeper<'_>,
     new: &NewData,

@@ -133,7 +133,7 @@ impl ReplicaLink {
         let mut expectation =
             guard.expectation(own, core.config.replica_protect_data, core.started_at.monotonic, now);
         // A cluster node that never takes over would keep its keys for nothing.
-        expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).stands_by_itself();
+        expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).may_fail_over();
         self.permit.limit(&mut expectation);
         let settings =
             HandshakeSettings { expectation: Some(expectation), is_failover, ..self.settings(below) };

@@ -7,10 +7,9 @@ use super::dual_channel::Fault;
 use crate::base::{Base, Below};
 use crate::persistence::Aof;
 use shoal_replication::Failure;
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Backoff, Monotonic};
 
-const FIRST_MS: u64 = 10_000;
-const LONGEST_MS: u64 = 320_000;
+const PAUSES: Backoff = Backoff::new(10_000, 320_000);
 
 #[derive(Debug, Default)]
 pub(super) struct Retries {
@@ -25,7 +24,7 @@ pub(super) struct Retries {
 impl Retries {
     /// Begins a pause that takes twice as long as the last one. Returns its length in seconds.
     pub fn begin_pause(&mut self, now: Monotonic) -> u64 {
-        let duration_ms = self.pause.map_or(FIRST_MS, |(_, last_ms)| (last_ms * 2).min(LONGEST_MS));
+        let duration_ms = PAUSES.next_ms(self.pause.map_or(0, |(_, last_ms)| last_ms));
         self.pause = Some((now.plus_ms(duration_ms), duration_ms));
         duration_ms / 1000
     }
@@ -73,7 +72,7 @@ mod tests {
     fn pauses_double_up_to_their_limit() {
         let mut retries = Retries::default();
         assert_eq!([(); 7].map(|()| retries.begin_pause(Monotonic(0))), [10, 20, 40, 80, 160, 320, 320]);
-        assert!(!retries.end_pause(Monotonic::from_ms(LONGEST_MS)));
+        assert!(!retries.end_pause(Monotonic::from_ms(320_000)));
     }
 
     #[test]

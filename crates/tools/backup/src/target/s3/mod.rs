@@ -13,6 +13,7 @@ use object_store::{
 };
 use shoal_source::scratch::temporary_directory;
 use shoal_source::{Error, ErrorKind, Outcome, fail};
+use shoal_state_machine::Backoff;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::fd::AsRawFd as _;
@@ -42,7 +43,7 @@ const WRITE_RETRY_TIME: Duration = Duration::from_secs(3);
 const READ_RETRY_TIME: Duration = Duration::from_secs(120);
 const PART_RETRY_TIME: Duration = Duration::from_secs(900);
 /// The first and the longest pause before a retry.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+const PAUSES: Backoff = Backoff::new(100, 2000);
 /// The codes with which S3 refuses the credentials.
 const ACCESS_CODES: [&str; 6] = [
     "AccessDenied",
@@ -81,7 +82,7 @@ struct Retries {
     /// Before the first reply of a bucket, a failure is probably one of its address.
     has_replied: bool,
     first_at: Option<Instant>,
-    pause: Duration,
+    pause_ms: u64,
 }
 
 impl Bucket {
@@ -152,7 +153,12 @@ impl Bucket {
     }
 
     fn retries(&self, limit: Duration) -> Retries {
-        Retries { limit, has_replied: self.has_replied.load(Relaxed), first_at: None, pause: PAUSES.0 }
+        Retries {
+            limit,
+            has_replied: self.has_replied.load(Relaxed),
+            first_at: None,
+            pause_ms: PAUSES.first_ms(),
+        }
     }
 
     /// Waits for one request that sends this many bytes.
@@ -393,8 +399,8 @@ impl Retries {
         if !failure.can_pass() || self.first_at.get_or_insert_with(Instant::now).elapsed() > limit {
             return Err(failure);
         }
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(PAUSES.1);
+        tokio::time::sleep(Duration::from_millis(self.pause_ms)).await;
+        self.pause_ms = PAUSES.next_ms(self.pause_ms);
         Ok(())
     }
 }
