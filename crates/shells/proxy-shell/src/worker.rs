@@ -253,7 +253,7 @@ impl PoolIo {
             // The thread that has asked may have given up.
             WorkerRequest::Report(answer) => drop(answer.try_send(server.report())),
             WorkerRequest::ReportTo(thread) => {
-                thread.send(WorkerRequest::Reported(Box::new(server.report())))
+                thread.send(WorkerRequest::Reported(Box::new(server.report())));
             }
             WorkerRequest::ResetCounters => server.reset_counters(),
             WorkerRequest::Reported(report) => {

@@ -306,7 +306,7 @@ fn exchange<Q: Question>(
             }
             Some(_) => passing = Some(text.into_owned()),
             None if ErrorCode::of(text.as_bytes()).prospect() == Prospect::Later => {
-                passing = Some(text.into_owned())
+                passing = Some(text.into_owned());
             }
             None => {
                 let kind = if Error::of_reply(&text).kind == ErrorKind::Access {

@@ -92,8 +92,7 @@ impl Moment {
             }
         }
         let mut output = OutputBuffer::new();
-        let mut effects = Effects::default();
-        effects.skip_propagation = true;
+        let mut effects = Effects { skip_propagation: true, ..Effects::default() };
         let mut context = KeyContext {
             now,
             keyspace: (&mut keys).into(),

@@ -27,11 +27,11 @@ const PROBE_TIME: Duration = Duration::from_millis(500);
 pub(super) enum Message {
     /// The primary can be read. The answer is the stream to continue.
     Greeted {
-        reading: Reading,
+        reading: Box<Reading>,
         is_marked: bool,
         answer: SyncSender<Option<Continuation>>,
     },
-    Snapshot(ArrivedSnapshot, File),
+    Snapshot(Box<ArrivedSnapshot>, File),
     Report(Report),
 }
 
@@ -75,7 +75,7 @@ impl Recipient for Reporter {
 
     fn resume_point(&self, opening: &mut Opening, is_marked: bool) -> Outcome<Option<ResumePoint>> {
         let (answer, answered) = mpsc::sync_channel(1);
-        self.send(Message::Greeted { reading: opening.reading.clone(), is_marked, answer })?;
+        self.send(Message::Greeted { reading: Box::new(opening.reading.clone()), is_marked, answer })?;
         opening.is_marked = is_marked;
         opening.continuation = answered.recv().map_err(|_| not_needed())?;
         Ok(opening.resume_point())
@@ -144,7 +144,7 @@ impl Reporter {
         })?;
         let seal = sealer.finish(received.contents);
         file.write_all_at(&seal.end, seal.position).map_err(Error::of_spool)?;
-        self.send(Message::Snapshot(seal.snapshot, file))
+        self.send(Message::Snapshot(Box::new(seal.snapshot), file))
     }
 
     /// Fails when the reader must end.

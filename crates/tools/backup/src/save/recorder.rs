@@ -76,7 +76,7 @@ pub(super) struct Backlog {
     pub objects: usize,
     /// The number of snapshots, audits, merges and cleanings.
     pub slow_jobs: usize,
-    /// The streams must pause, because there is no room for further batches.
+    /// The streams must pause, because further batches would not fit.
     pub is_full: bool,
 }
 

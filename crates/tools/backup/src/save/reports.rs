@@ -23,7 +23,7 @@ const REPORT_MS: u64 = 50;
 const FAREWELL_MS: u64 = 800;
 
 pub(super) enum Report {
-    Probed(Reading),
+    Probed(Box<Reading>),
     Continued {
         timeline: TimelineId,
         offset: u64,
@@ -186,7 +186,7 @@ impl DatedStream {
             && !self.is_marked
             && self.dating.offset() >= reading.probe.offset;
         self.shutdown_ms = has_all.then(|| self.shutdown_ms.unwrap_or(now_ms));
-        Report::Probed(reading)
+        Report::Probed(Box::new(reading))
     }
 
     /// A Redis that shuts down waits for each replica that has not confirmed everything, and a backup never

@@ -138,7 +138,7 @@ impl Streams {
         while let Some(action) = self.assignment.next_action(now_ms) {
             match action {
                 Action::Start { reader, index, .. } => {
-                    self.start(reader, primaries[index].clone(), None, journal)
+                    self.start(reader, primaries[index].clone(), None, journal);
                 }
                 Action::End(reader) => self.end_where(journal, |id, _| id == reader),
             }

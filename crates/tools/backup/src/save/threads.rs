@@ -101,7 +101,7 @@ impl Threads {
                 _ = answer.send(recorder.see_greeting(id, &reading, is_marked));
             }
             Message::Snapshot(arrived, file) => {
-                if let Some((timeline, snapshot)) = recorder.see_snapshot(id, arrived) {
+                if let Some((timeline, snapshot)) = recorder.see_snapshot(id, *arrived) {
                     self.uploads.add_snapshot(timeline, snapshot, file);
                 }
             }

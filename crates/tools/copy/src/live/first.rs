@@ -165,7 +165,7 @@ fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copi
     let functions = Vec::from_iter(snapshots.files.iter().map(|file| {
         let route = move |database, key: &[u8]| {
             keys.set(keys.get() + 1_u64);
-            if keys.get() % KEYS_PER_LOOK == 0 && uptime_ms() >= shown_ms.get() + PROGRESS_MS {
+            if keys.get().is_multiple_of(KEYS_PER_LOOK) && uptime_ms() >= shown_ms.get() + PROGRESS_MS {
                 tell(&writer.operator, &format!("Read {} of about {total} keys.", keys.get()));
                 shown_ms.set(uptime_ms());
             }

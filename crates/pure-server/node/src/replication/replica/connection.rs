@@ -20,8 +20,8 @@
 //! *held* while the shell must not read the connection. The stream is *delayed* while a pause, such as CLIENT
 //! PAUSE, stops its next command.
 //!
-//! Before a snapshot replaces the dataset, `set_aside_old_dataset` saves the old one in a file if it may have data
-//! that the snapshot lacks. If that fails, the old dataset stays and the synchronisation fails.
+//! Before a snapshot replaces the dataset, `set_aside_old_dataset` saves the old one in a file if it may have
+//! data that the snapshot lacks. If that fails, the old dataset stays and the synchronisation fails.
 
 use super::dual_channel::{DualChannel, Fault, Joined, converse};
 use super::guard::{Guard, Standing};

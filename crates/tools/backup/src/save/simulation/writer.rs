@@ -192,7 +192,7 @@ impl Reader {
 }
 
 fn address_of(shard: usize) -> Address {
-    Address::Tcp { host: "shard".to_owned(), port: shard as u16 + 1 }
+    Address::Tcp { host: "shard".to_owned(), port: shard as i64 + 1 }
 }
 
 fn survey(now_ms: u64, primaries: &[Primary]) -> SourceView {

@@ -104,7 +104,7 @@ fn a_broken_download_continues_at_its_byte() {
 
 #[test]
 fn a_first_request_outlasts_a_throttled_bucket() {
-    let until = Instant::now() + WRITE_RETRY_TIME + PAUSES.1;
+    let until = Instant::now() + WRITE_RETRY_TIME + Duration::from_millis(PAUSES.longest_ms());
     let (bucket, _) = serve(move |_| match Instant::now() < until {
         true => refusal(503, "SlowDown", ""),
         false => refusal(404, "NoSuchKey", ""),

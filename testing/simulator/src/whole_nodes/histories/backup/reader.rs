@@ -166,7 +166,7 @@ impl Reader {
                     self.stage = Stage::Stream;
                 }
                 Output::Snapshot { framing, .. } => {
-                    self.stage = Stage::Snapshot(Transfer::new(framing), Vec::new())
+                    self.stage = Stage::Snapshot(Transfer::new(framing), Vec::new());
                 }
                 Output::Failed(_) => fail!(Server: "it refuses PSYNC"),
                 _ => {}
