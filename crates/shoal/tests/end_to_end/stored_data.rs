@@ -174,6 +174,22 @@ fn a_backup_keeps_the_keys_of_an_abandoned_import() {
 }
 
 #[test]
+fn a_backup_with_the_digests_of_its_slots_is_verified_and_restored() {
+    let server = Server::shoal("");
+    let backup = source("stored/format-27/backup");
+    let snapshot = fs::read_dir(backup.join("snapshots")).unwrap().next().unwrap().unwrap().path();
+    let run =
+        |words: &[&str]| crate::support::driver::text(&Command::new(SHOAL).args(words).output().unwrap());
+    let fields = run(&["check-rdb", snapshot.to_str().unwrap()]);
+    assert!(fields.contains("AUX FIELD shoal-slots = '1'"), "{fields}");
+    let verdict = run(&["backup", "verify", backup.to_str().unwrap()]);
+    assert!(verdict.contains("All parts are whole"), "{verdict}");
+    run(&["restore", backup.to_str().unwrap(), &server.address()]);
+    assert_eq!(server.call(&["GET", "b"]), "2");
+    assert_eq!(server.cli(&["-n", "2", "PEXPIRETIME", "c"]), "4102444800000");
+}
+
+#[test]
 fn a_forgotten_catalogue_stays_forgotten() {
     let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
     server.start();
