@@ -551,7 +551,8 @@ impl PrimaryConnection {
         keeper.persistence.aof.restart(below);
     }
 
-    fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {
+    fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, mut incoming: Incoming) {
+        incoming.count_changes_from(base.dataset().change_count());
         let database = base.stream().database();
         if let Some(session) = base.session_mut(incoming.handle()) {
             session.database = database;

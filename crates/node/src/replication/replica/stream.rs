@@ -55,6 +55,11 @@ impl Incoming {
         }
     }
 
+    /// Without this count, even the first heartbeat would be taken for a change of data.
+    pub fn count_changes_from(&mut self, change_count: u64) {
+        self.change_count = Some(change_count);
+    }
+
     pub fn handle(&self) -> Handle {
         self.handle
     }

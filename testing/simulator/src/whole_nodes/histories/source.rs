@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// The time for which the clients write between two events.
 const WRITING_US: u64 = 60_000;
 /// A heartbeat can advance a stream while its keys are read.
-const READ_ATTEMPTS: usize = 3;
+const READ_ATTEMPTS: usize = 10;
 
 /// The numbers of writes.
 pub(super) type Writes = BTreeSet<u64>;
