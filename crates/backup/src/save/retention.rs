@@ -69,6 +69,14 @@ pub(crate) fn plan(catalog: &Catalog, keep: Keep, is_in_use: impl Fn(TimelineId)
         pinned.extend(kept.into_iter().flat_map(|state| state.timelines));
     }
     let succession = Succession::new(&own, &periods);
+    // A timeline that still waits for its proof may be set aside later, and then needs the other shards.
+    for (&id, timeline) in own.timelines.iter().filter(|(_, timeline)| timeline.last_ms() < oldest_ms) {
+        if let Some(time_ms) = periods::last_up_to(&periods, timeline.last_ms())
+            && succession.fate(id, timeline) == Fate::Newest
+        {
+            pinned.extend(periods::timelines_at(&own, time_ms).into_iter().map(|(id, _)| id));
+        }
+    }
     let mut obsolete = BTreeMap::new();
     for (&id, timeline) in own.timelines.iter().filter(|(id, _)| !pinned.contains(id) && !is_in_use(**id)) {
         if timeline.snapshot.is_none() || timeline.last_ms() >= oldest_ms {
