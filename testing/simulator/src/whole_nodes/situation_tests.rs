@@ -152,7 +152,14 @@ fn a_replaced_primary_leaves_its_last_slot_to_its_successor() {
     check_seed("a replaced primary has an unconfirmed claim", 15_000_027);
 }
 
+/// The successor returns with a directory from before its promotion, so it never serves again.
 #[test]
 fn a_primary_that_has_handed_over_replaces_its_failed_successor() {
-    check_seed("a successor fails before the former primary has a link to it", 15_000_700);
+    check_plan("a successor fails before the former primary has a link to it", 1, |seed| {
+        let mut plan = plan_with(Step::Command(REPLICA, "CLUSTER FAILOVER"));
+        let restart = fault(Fault::OldDirectory, &[REPLICA], 8000);
+        plan.episodes[0].steps.push((230_000 + seed * 2000, restart));
+        plan.promise = Promise::Asynchronous;
+        plan
+    });
 }
