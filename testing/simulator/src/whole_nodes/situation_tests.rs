@@ -158,7 +158,7 @@ fn a_primary_that_has_handed_over_replaces_its_failed_successor() {
     check_plan("a successor fails before the former primary has a link to it", 1, |seed| {
         let mut plan = plan_with(Step::Command(REPLICA, "CLUSTER FAILOVER"));
         let restart = fault(Fault::OldDirectory, &[REPLICA], 8000);
-        plan.episodes[0].steps.push((230_000 + seed * 2000, restart));
+        plan.episodes[0].steps.push((212_000 + seed * 800, restart));
         plan.promise = Promise::Asynchronous;
         plan
     });

@@ -70,8 +70,9 @@ pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
     let nodes = state.nodes();
     let Some(sender) = nodes.find(&header.sender).filter(|&key| state.votes(key)) else { return false };
     let Some(owner) = nodes.get(sender) else { return false };
+    // It may have lost its slots already, while its new role is not known here yet.
     let is_being_replaced = |node: &Node| {
-        node.votes()
+        node.is_primary()
             && node.shard_id == owner.shard_id
             && node.config_epoch.max(header.config_epoch) < owner.config_epoch
     };

@@ -301,3 +301,17 @@ fn a_new_primary_hands_over_to_its_predecessor_as_soon_as_that_follows() {
         assert_eq!(is_asked(bench.after(100)), !has_failed);
     }
 }
+
+/// Node 5 has lost its slots to node 2, and has not announced its new role yet.
+#[test]
+fn a_successor_with_old_files_does_not_follow_its_predecessor_without_slots() {
+    use crate::machine::{fixture, slots};
+    let mut state = fixture::state(0);
+    let shard_id = state.node(NodeKey(2)).unwrap().shard_id;
+    slots::set_as_primary(&mut state, NodeKey(5));
+    let predecessor = state.node_mut(NodeKey(5)).unwrap();
+    predecessor.shard_id = shard_id;
+    predecessor.config_epoch = 1;
+    let header = Header { primary: Some(fixture::id(5)), config_epoch: 1, ..fixture::header(2) };
+    assert!(slots::denies_own_promotion(&state, &header));
+}
