@@ -40,11 +40,3 @@ fn both_tools_lose_writes_without_the_proof() {
         assert!((0..50).any(fails), "{part}");
     }
 }
-
-/// The Sentinels replace a primary while it restarts, and two replicas follow it for a moment.
-#[test]
-fn heartbeats_of_a_replaced_primary_need_no_file() {
-    let report = Simulation::OrdinaryHistories.run_caught(34_000_379, Options::default());
-    let report = report.unwrap_or_else(|failure| panic!("{failure}"));
-    assert!(report.situations.contains("a replica has got only heartbeats under its last ID"));
-}

@@ -7,7 +7,6 @@ use crate::persistence::Persistence;
 use crate::replication::waits::NEVER_CONFIRMED;
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, ReplicationId, Successor, Verdict, compare};
-use shoal_state_machine::record_situation;
 use shoal_store::Keyspace;
 
 /// A dataset with more than this many times the keys of the new one is set aside, even with a proof or the
@@ -118,7 +117,6 @@ fn judge(below: &Below<'_>, guard: &Guard, new: &NewData) -> Verdict {
         let earlier = DataPoint { id: Some(id), offset: end - 1, ..point.clone() };
         let verdict = compare(&[earlier], &[Successor { slots: &slots, lineage: &new.lineage }]);
         if verdict.is_proof() {
-            record_situation("a replica has got only heartbeats under its last ID", || below.is_replica());
             return verdict;
         }
     }

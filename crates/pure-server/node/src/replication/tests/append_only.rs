@@ -69,6 +69,20 @@ fn replicas_continue_after_a_restart_of_their_primary() {
     }
 }
 
+/// A later primary needs only the changes to prove that it contains the data of this replica.
+#[test]
+fn the_first_heartbeat_after_a_restart_of_the_primary_is_not_a_change() {
+    let mut net = pair(1);
+    net.run(0, "INCR n");
+    net.pass_s(1);
+    let changed = net.node(1).node.base.stream().last_change();
+    net.restart_with_aof(0, &[("repl-diskless-sync-delay", "0")], true);
+    net.pass_s(15);
+    let stream = net.node(1).node.base.stream();
+    assert!(stream.offset() > changed);
+    assert_eq!(stream.last_change(), changed);
+}
+
 /// The position that a reader computes for the end of a node's file.
 fn place_in_file(net: &mut Net, index: usize) -> Option<ReplicationPlace> {
     let fixture = net.node(index);
