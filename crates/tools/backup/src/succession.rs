@@ -16,7 +16,7 @@ pub(crate) enum Fate {
     Contained(Proof),
     /// A timeline that is removed by now has contained it.
     Settled,
-    /// No later state is stored yet.
+    /// The proof can still arrive, because a later state is not stored yet, or a slot is on its way.
     Newest,
     Broken(Break),
 }
