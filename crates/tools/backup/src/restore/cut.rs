@@ -41,34 +41,35 @@ pub(super) struct Cut {
 /// The index of a timeline, and an offset in it.
 type TimelineOffset = (usize, u64);
 
+/// The part of a timeline that a cut includes.
+#[derive(Clone, Copy, Debug)]
+struct End {
+    offset: u64,
+    /// The number of points whose slots count. The offset does not tell it, because an idle stream can
+    /// reach a point without any change, long after the wanted time.
+    points: usize,
+}
+
 /// # Errors
 /// No timeline has one of the slots, other than those that are `unserved`.
 pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRanges) -> Outcome<Cut> {
-    let end_of = |timeline: &History<'_>| {
-        timeline
-            .points
-            .iter()
-            .find(|point| point.time_ms >= time_ms)
-            .or(timeline.points.last())
-            .map_or(0, |point| point.offset)
-    };
-    let mut offsets: Vec<u64> = timelines.iter().map(end_of).collect();
+    let mut ends: Vec<End> = timelines.iter().map(|timeline| timeline.end_at_time(time_ms)).collect();
     let needs = needs(timelines);
     loop {
         let mut has_advanced = false;
         for &((timeline, offset), (other, needed)) in &needs {
-            if offsets[timeline] >= offset && offsets[other] < needed {
-                offsets[other] = needed;
+            if ends[timeline].offset >= offset && ends[other].offset < needed {
+                ends[other] = timelines[other].end_at_offset(needed);
                 has_advanced = true;
             }
         }
         if !has_advanced {
-            let Some((timeline, offset)) = next_handover(timelines, &offsets) else { break };
-            assert!(offset > offsets[timeline], "each round advances a timeline, so the loop ends");
-            offsets[timeline] = offset;
+            let Some((timeline, end)) = next_handover(timelines, &ends) else { break };
+            assert!(end.points > ends[timeline].points, "each round advances a timeline, so the loop ends");
+            ends[timeline] = end;
         }
     }
-    let own = owners(timelines, &offsets);
+    let own = owners(timelines, &ends);
     let owned = union(&own);
     assert_eq!(
         own.iter().map(SlotRanges::len).sum::<usize>(),
@@ -80,7 +81,8 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
         fail!(Refused: "The backup lacks the slots {} at this time. Choose another time.", missing.with_commas());
     }
     let holding =
-        |(index, own): (usize, SlotRanges)| Holding { own, ..timelines[index].holding_at(offsets[index]) };
+        |(index, own): (usize, SlotRanges)| Holding { own, ..timelines[index].holding_at(ends[index]) };
+    let offsets: Vec<u64> = ends.iter().map(|end| end.offset).collect();
     let included = timelines
         .iter()
         .zip(&offsets)
@@ -126,27 +128,25 @@ fn needs(timelines: &[History<'_>]) -> Vec<(TimelineOffset, TimelineOffset)> {
 /// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one
 /// that another timeline has got. The new owner has all that the old one did, so the old one must reach that
 /// place.
-fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<TimelineOffset> {
-    let own = owners(timelines, offsets);
+fn next_handover(timelines: &[History<'_>], ends: &[End]) -> Option<(usize, End)> {
+    let own = owners(timelines, ends);
     let missing = SlotRanges::all().minus(&union(&own));
-    let ends = timelines.iter().enumerate().filter_map(|(index, timeline)| {
-        let given = timeline.holding_at(offsets[index]).own.minus(&own[index]);
+    let handovers = timelines.iter().enumerate().filter_map(|(index, timeline)| {
+        let given = timeline.holding_at(ends[index]).own.minus(&own[index]);
         let is_end = |holding: &Holding| {
             holding.own.intersects(&missing) || given.iter().any(|slot| !holding.own.contains(slot))
         };
-        let point = timeline
-            .points
-            .iter()
-            .find(|point| point.offset > offsets[index] && point.holding.as_ref().is_some_and(is_end))?;
-        Some((point.time_ms, (index, point.offset)))
+        let mut later = timeline.points.iter().enumerate().skip(ends[index].points);
+        let (number, point) = later.find(|(_, point)| point.holding.as_ref().is_some_and(is_end))?;
+        Some((point.time_ms, index, End { offset: point.offset, points: number + 1 }))
     });
-    ends.min().map(|(_, place)| place)
+    handovers.min_by_key(|(time_ms, ..)| *time_ms).map(|(_, index, end)| (index, end))
 }
 
 /// The slots of each timeline. If several claim a slot, the one that has got it last has it.
-fn owners(timelines: &[History<'_>], offsets: &[u64]) -> Vec<SlotRanges> {
+fn owners(timelines: &[History<'_>], ends: &[End]) -> Vec<SlotRanges> {
     let claims: Vec<SlotRanges> =
-        timelines.iter().zip(offsets).map(|(timeline, offset)| timeline.holding_at(*offset).own).collect();
+        timelines.iter().zip(ends).map(|(timeline, end)| timeline.holding_at(*end).own).collect();
     let own = |(index, claim): (usize, &SlotRanges)| {
         let rivals: Vec<usize> =
             (0..timelines.len()).filter(|&other| other != index && claims[other].intersects(claim)).collect();
@@ -154,7 +154,7 @@ fn owners(timelines: &[History<'_>], offsets: &[u64]) -> Vec<SlotRanges> {
             return claim.clone();
         }
         let rank =
-            |timeline: usize, slot| (timelines[timeline].owned_since_ms(slot, offsets[timeline]), timeline);
+            |timeline: usize, slot| (timelines[timeline].owned_since_ms(slot, ends[timeline]), timeline);
         claim
             .iter()
             .filter(|&slot| {
@@ -174,18 +174,36 @@ fn union(sets: &[SlotRanges]) -> SlotRanges {
 }
 
 impl History<'_> {
-    /// The changes of the slots up to this offset, the last one first.
-    fn holdings(&self, offset: u64) -> impl Iterator<Item = (u64, &Holding)> {
-        let count = self.points.partition_point(|point| point.offset <= offset);
-        self.points[..count].iter().rev().filter_map(|point| Some((point.time_ms, point.holding.as_ref()?)))
+    /// All changes before the first point from this time on are older. But if that point is later than the
+    /// wanted time, so is its change of slots.
+    fn end_at_time(&self, time_ms: u64) -> End {
+        let earlier = self.points.partition_point(|point| point.time_ms < time_ms);
+        match self.points.get(earlier) {
+            Some(point) if point.time_ms > time_ms && earlier > 0 => {
+                End { offset: point.offset, points: earlier }
+            }
+            Some(point) => End { offset: point.offset, points: earlier + 1 },
+            None => End { offset: self.points.last().map_or(0, |last| last.offset), points: earlier },
+        }
     }
 
-    fn holding_at(&self, offset: u64) -> Holding {
-        self.holdings(offset).next().map(|(_, holding)| holding.clone()).unwrap_or_default()
+    /// The end just after the change that has this offset.
+    fn end_at_offset(&self, offset: u64) -> End {
+        End { offset, points: self.points.partition_point(|point| point.offset < offset) }
     }
 
-    fn owned_since_ms(&self, slot: u16, offset: u64) -> Option<u64> {
-        self.holdings(offset)
+    /// The changes of the slots up to this end, the last one first.
+    fn holdings(&self, end: End) -> impl Iterator<Item = (u64, &Holding)> {
+        let points = self.points[..end.points].iter().rev();
+        points.filter_map(|point| Some((point.time_ms, point.holding.as_ref()?)))
+    }
+
+    fn holding_at(&self, end: End) -> Holding {
+        self.holdings(end).next().map(|(_, holding)| holding.clone()).unwrap_or_default()
+    }
+
+    fn owned_since_ms(&self, slot: u16, end: End) -> Option<u64> {
+        self.holdings(end)
             .take_while(|(_, holding)| holding.own.contains(slot))
             .last()
             .map(|(time_ms, _)| time_ms)
@@ -235,6 +253,26 @@ mod tests {
             assert_eq!((found.offsets, found.committed.contains(&ID)), (offsets.to_vec(), is_committed));
         }
         assert_eq!(cut(halves, [&[(499, Left(7))], &[(501, Arrived(7))]]).unwrap().offsets, [500, 501]);
+    }
+
+    #[test]
+    fn an_idle_timeline_has_a_slot_until_the_time_at_which_it_leaves() {
+        let point = |offset, time_ms, own| Point {
+            offset,
+            time_ms,
+            holding: Holding::parse([own, "", ""]),
+            ..Point::default()
+        };
+        // The stream of Redis has no marks, so its points can share an offset.
+        for offset in [20, 10] {
+            let old_owner = [point(10, 0, "0-16383"), point(offset, 500, "1-16383")];
+            let new_owner = [point(10, 0, ""), point(offset, 500, "0")];
+            let timelines = [&old_owner, &new_owner].map(|points| History { points, events: Vec::new() });
+            let has_slot = |time_ms| {
+                choose(&timelines, time_ms, &SlotRanges::default()).unwrap().holdings[0].own.contains(0)
+            };
+            assert_eq!([0, 100, 400, 500].map(has_slot), [true, true, true, false]);
+        }
     }
 
     #[test]
