@@ -301,6 +301,10 @@ impl Journal {
         Ok(true)
     }
 
+    pub fn has_reader(&self, id: TimelineId) -> bool {
+        self.live.contains_key(&id)
+    }
+
     /// The reader of a timeline has ended.
     pub fn end_timeline(&mut self, id: TimelineId) {
         self.live.remove(&id);
@@ -526,7 +530,7 @@ impl Journal {
     }
 
     fn plan(&self) -> Plan {
-        let plan = |keep| retention::plan(&self.catalog, keep, |id| self.live.contains_key(&id));
+        let plan = |keep| retention::plan(&self.catalog, keep, |id| self.has_reader(id));
         self.rules.keep.map(plan).unwrap_or_default()
     }
 

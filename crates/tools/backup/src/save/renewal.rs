@@ -44,6 +44,19 @@ pub(super) fn replaced(readers: &[ReaderState], journal: &Journal) -> Vec<Timeli
     readers.iter().filter_map(replaced_by).collect()
 }
 
+/// Whether a running reader has not reached the first time of the timeline that replaces its own.
+/// If it ended now, the times between them could not be restored.
+pub(super) fn has_gap(journal: &Journal) -> bool {
+    let timelines = &journal.catalog().timelines;
+    timelines.values().any(|new| {
+        let old = new.replaces.filter(|id| journal.has_reader(*id)).and_then(|id| timelines.get(&id));
+        let Some((old, (first_ms, _))) = old.zip(new.times_ms) else { return false };
+        // The new timeline gets its own margin only with its snapshot.
+        let margin_ms = if new.snapshot.is_some() { new.margin_ms } else { old.margin_ms };
+        old.last_ms() < first_ms.saturating_add(margin_ms)
+    })
+}
+
 /// Whether a snapshot is arriving, or is on its way to the target.
 pub(super) fn has_open_snapshots(journal: &Journal) -> bool {
     journal.catalog().timelines.values().any(|timeline| timeline.snapshot.is_none())

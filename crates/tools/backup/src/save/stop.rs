@@ -1,6 +1,7 @@
 //! Decides when a follower that was told to stop has read the writes up to its signal.
 
 use super::journal::Journal;
+use super::renewal;
 use crate::importers;
 use shoal_source::{ErrorKind, Outcome};
 
@@ -31,11 +32,37 @@ impl Stop {
             self.offsets_changed_ms = now_ms;
         }
         let is_silent = now_ms > self.offsets_changed_ms + SILENCE_LIMIT_MS;
-        if importers::newest_ms(journal.catalog()) >= Some(self.signal_ms) || is_silent {
+        let has_signal = importers::newest_ms(journal.catalog()) >= Some(self.signal_ms);
+        if has_signal && !renewal::has_gap(journal) || is_silent {
             return Some(Ok(()));
         }
         let text =
             "The backup was behind its primaries, and has not stored the last writes before the signal.";
         (now_ms > self.signal_ms + READING_LIMIT_MS).then(|| Err(ErrorKind::Interrupted.error(text)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::Archive;
+    use crate::audit::Findings;
+    use crate::catalog::{Point, Timeline};
+    use crate::periods::{self, tests::timeline};
+    use crate::save::journal::Rules;
+
+    #[test]
+    fn a_stop_during_a_new_snapshot_leaves_no_gap() {
+        let rules = Rules { follows: true, batch_ms: 1000, keep: None, writer: 1 };
+        let (mut journal, _) = Journal::new(Archive::default(), &Findings::default(), rules, 5000);
+        let old = journal.add_timeline(timeline(&[(1000, "0-16383")], 4000)).unwrap();
+        let new = Timeline { replaces: Some(old), ..timeline(&[(4500, "0-16383")], 5500) };
+        journal.add_timeline(new).unwrap();
+        let mut stop = Stop::new(5000);
+        assert!(stop.review(&journal).is_none(), "the old reader is behind");
+
+        journal.add_stream(old, "", 0, b"", vec![Point { time_ms: 5000, ..Point::default() }]).unwrap();
+        assert!(stop.review(&journal).is_some_and(|end| end.is_ok()));
+        assert_eq!(periods::of(journal.catalog()), [(1100, 5400)]);
     }
 }
