@@ -38,7 +38,8 @@ pub(crate) fn newest_ms(catalog: &Catalog) -> Option<u64> {
 /// The text for a result of [`missing_at`].
 pub(crate) fn warning(slots: &SlotRanges) -> String {
     format!(
-        "The slots {} are migrating to a node that the backup lacks. Keys that have moved there are missing.",
+        "The slots {} are migrating to a node that the backup lacks. Keys that have moved there are missing. \
+         Take a new backup when that node answers, or when the migration has ended.",
         slots.with_commas()
     )
 }

@@ -17,7 +17,7 @@ pub(crate) enum Fate {
     /// A timeline that is removed by now has contained it.
     Settled,
     /// The proof can still arrive, because a later state is not stored yet, or a slot is on its way.
-    Newest,
+    AwaitsProof,
     Broken(Break),
 }
 
@@ -151,7 +151,7 @@ impl<'a> Succession<'a> {
     fn open_streams(&self) -> BTreeSet<ReplicationId> {
         let mut streams = BTreeSet::new();
         for (&id, timeline) in &self.catalog.timelines {
-            if matches!(self.fate(id, timeline), Fate::Newest | Fate::Broken(_)) {
+            if matches!(self.fate(id, timeline), Fate::AwaitsProof | Fate::Broken(_)) {
                 let points = Legacy::all(timeline).flat_map(|legacy| legacy.points);
                 streams.extend(points.filter_map(|point| point.id));
             }
@@ -176,11 +176,11 @@ impl<'a> Succession<'a> {
             Verdict::Lacks(slots) | Verdict::Unknown(slots) => slots,
         };
         if open.minus(&self.on_their_way).is_empty() {
-            return Fate::Newest;
+            return Fate::AwaitsProof;
         }
         // The state that follows tells "lacks" from "unknown".
         let Some(next_ms) = self.next_state_ms(id, last_ms_with(&open), &open) else {
-            return Fate::Newest;
+            return Fate::AwaitsProof;
         };
         let next = periods::timelines_at(self.catalog, next_ms);
         let is_unread = next.iter().any(|(other, _)| !self.heirs.contains_key(other));
@@ -315,7 +315,7 @@ pub(crate) mod tests {
             Succession::new(&catalog, &periods::of(&catalog)).fate(0, &catalog.timelines[&0])
         };
         let owner = |first_ms, stream| migrating(descendant(first_ms, stream, &[(1, 100)]));
-        assert_eq!(fate(&[owner(3000, 2), importer(3000, 4000)]), Fate::Newest);
+        assert_eq!(fate(&[owner(3000, 2), importer(3000, 4000)]), Fate::AwaitsProof);
         let stuck = fate(&[owner(3000, 2), owner(60_000, 3)]);
         assert!(matches!(stuck, Fate::Broken(Break { is_certain: false, .. })), "{stuck:?}");
     }

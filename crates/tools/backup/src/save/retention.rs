@@ -69,27 +69,27 @@ pub(crate) fn plan(catalog: &Catalog, keep: Keep, is_in_use: impl Fn(TimelineId)
         pinned.extend(kept.into_iter().flat_map(|state| state.timelines));
     }
     let succession = Succession::new(&own, &periods);
-    // A timeline that still waits for its proof may be set aside later, and then needs the other shards.
-    for (&id, timeline) in own.timelines.iter().filter(|(_, timeline)| timeline.last_ms() < oldest_ms) {
-        if let Some(time_ms) = periods::last_up_to(&periods, timeline.last_ms())
-            && succession.fate(id, timeline) == Fate::Newest
-        {
-            pinned.extend(periods::timelines_at(&own, time_ms).into_iter().map(|(id, _)| id));
-        }
-    }
+    let old = own.timelines.iter().filter(|(_, timeline)| timeline.last_ms() < oldest_ms);
     let mut obsolete = BTreeMap::new();
-    for (&id, timeline) in own.timelines.iter().filter(|(id, _)| !pinned.contains(id) && !is_in_use(**id)) {
-        if timeline.snapshot.is_none() || timeline.last_ms() >= oldest_ms {
-            continue;
-        }
-        // The states of all other breaks are pinned.
-        match succession.fate(id, timeline) {
-            Fate::Contained(proof) => _ = obsolete.insert(id, Release::Contained(proof)),
-            Fate::Settled => _ = obsolete.insert(id, Release::Settled),
-            Fate::Broken(_) => _ = obsolete.insert(id, Release::GivenUp),
-            Fate::Newest => {}
+    for (&id, timeline) in old {
+        let release = match succession.fate(id, timeline) {
+            Fate::Contained(proof) => Release::Contained(proof),
+            Fate::Settled => Release::Settled,
+            // The states that stay are pinned.
+            Fate::Broken(_) => Release::GivenUp,
+            Fate::AwaitsProof => {
+                // The timeline may be set aside later, and then needs the other shards.
+                if let Some(time_ms) = periods::last_up_to(&periods, timeline.last_ms()) {
+                    pinned.extend(periods::timelines_at(&own, time_ms).into_iter().map(|(id, _)| id));
+                }
+                continue;
+            }
+        };
+        if timeline.snapshot.is_some() && !is_in_use(id) {
+            obsolete.insert(id, release);
         }
     }
+    obsolete.retain(|id, _| !pinned.contains(id));
     let set_aside = kept.into_iter().map(|state| state.facts).filter(|facts| facts.time_ms < oldest_ms);
     let given_up = surplus.into_iter().filter_map(|state| Some((*state.endangered.first()?, state.facts)));
     Plan { obsolete, set_aside: set_aside.collect(), given_up: given_up.collect() }
