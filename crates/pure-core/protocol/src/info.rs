@@ -8,7 +8,14 @@ pub fn info_fields(info: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 pub fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.trim_end().strip_prefix(name)?.strip_prefix(':'))
+    let bytes = info.as_bytes();
+    let is_field = |&start: &usize| {
+        let begins_line = start == 0 || bytes[start - 1] == b'\n';
+        begins_line && bytes.get(start + name.len()) == Some(&b':')
+    };
+    let start = memchr::memmem::find_iter(bytes, name).find(is_field)?;
+    let line = info[start + name.len() + 1..].lines().next();
+    Some(line.unwrap_or_default().trim_end())
 }
 
 /// An integer field. 0 if the field is missing.
@@ -48,6 +55,8 @@ mod tests {
     fn fields_are_found_by_their_whole_names() {
         assert_eq!(info_field(INFO, "role"), Some("master"));
         assert_eq!(info_field(INFO, "slave"), None);
+        assert_eq!(info_field(INFO, "priority"), None);
+        assert_eq!(info_field("a:b:1\nb:", "b"), Some(""));
         assert_eq!(info_number(INFO, "slave_priority"), -1);
         assert_eq!(info_count(INFO, "slave_priority"), 0);
         assert_eq!(info_fields(INFO).count(), 6);
