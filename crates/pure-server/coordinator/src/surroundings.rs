@@ -65,8 +65,8 @@ pub trait Base {
     /// Whether a slow script is suspended, so that the data may be half changed.
     fn is_script_running(&self) -> bool;
 
-    /// Whether the commands on some slots must wait, for example at the end of a migration.
-    fn holds_slots(&self) -> bool;
+    /// Whether this node can answer for all keys alone: it serves each slot, and no slot is leaving it.
+    fn has_all_keys(&self) -> bool;
 
     /// Whether replicas or the append-only file read the changes.
     fn has_log_readers(&self) -> bool;

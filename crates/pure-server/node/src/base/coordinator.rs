@@ -90,8 +90,8 @@ impl shoal_coordinator::Base for Base {
         Base::is_script_running(self)
     }
 
-    fn holds_slots(&self) -> bool {
-        self.pauses.holds_slots()
+    fn has_all_keys(&self) -> bool {
+        Base::has_all_keys(self)
     }
 
     fn has_log_readers(&self) -> bool {

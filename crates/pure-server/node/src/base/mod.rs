@@ -45,6 +45,7 @@ use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::VERSION;
 use shoal_protocol::Features;
 use shoal_protocol::request::SharedBytes;
+use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Command, Request, keys};
 use shoal_replication::{LineageRecord, ReplicationId};
 use shoal_server_core::{ClientCore, Close, Handle, Session, own_bytes};
@@ -253,6 +254,13 @@ impl Base {
     #[inline]
     pub fn is_cluster(&self) -> bool {
         self.core.config.cluster_enabled
+    }
+
+    /// Whether this node can answer for all keys alone: it serves each slot, and no slot is leaving it.
+    pub fn has_all_keys(&self) -> bool {
+        let Some(view) = self.view() else { return !self.is_cluster() };
+        let owns_all = view.my_facts().is_some_and(|own| own.slots.len() == SLOT_COUNT);
+        owns_all && view.migrating.is_empty() && !self.pauses.holds_slots()
     }
 
     /// Whether `durability` asks for more than `async`.

@@ -6,7 +6,6 @@ use crate::context::{Caller, Source};
 use crate::node::Node;
 use shoal_coordinator::{FORBIDDEN_SERIES, OrderKind, begin_shard_reply};
 use shoal_protocol::command::Properties;
-use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{CommandId, ErrorReply, errors};
 
 const NESTED: ErrorReply = ErrorReply::new(
@@ -50,9 +49,7 @@ fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> 
         if !view.is_ok && !base.config().cluster_allow_reads_when_down {
             return Err(errors::CLUSTER_DOWN);
         }
-        let has_all =
-            view.migrating.is_empty() && view.my_facts().is_some_and(|own| own.slots.len() == SLOT_COUNT);
-        if !is_part && !has_all {
+        if !is_part && !base.has_all_keys() {
             if !is_direct {
                 return Err(NESTED);
             }

@@ -150,15 +150,11 @@ pub fn check_reach(
 
 /// Whether this node cannot run a search command alone.
 pub fn needs_all_shards(base: &dyn Base, command: &Command) -> bool {
-    let Some(view) = base.view() else { return false };
-    if !uses_indexes(command) {
+    if base.view().is_none() || !uses_indexes(command) {
         return false;
     }
     // New primaries must get a change too.
-    matches!(Role::of(command), Some(Role::Change))
-        || !view.migrating.is_empty()
-        || base.holds_slots()
-        || view.my_facts().is_none_or(|own| own.slots.len() < SLOT_COUNT)
+    matches!(Role::of(command), Some(Role::Change)) || !base.has_all_keys()
 }
 
 impl Search {
