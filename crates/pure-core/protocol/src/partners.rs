@@ -41,7 +41,12 @@ pub struct Exchange {
 
 /// Whether an encoded reply is [`NEEDS_PARTNERS`].
 pub fn needs_partners(reply: &[u8]) -> bool {
-    reply.strip_prefix(b"-").is_some_and(|text| text.starts_with(NEEDS_PARTNERS.as_bytes()))
+    reply.strip_prefix(b"-").is_some_and(asks_for_partners)
+}
+
+/// Whether the text of an error is that of [`NEEDS_PARTNERS`].
+pub fn asks_for_partners(text: &[u8]) -> bool {
+    text.starts_with(NEEDS_PARTNERS.as_bytes())
 }
 
 impl Partners {

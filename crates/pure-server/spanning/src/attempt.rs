@@ -59,6 +59,8 @@ pub enum Failure {
     Reserved(Peer),
     /// Nothing was applied, and a later attempt can succeed.
     Temporary(Vec<u8>),
+    /// Nothing was applied, because a watched key has changed.
+    WatchBroken,
     /// Nothing was applied.
     Refused(Vec<u8>),
     /// The home has not answered DECIDE, so the span may or may not be committed.
@@ -559,9 +561,7 @@ impl Failure {
             ErrorCode::Reserved => Self::Reserved(peer),
             ErrorCode::UnknownCommand => Self::Refused(OLD_NODE.to_vec()),
             ErrorCode::NotInSpan => Self::Refused([&text, UPGRADE_ADVICE].concat()),
-            // A client of one server gets these errors at once, so a client of a span gets them too.
-            ErrorCode::Busy | ErrorCode::NoReplicas => Self::Refused(text),
-            code if code.is_temporary() => Self::Temporary(text),
+            code if code.is_worth_waiting() => Self::Temporary(text),
             _ => Self::Refused(text),
         }
     }

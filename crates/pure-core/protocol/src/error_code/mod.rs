@@ -109,6 +109,12 @@ pub enum ErrorCode {
     TooManyMigrations,
     /// `ERR`: the participant runs a release that does not allow this command in a span.
     NotInSpan,
+    /// `ERR`: a span would write too much to one shard.
+    SpanTooLarge,
+    /// `ERR`: the scripts of a span have run for too long.
+    SpanTooSlow,
+    /// `ERR`: a blocked client must be served between two requests of a span.
+    ServeFirst,
     /// `ERR`: a snapshot, a rewrite or a similar task is running already.
     InProgress,
     /// `ERR`: the key does not exist.
@@ -186,6 +192,12 @@ impl ErrorCode {
     /// Whether the request has not run, and can succeed later at the primary of its keys.
     pub fn is_temporary(self) -> bool {
         matches!(self.prospect(), Prospect::Later | Prospect::NewPrimary)
+    }
+
+    /// Whether the error is temporary because of a failover, a restart or a slot migration. Proxies and spans
+    /// wait for its end. They pass `BUSY` and `NOREPLICAS` on at once, as a single server would.
+    pub fn is_worth_waiting(self) -> bool {
+        self.is_temporary() && !matches!(self, Self::Busy | Self::NoReplicas)
     }
 
     /// Whether the error concerns a user, a password or a permission, in the words of Redis 6 or later.

@@ -242,9 +242,11 @@ pub(super) fn failover_ms(below: &Below<'_>) -> u64 {
 /// Without a decision, no participant can apply them later.
 pub(super) fn delivery_of(failure: &Failure) -> Delivery {
     match failure {
-        Failure::Conflict | Failure::Reserved(_) | Failure::Temporary(_) | Failure::Refused(_) => {
-            Delivery::Refused
-        }
+        Failure::Conflict
+        | Failure::Reserved(_)
+        | Failure::Temporary(_)
+        | Failure::WatchBroken
+        | Failure::Refused(_) => Delivery::Refused,
         Failure::Unknown => Delivery::Unanswered,
         Failure::RepliesLost => Delivery::Answered,
     }

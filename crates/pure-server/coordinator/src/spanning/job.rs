@@ -22,17 +22,17 @@ use super::libraries::{self, Codes};
 use super::links::Owner;
 use super::observers::Observers;
 use super::program::{Client, Program};
-use super::run::{Run, SLOW_SCRIPT, WATCH_BROKEN};
+use super::run::Run;
 use super::{
     REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
 };
 use crate::forwarding::{CrossShardOrder, Origin, SCRIPTS_MAX, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
-use shoal_protocol::partners::NEEDS_PARTNERS;
-use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
+use shoal_protocol::partners::asks_for_partners;
+use shoal_protocol::{ErrorCode, SlotRanges};
 use shoal_server_core::{Handle, Session};
-use shoal_spanning::{Failure, Message, Peer, Refusal, Verb};
+use shoal_spanning::{Failure, Message, Peer, Verb};
 use shoal_state_machine::{Backoff, Monotonic};
 use shoal_upstream::FAILOVER_MS;
 use shoal_upstream::resending::{Effect, may_send_again};
@@ -491,8 +491,8 @@ impl Job {
                 self.observers.end(below, tools, owner);
                 self.retry(node, run.began_at, &text)
             }
-            Failure::Refused(text) if text == WATCH_BROKEN => return self.end_with_null(node),
-            Failure::Refused(text) if text == NEEDS_PARTNERS.as_bytes() && !lessons.expects_partners => {
+            Failure::WatchBroken => return self.end_with_null(node),
+            Failure::Refused(text) if asks_for_partners(&text) && !lessons.expects_partners => {
                 lessons.expects_partners = true;
                 self.due_at(now)
             }
@@ -511,9 +511,10 @@ impl Job {
             return State::Ended;
         };
         let client = self.orders[index].client;
-        if ErrorCode::of(text) == ErrorCode::OutOfMemory && !self.lessons.full.contains(&client) {
+        let code = ErrorCode::of(text);
+        if code == ErrorCode::OutOfMemory && !self.lessons.full.contains(&client) {
             self.lessons.full.push(client);
-        } else if index > 0 && needs_own_commit(text) {
+        } else if index > 0 && needs_own_commit(code) {
             self.orders.drain(index..).rev().for_each(|order| self.followers.push_front(order));
         } else {
             refuse(node, &self.orders.remove(index), text);
@@ -553,11 +554,8 @@ impl Job {
 
 /// Whether a refused script can succeed if it does not share its attempt with earlier scripts. The limits of
 /// time and size are meant for one script, and blocked clients must be served between two scripts.
-fn needs_own_commit(refusal: &[u8]) -> bool {
-    refusal == SLOW_SCRIPT
-        || [Refusal::TooLarge, Refusal::ServeFirst]
-            .into_iter()
-            .any(|other| refusal == ErrorReply::from(other).as_bytes())
+fn needs_own_commit(refusal: ErrorCode) -> bool {
+    matches!(refusal, ErrorCode::SpanTooSlow | ErrorCode::SpanTooLarge | ErrorCode::ServeFirst)
 }
 
 /// Answers an order of which nothing was applied.

@@ -21,10 +21,8 @@ const PAUSE_US: u64 = 100;
 /// The time after which a script is undone.
 pub(super) const SCRIPT_MAX_MS: u64 = 60_000;
 
-pub(super) const SLOW_SCRIPT: &[u8] =
+const SLOW_SCRIPT: &[u8] =
     b"ERR A script that uses several shards has run for more than 60 seconds, and was undone";
-/// The reason for an attempt that ends because a watched key has changed.
-pub(super) const WATCH_BROKEN: &[u8] = b"A watched key has changed";
 
 enum Stage {
     /// The programs begin with the first locks, because waiting for these can take long.
@@ -171,7 +169,7 @@ impl Run {
         let Stage::Checking(open) = &mut self.stage else { return false };
         open.retain(|other| *other != link);
         if reply != format!("+{}\r\n", self.carrier.attempt.id()).as_bytes() {
-            self.carrier.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
+            self.carrier.attempt.abort(Failure::WatchBroken);
         }
         true
     }
@@ -279,7 +277,7 @@ impl Run {
         }
         self.stage = Stage::Checking(open);
         if is_broken {
-            self.carrier.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
+            self.carrier.attempt.abort(Failure::WatchBroken);
         }
     }
 
@@ -322,7 +320,22 @@ impl Run {
         if self.carrier.silent_ms(now) > LOCK_WAIT_MS
             && matches!(&self.stage, Stage::Checking(open) if !open.is_empty())
         {
-            self.carrier.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
+            self.carrier.attempt.abort(Failure::WatchBroken);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SLOW_SCRIPT;
+    use shoal_protocol::{ErrorCode, ErrorReply};
+    use shoal_spanning::Refusal;
+
+    #[test]
+    fn the_limits_of_a_span_have_their_own_error_codes() {
+        let code = |refusal| ErrorCode::of(ErrorReply::from(refusal).as_bytes());
+        assert_eq!(code(Refusal::TooLarge), ErrorCode::SpanTooLarge);
+        assert_eq!(code(Refusal::ServeFirst), ErrorCode::ServeFirst);
+        assert_eq!(ErrorCode::of(SLOW_SCRIPT), ErrorCode::SpanTooSlow);
     }
 }

@@ -18,7 +18,7 @@ pub enum Redirection {
 impl Redirection {
     /// The meaning of an error reply, or `None` if the client must get it.
     pub fn read(reply: &[u8]) -> Option<Self> {
-        if reply == STOPPED || ErrorCode::of_reply(reply).is_some_and(is_worth_waiting) {
+        if reply == STOPPED || ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_worth_waiting) {
             return Some(Self::Later);
         }
         let Named { is_ask, slot, host, port } = Named::parse(reply.strip_prefix(b"-")?)?;
@@ -28,12 +28,6 @@ impl Redirection {
         let address = Address::Tcp { host, port };
         Some(if is_ask { Self::Ask { address } } else { Self::Moved { slot, address } })
     }
-}
-
-/// Whether a request waits for the end of this error. `BUSY` and `NOREPLICAS` are exceptions: they are not
-/// part of a failover or a slot migration, so the client gets them as it would from the server itself.
-fn is_worth_waiting(code: ErrorCode) -> bool {
-    code.is_temporary() && !matches!(code, ErrorCode::Busy | ErrorCode::NoReplicas)
 }
 
 #[cfg(test)]
