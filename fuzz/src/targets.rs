@@ -14,7 +14,7 @@ use shoal_replication::{
 };
 use shoal_state_machine::{Monotonic, Now};
 
-use shoal_store::digest::keyspace_digest;
+use shoal_store::data_digest::keyspace_digest;
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
 use shoal_store::{Hasher, Keyspace, Layout};
 use std::path::Path;

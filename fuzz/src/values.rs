@@ -6,7 +6,7 @@ use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION};
 use shoal_protocol::modules::FAMILIES;
 use shoal_protocol::{Command, OwnedRequest};
 use shoal_state_machine::Rng;
-use shoal_store::digest::keyspace_digest;
+use shoal_store::data_digest::keyspace_digest;
 use shoal_store::testing::{Fixture, show_bytes};
 
 /// A filter can grow to this size.
@@ -275,7 +275,7 @@ fn travel(fixture: &mut Fixture) {
         assert_eq!(show_bytes(&reply), "+OK");
         let digest = |fixture: &Fixture, key: &[u8]| {
             let database = fixture.keyspace.database(0);
-            shoal_store::digest::value_digest(database, database.find(key))
+            shoal_store::data_digest::value_digest(database, database.find(key))
         };
         // Redis 7.0 does not support fields that expire.
         let loses_expiries = version == 10 && fixture.keyspace.database(0).timed_hashes_len() > 0;

@@ -5,7 +5,7 @@ use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, Features, Request, keys};
 use shoal_store::commands::Handler;
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::{Database, StoreOptions};
 
 /// A new family needs only a place in this list.

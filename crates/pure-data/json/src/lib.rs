@@ -29,7 +29,7 @@ pub use number::Number;
 pub use path::Path;
 pub use value::{Child, Children, Content, Kind, Node};
 
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 
 pub static FAMILY: Family =
     Family { handlers: commands::HANDLERS, types: &[&document::TYPE], unnamed_keys: None };

@@ -36,7 +36,7 @@ pub use room::Room;
 pub use running::Asker;
 pub use tentative::Tentative;
 
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 
 pub static FAMILY: Family =
     Family { handlers: commands::HANDLERS, types: &[&suggestions::TYPE], unnamed_keys: None };

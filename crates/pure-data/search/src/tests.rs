@@ -4,7 +4,7 @@ use crate::upkeep::{Delay, Upcoming};
 use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
 use shoal_protocol::{Arguments, OwnedRequest};
 use shoal_query::{Kind, Settings};
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::snapshot::Loaded;
 use shoal_store::testing::Fixture;
 use shoal_store::{Keyspace, Layout};

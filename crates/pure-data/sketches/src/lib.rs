@@ -21,7 +21,7 @@ mod top_k;
 
 pub use fuzz::fuzz_filter_chunks;
 
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 
 pub static FAMILY: Family = Family {
     handlers: commands::HANDLERS,

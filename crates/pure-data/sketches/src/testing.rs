@@ -4,8 +4,9 @@ use crate::FAMILY;
 use shoal_formats::rdb::ModuleId;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_protocol::{Outcome, OwnedRequest};
-use shoal_store::digest::{Digest, keyspace_digest};
-use shoal_store::module::Family;
+use shoal_store::data_digest::keyspace_digest;
+use shoal_store::digest::Digest;
+use shoal_store::family::Family;
 use shoal_store::testing::{Fixture, show_bytes};
 
 pub(crate) const NO_ROOM: &str = "-OOM The value would be larger than the memory limit";

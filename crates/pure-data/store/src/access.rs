@@ -1,5 +1,5 @@
 //! The access clocks of entries. LRU and LRM policies use seconds, LFU policies use a logarithmic counter.
-//! The adaptive policy has [its own clock](crate::eviction::Adaptive), with the counter in the same place.
+//! The adaptive policy has [its own clock](crate::adaptive::Adaptive), with the counter in the same place.
 
 use crate::context::StoreOptions;
 use crate::database::Database;

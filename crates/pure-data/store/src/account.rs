@@ -16,16 +16,16 @@
 
 #![allow(unsafe_code, reason = "two threads read the same entries")]
 
-use crate::batch::SAMPLES;
-use crate::database::Garbage;
 use crate::entry::Entry;
-use crate::keyspace::Keyspace;
+use crate::garbage::Garbage;
 use crate::sharing::Since;
-use crate::table::Item;
+use crate::table::{Item, ItemRef};
 use shoal_protocol::size_class;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+/// The number of elements or keys from which a size is estimated.
+pub(crate) const SAMPLES: usize = 8;
 /// The smallest block, and the pointer to it.
 const ALLOCATION_MIN_BYTES: usize = 16;
 /// The memory for watching one value, without the name of its key.
@@ -149,10 +149,10 @@ impl Account {
     }
 
     /// Finds the frozen values that their keys have changed or given up.
-    pub(crate) fn review_frozen_values(&self, keys: &Keyspace) {
+    /// `find` returns the present entry for a database and a key.
+    pub(crate) fn review_frozen_values<'k>(&self, find: impl Fn(usize, &[u8]) -> Option<ItemRef<'k, Entry>>) {
         let watched = &mut *self.watched();
-        let ended: Vec<FrozenValue> =
-            watched.frozen.extract_if(.., |frozen_value| !frozen_value.review(keys)).collect();
+        let ended: Vec<FrozenValue> = watched.frozen.extract_if(.., |frozen| !frozen.review(&find)).collect();
         ended.into_iter().for_each(|frozen_value| watched.adopt(frozen_value.watch));
     }
 
@@ -222,11 +222,10 @@ impl Watched {
 impl FrozenValue {
     /// Claims the parts that changes have left to the value.
     /// Returns false if the key may have none of its parts.
-    fn review(&mut self, keys: &Keyspace) -> bool {
-        let database = keys.database(self.database);
+    fn review<'k>(&mut self, find: impl Fn(usize, &[u8]) -> Option<ItemRef<'k, Entry>>) -> bool {
         let Some(claim) = self.watch.claim.upgrade() else { return false };
-        let Some(found) = database.find(&self.key) else { return false };
-        if database.entry(found).value_identity() == self.identity {
+        let Some(entry) = find(self.database, &self.key) else { return false };
+        if entry.value_identity() == self.identity {
             self.since = Since::now();
             return true;
         }

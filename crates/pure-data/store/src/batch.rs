@@ -1,8 +1,8 @@
 //! Keys on their way from a walk (`database/walk.rs`) to the thread that writes the snapshot.
 
-use crate::account::{Account, Claim, Kept};
-use crate::database::Garbage;
+use crate::account::{Account, Claim, Kept, SAMPLES};
 use crate::entry::{Entry, Text, Value};
+use crate::garbage::Garbage;
 use crate::table::{Item, Table};
 use crate::types::Object;
 use shoal_protocol::block_bytes;
@@ -10,8 +10,6 @@ use std::sync::Arc;
 
 /// A value of at least this size is frozen for the batch. Smaller ones are copied.
 const FROZEN_MIN_BYTES: usize = 16 * 1024;
-/// The number of elements or keys from which a size is estimated.
-pub(crate) const SAMPLES: usize = 8;
 
 /// A key as a snapshot needs it.
 #[derive(Clone, Copy, Debug)]

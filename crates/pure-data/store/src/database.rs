@@ -1,9 +1,7 @@
 //! One database with its tables: one table for all keys, or one table per hash slot.
 
 mod found;
-mod garbage;
 mod indexing;
-mod labels;
 mod layout;
 mod links;
 mod listing;
@@ -13,7 +11,6 @@ mod visit;
 mod walk;
 
 pub use found::{Found, HashedKey};
-pub use garbage::{Garbage, Lists, Removed};
 pub use indexing::{FrozenIndexes, Indexes, Indexing, Moment};
 pub use layout::Layout;
 pub(crate) use layout::slot_bits;
@@ -26,12 +23,13 @@ pub use tally::{Histogram, Tally};
 use crate::batch::Batch;
 use crate::entry::{Entry, ValueMut};
 use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, uses_idempotence};
+use crate::garbage::{Garbage, Lists};
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
+use crate::labels::Labels;
 use crate::mover::Mover;
 use crate::table::{DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Collection;
-use labels::Labels;
 use listing::Listings;
 use shoal_protocol::Features;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};

@@ -7,11 +7,8 @@
 //!
 //! Redis samples at random. A sweep reaches every key in each round, so it comes closer to the true order.
 
-mod adaptive;
-
-pub use adaptive::Adaptive;
-
 use crate::access;
+use crate::adaptive::Adaptive;
 use crate::context::StoreOptions;
 use crate::database::{Sample, Sweep};
 use crate::entry::Entry;
@@ -202,7 +199,7 @@ fn stamp(entry: &Entry, policy: EvictionPolicy) -> u32 {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::database::Layout;
     use crate::testing::Fixture;
@@ -224,7 +221,7 @@ mod tests {
         good
     }
 
-    pub(super) fn evict_one(
+    pub(crate) fn evict_one(
         fixture: &mut Fixture,
         pool: &mut EvictionPool,
         policy: EvictionPolicy,
@@ -238,7 +235,7 @@ mod tests {
         Some((database, String::from_utf8(key).unwrap()))
     }
 
-    pub(super) fn policy(ranking: Ranking, volatile_only: bool) -> EvictionPolicy {
+    pub(crate) fn policy(ranking: Ranking, volatile_only: bool) -> EvictionPolicy {
         EvictionPolicy { ranking, volatile_only }
     }
 

@@ -6,9 +6,9 @@
 //!
 //! A second such list has the streams with records of idempotent XADD.
 
-use crate::context::EncodingLimits;
 use crate::entry::{Entry, Value};
 use crate::hasher::Hasher;
+use crate::types::EncodingLimits;
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
 use crate::types::{Collection, Hash, Settings, SortedSet};
 use std::collections::BTreeMap;

@@ -1,10 +1,11 @@
 //! All databases of a node.
 
 use crate::account::Account;
+use crate::adaptive::Adaptive;
 use crate::batch::Batch;
-use crate::database::{Database, Found, FrozenIndexes, Garbage, Indexes, Indexing, Layout, slot_bits};
+use crate::database::{Database, Found, FrozenIndexes, Indexes, Indexing, Layout, slot_bits};
 use crate::entry::{Entry, Text};
-use crate::eviction::Adaptive;
+use crate::garbage::Garbage;
 use crate::hasher::Hasher;
 use crate::table::{Item, ItemRef};
 use crate::types::Collection;
@@ -363,8 +364,8 @@ impl Keyspace {
     /// Measures values until the accounts have `wanted_bytes`. Returns whether they are complete.
     /// A value that another thread is freeing cannot be measured.
     pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
-        self.snapshot_memory.review_frozen_values(self);
-        self.view_memory.review_frozen_values(self);
+        self.review_frozen_values(&self.snapshot_memory);
+        self.review_frozen_values(&self.view_memory);
         let accounts = [&self.snapshot_memory, &self.view_memory, &self.garbage_memory];
         for account in accounts {
             while self.accounted_bytes() < wanted_bytes && account.measure(&mut self.garbage) {}
@@ -376,10 +377,17 @@ impl Keyspace {
     pub fn review_accounts(&mut self) {
         self.garbage_memory.forget_freed();
         for account in [&self.snapshot_memory, &self.view_memory] {
-            account.review_frozen_values(self);
+            self.review_frozen_values(account);
             account.forget_freed();
             let _ = (0..MEASUREMENTS_PER_REVIEW).all(|_| account.measure(&mut self.garbage));
         }
+    }
+
+    fn review_frozen_values(&self, account: &Account) {
+        account.review_frozen_values(|index, key| {
+            let database = self.database(index);
+            Some(database.entry(database.find(key)?))
+        });
     }
 
     /// Whether discarded memory waits for the shell.

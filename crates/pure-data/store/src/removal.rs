@@ -1,7 +1,7 @@
 //! Collects the parts that a command removes from a collection, so that another thread can free them.
 
-use crate::database::Removed;
 use crate::keyspace::{LAZY_FREE_BYTES, LAZY_FREE_EFFORT};
+use crate::removed::Removed;
 use std::fmt::Debug;
 
 /// The most memory that one removal frees at once.

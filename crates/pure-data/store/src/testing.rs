@@ -2,12 +2,13 @@
 
 use crate::commands;
 use crate::context::{Access, Effects, KeyContext, Propagation, StoreOptions};
+use crate::data_digest::keyspace_digest;
 use crate::database::Layout;
-use crate::digest::{Digest, keyspace_digest};
+use crate::digest::Digest;
 use crate::entry::Value as StoredValue;
+use crate::family::Family;
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
-use crate::module::Family;
 use crate::snapshot::{self, Decoded, DecoderThread, Piece};
 use crate::types::Collection;
 use shoal_protocol::quoting::{quote, split_arguments};

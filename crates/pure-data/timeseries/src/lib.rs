@@ -35,7 +35,7 @@ mod view;
 
 pub use fuzz::{fuzz_series_chunk, fuzz_series_join};
 
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 
 pub static FAMILY: Family = Family {
     handlers: commands::HANDLERS,

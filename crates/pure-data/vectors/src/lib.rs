@@ -14,6 +14,6 @@ mod tests;
 
 pub use fuzz::fuzz_vector_filter;
 
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 
 pub static FAMILY: Family = Family { handlers: commands::HANDLERS, types: &[&set::TYPE], unnamed_keys: None };

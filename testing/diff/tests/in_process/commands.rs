@@ -3,7 +3,7 @@
 use crate::server::Server;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_state_machine::Rng;
-use shoal_store::digest::keyspace_digest;
+use shoal_store::data_digest::keyspace_digest;
 use shoal_store::testing::{Fixture, show};
 use std::time::{SystemTime, UNIX_EPOCH};
 

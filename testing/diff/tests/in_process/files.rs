@@ -4,7 +4,7 @@ use crate::server::Server;
 use shoal_formats::rdb::VERSION_OF_REDIS_7_0;
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now, Rng};
-use shoal_store::digest::{keyspace_digest, value_digest};
+use shoal_store::data_digest::{keyspace_digest, value_digest};
 use shoal_store::snapshot::{AccessNotes, BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use shoal_store::testing::{Fixture, show, show_bytes};
 

@@ -5,7 +5,7 @@ use crate::pair::{Pair, unordered, unordered_pairs};
 use crate::server::Server;
 use shoal_protocol::value::Value;
 use shoal_state_machine::Rng;
-use shoal_store::digest::keyspace_digest;
+use shoal_store::data_digest::keyspace_digest;
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use shoal_store::testing::{Fixture, show};
 

@@ -3,7 +3,7 @@
 use crate::server::Server;
 use shoal_protocol::number::{DoubleText, parse_f64};
 use shoal_protocol::value::{Decoder, Value};
-use shoal_store::digest::keyspace_digest;
+use shoal_store::data_digest::keyspace_digest;
 use shoal_store::testing::{Fixture, show};
 
 /// A server and a store that receive the same commands.

@@ -37,7 +37,7 @@ fn index(definition: &str, documents: &[&str]) -> Index {
 
 /// Indexes a JSON object, or a hash in the form `name=value;name=value`. The number is the key and the stamp.
 fn put(index: &mut Index, number: u64, document: &str) {
-    static FAMILIES: [&shoal_store::module::Family; 1] = [&shoal_json::FAMILY];
+    static FAMILIES: [&shoal_store::family::Family; 1] = [&shoal_json::FAMILY];
     let key = number.to_string();
     if document.starts_with('{') {
         let mut fixture = Fixture::with_families(&FAMILIES);

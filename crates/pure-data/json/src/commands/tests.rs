@@ -2,7 +2,7 @@
 
 use crate::limits::{DEPTH_MAX, STORED_DEPTH_MAX};
 use shoal_protocol::OwnedRequest;
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::testing::{Fixture, show_bytes};
 
 const NO_KEY: &str = "-ERR could not perform this operation on a key that doesn't exist";
@@ -324,7 +324,7 @@ fn long_reads_are_set_aside() {
 
 #[test]
 fn digests_ignore_only_the_order_of_members() {
-    let digest = |text| shoal_store::digest::keyspace_digest(&with_document(text).keyspace);
+    let digest = |text| shoal_store::data_digest::keyspace_digest(&with_document(text).keyspace);
     let first = digest(r#"{"a":[[1],2],"b":{"c":"x","d":0.5}}"#);
     assert_eq!(digest(r#"{"b":{"d":5e-1,"c":"\u0078"},"a":[[1],2]}"#), first);
     for other in [

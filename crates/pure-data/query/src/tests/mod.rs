@@ -14,7 +14,7 @@ use shoal_index::{Budget, Definition, Index, Scope};
 use shoal_protocol::quoting::split_arguments;
 use shoal_protocol::{ErrorReply, Outcome, OutputBuffer, Reply};
 use shoal_store::Entry;
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::testing::{Fixture, show_bytes};
 use std::sync::Arc;
 

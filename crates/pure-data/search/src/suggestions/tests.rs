@@ -4,7 +4,7 @@ use super::TEXT_BYTES_MAX;
 use super::dictionary::{Dictionary, Suggestion};
 use super::ranking::Query;
 use shoal_protocol::value::Decoder;
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::testing::Fixture;
 
 /// Returns a fixture after FT.SUGADD on the key `k` with each of these arguments.

@@ -1,6 +1,7 @@
 //! Tests for the clones of collections, and for the removal of their ranges. COPY makes the clones.
 
-use crate::database::{Garbage, Layout};
+use crate::database::Layout;
+use crate::garbage::Garbage;
 use crate::sharing::Since;
 use crate::testing::Fixture;
 use shoal_state_machine::Rng;

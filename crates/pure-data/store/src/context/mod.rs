@@ -10,12 +10,14 @@ mod views;
 
 pub use access::Access;
 pub use effects::{Block, Change, Effects, EventClass, KeyEvent, Propagation, Recorded, TimeoutReply};
-pub use options::{EncodingLimits, Evicts, MemoryGauge, StoreOptions};
+pub use options::{Evicts, MemoryGauge, StoreOptions};
 pub use views::{Edited, Editor, Keys};
 
-use crate::database::{Database, Found, Garbage, Removed};
+use crate::database::{Database, Found};
 use crate::entry::{Entry, INLINE_MAX_BYTES, NewValue};
+use crate::garbage::Garbage;
 use crate::keyspace::{LAZY_FREE_BYTES, StringRef};
+use crate::removed::Removed;
 use crate::table::Item;
 use crate::types::hash::Live;
 use crate::types::{Collection, Hash, Settings, Type};

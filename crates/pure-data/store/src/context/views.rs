@@ -2,9 +2,11 @@
 
 use super::Change;
 use crate::account::Kept;
-use crate::database::{Database, Found, Garbage, Indexes, Indexing, Listing, Removed};
+use crate::database::{Database, Found, Indexes, Indexing, Listing};
 use crate::entry::Entry;
+use crate::garbage::Garbage;
 use crate::keyspace::Keyspace;
+use crate::removed::Removed;
 use crate::types::Settings;
 use shoal_protocol::{ErrorReply, Reply};
 use shoal_state_machine::Rng;

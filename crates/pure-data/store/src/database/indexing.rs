@@ -3,6 +3,7 @@
 
 use crate::account::Claim;
 use crate::entry::{Entry, Value};
+use crate::removed::Removed;
 use crate::sharing::Since;
 use crate::table::Item;
 use shoal_formats::catalogue::Stored;
@@ -22,7 +23,7 @@ pub trait Indexes: Any + Debug + Send {
     fn is_used(&self) -> bool;
 
     /// Drops all indexes. Returns their memory.
-    fn clear(&mut self) -> super::Removed;
+    fn clear(&mut self) -> Removed;
 
     /// A frozen view for a snapshot.
     fn freeze(&self) -> Box<dyn FrozenIndexes>;
@@ -176,7 +177,7 @@ impl Indexing {
         });
     }
 
-    pub(super) fn clear(&mut self) -> Option<super::Removed> {
+    pub(super) fn clear(&mut self) -> Option<Removed> {
         *self = Self { indexes: self.indexes.take(), ..Self::default() };
         self.indexes.as_mut().map(|indexes| indexes.clear())
     }

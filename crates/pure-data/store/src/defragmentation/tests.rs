@@ -1,8 +1,8 @@
 //! Tests that move blocks while commands change the keys.
 
 use super::{KeyCounts, Pass};
+use crate::data_digest::keyspace_digest;
 use crate::database::Layout;
-use crate::digest::keyspace_digest;
 use crate::mover::{Block, DensePages, Heap, Mover};
 use crate::testing::Fixture;
 use shoal_state_machine::Rng;

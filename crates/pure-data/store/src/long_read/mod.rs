@@ -19,8 +19,9 @@ pub(crate) use begin::{lists_in_steps, read_in_steps};
 pub use job::{Job, Pending};
 
 use crate::account::Kept;
-use crate::database::{Garbage, Listing};
+use crate::database::Listing;
 use crate::entry::Value;
+use crate::garbage::Garbage;
 use crate::keyspace::Keyspace;
 use aside::Aside;
 use shoal_protocol::{Command, OwnedRequest, Reply};

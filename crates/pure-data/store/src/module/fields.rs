@@ -1,8 +1,9 @@
 //! The fields of a module value in files and payloads: numbers and strings, in an order that only its type
 //! knows.
 
-use super::{Family, Module, ModuleType};
-use crate::snapshot::{BadValue, ValueSink};
+use super::{Module, ModuleType};
+use crate::bad_value::BadValue;
+use crate::value_sink::ValueSink;
 use shoal_formats::rdb::{Element, ModuleField, ModuleId, RdbElement, RdbProblem, ValueLayout};
 
 const WRONG_FIELD: BadValue =
@@ -100,10 +101,9 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
-    pub fn new(id: ModuleId, families: &[&Family]) -> Self {
+    pub fn new(id: ModuleId, mut types: impl Iterator<Item = &'static ModuleType>) -> Self {
         let name = id.value_type().map(|row| row.name);
-        let mut types = families.iter().flat_map(|family| family.types);
-        Self { id, module_type: types.find(|known| Some(known.name) == name).copied(), buffer: Vec::new() }
+        Self { id, module_type: types.find(|known| Some(known.name) == name), buffer: Vec::new() }
     }
 
     pub fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {

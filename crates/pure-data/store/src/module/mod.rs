@@ -15,30 +15,14 @@ pub use fields::{FieldReader, FieldWriter};
 
 pub(crate) use fields::Builder;
 
-use crate::commands::Handler;
-use crate::context::StoreOptions;
-use crate::database::Database;
+use crate::bad_value::BadValue;
 use crate::digest::Digest;
 use crate::mover::{Mover, Next};
-use crate::snapshot::BadValue;
 use crate::table::{self, CACHE_LINE_BYTES};
+use shoal_protocol::Features;
 use shoal_protocol::value_types::ValueType;
-use shoal_protocol::{Command, CommandId, Features, Request};
 use std::any::Any;
 use std::fmt::Debug;
-
-/// The handlers and types of one crate.
-#[derive(Debug)]
-pub struct Family {
-    /// The result of [`shoal_protocol::handlers`].
-    pub handlers: [Option<Handler>; CommandId::COUNT],
-    pub types: &'static [&'static ModuleType],
-    pub unnamed_keys: Option<UnnamedKeys>,
-}
-
-/// Returns the keys that a request of the family finds by their labels, or can create, without naming them.
-/// It need not follow [`ModuleValue::linked_keys`]. The request can be invalid.
-pub type UnnamedKeys = fn(&Command, &Request<'_>, &Database, &StoreOptions) -> Vec<Vec<u8>>;
 
 /// Builds a value from the fields of this version of its encoding. The fields are not trusted.
 pub type Load = fn(u16, &mut FieldReader<'_>) -> Result<Module, BadValue>;
@@ -85,7 +69,7 @@ pub trait ModuleValue: Boxed + Debug + Send + Sync {
         false
     }
 
-    /// Visits the names and values by which [`Database::labelled`] finds the key.
+    /// Visits the names and values by which [`crate::Database::labelled`] finds the key.
     /// An edit must not change them; a handler stores a changed clone instead.
     fn for_each_label(&self, _visit: &mut dyn FnMut(&[u8], &[u8])) {}
 

@@ -1,10 +1,10 @@
 //! Arrays in files: the cursor, then the elements with their indexes.
 
-use super::bad_value::{BadValue, WRONG_PART};
-use super::sink::ValueSink;
+use crate::bad_value::{BadValue, WRONG_PART};
 use crate::long_double::grisu;
 use crate::types::array::{Cell, Content, INDEX_END};
 use crate::types::{Array, Collection};
+use crate::value_sink::ValueSink;
 use shoal_formats::rdb::{ArrayValue, Element, RdbElement, ValueLayout};
 
 const WRONG_INDEX: BadValue = BadValue::Malformed("an index of an array is too large");

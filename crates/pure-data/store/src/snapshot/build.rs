@@ -3,9 +3,9 @@
 //! The input is not trusted. The structure of every part is checked, so that no command can fail later.
 //! Listpacks are searched for duplicate members only on request.
 
-use super::bad_value::BadValue;
 use super::build_options::BuildOptions;
 use super::{array, hash, list, set, sorted_set, stream};
+use crate::bad_value::BadValue;
 use crate::entry::NewValue;
 use crate::module;
 use crate::types::{Array, Collection, Object};
@@ -41,7 +41,10 @@ impl Builder {
                 Parts::SortedSet(sorted_set::Builder::new(count, options))
             }
             ValueLayout::Array => Parts::Array(Array::default()),
-            ValueLayout::Module => Parts::Module(module::Builder::new(id, options.families)),
+            ValueLayout::Module => {
+                let types = options.families.iter().flat_map(|family| family.types);
+                Parts::Module(module::Builder::new(id, types.copied()))
+            }
             _ if layout.is_stream() => Parts::Stream(Box::new(stream::Builder::new(options))),
             _ => Parts::List(list::Builder::new(layout, options)),
         })

@@ -1,8 +1,9 @@
 //! The options and limits with which the values of a file or payload are built.
 
-use crate::context::{EncodingLimits, StoreOptions};
+use crate::context::StoreOptions;
+use crate::family::Family;
 use crate::hasher::Hasher;
-use crate::module::Family;
+use crate::types::EncodingLimits;
 use crate::types::Settings;
 
 /// A table is prepared for the declared number of elements, but at most for this many.

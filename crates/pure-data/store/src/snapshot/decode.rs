@@ -1,9 +1,9 @@
 //! Decodes and checks an RDB file, and builds its entries.
 //! This work needs no keyspace, so another thread can do it.
 
-use super::bad_value::BadValue;
 use super::build::{Builder, whole};
 use super::load::{LoadError, LoadOptions};
+use crate::bad_value::BadValue;
 use crate::database::{HashedKey, Layout};
 use crate::entry::{Entry, NewValue};
 use crate::hasher::Hasher;

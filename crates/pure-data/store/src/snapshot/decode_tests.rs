@@ -3,7 +3,7 @@
 use super::load::{PIECE_MAX_BYTES, QUEUED_PIECES_MAX, THREAD_FROM_BYTES};
 use super::*;
 use crate::Layout;
-use crate::digest::keyspace_digest;
+use crate::data_digest::keyspace_digest;
 use crate::testing::{Fixture, LateDecoder};
 
 /// The number of small keys of each kind.

@@ -1,10 +1,10 @@
 //! Writes values in the format of files and payloads.
 
-use super::sink::{Payload, ValueSink};
 use super::{array, hash, list, set, sorted_set, stream};
 use crate::context::StoreOptions;
 use crate::entry::{Text, Value};
 use crate::module::FieldWriter;
+use crate::value_sink::{Payload, ValueSink};
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{RdbString, RdbValue, VERSION_OF_REDIS_8_8};
 use shoal_protocol::Features;

@@ -1,10 +1,10 @@
 //! Hashes in files: a listpack, an older packed format, or single fields.
 
-use super::bad_value::{BadValue, WRONG_PART};
 use super::build_options::{BuildOptions, RESERVED_ELEMENTS_MAX};
-use super::sink::ValueSink;
+use crate::bad_value::{BadValue, WRONG_PART};
 use crate::types::hash::EXPIRY_MAX_MS;
 use crate::types::{Collection, Hash};
+use crate::value_sink::ValueSink;
 use shoal_formats::listpack::{Element as ListpackElement, Listpack};
 use shoal_formats::rdb::{Element, RdbElement, RdbValue, VERSION, ValueLayout};
 use shoal_formats::ziplist::Ziplist;

@@ -1,11 +1,11 @@
 //! Lists in files: a sequence of nodes. Each node is a listpack or one long element.
 
-use super::bad_value::{BadValue, WRONG_PART};
 use super::build_options::BuildOptions;
-use super::sink::ValueSink;
-use crate::context::EncodingLimits;
+use crate::bad_value::{BadValue, WRONG_PART};
+use crate::types::EncodingLimits;
 use crate::types::List;
 use crate::types::list::{End, NewElement, Part, Quicklist};
+use crate::value_sink::ValueSink;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::rdb::{Element, RdbElement, ValueLayout};
 use shoal_formats::ziplist::Ziplist;

@@ -7,12 +7,12 @@
 //! The decoder of a large file can run on another thread.
 //! Keys and errors still arrive in the order of the file.
 
-use super::bad_value::BadValue;
 use super::build_options::BuildOptions;
 use super::decode::{
     CheckedRecord, Decoded, Decoder, DecoderThread, Key, Piece, Progress, Shape, StartDecoder,
 };
 use crate::access;
+use crate::bad_value::BadValue;
 use crate::keyspace::Keyspace;
 use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;

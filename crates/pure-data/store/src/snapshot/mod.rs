@@ -5,7 +5,6 @@
 //! stream and do other work in between.
 
 mod array;
-mod bad_value;
 mod build;
 mod build_options;
 mod commands;
@@ -15,11 +14,11 @@ mod hash;
 mod list;
 mod load;
 mod set;
-mod sink;
 mod sorted_set;
 mod stream;
 
-pub use bad_value::BadValue;
+pub use crate::bad_value::BadValue;
+pub use crate::value_sink::ValueSink;
 pub use build::{Builder, check_whole, read_value};
 pub use build_options::BuildOptions;
 pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};
@@ -27,7 +26,6 @@ pub use emit::dump;
 pub(crate) use emit::dump_from;
 use emit::emit;
 pub use load::{LoadError, LoadOptions, Loaded, Loader, MORE_DATABASES};
-pub use sink::ValueSink;
 
 use crate::access;
 use crate::account::Account;

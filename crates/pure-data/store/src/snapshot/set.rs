@@ -1,9 +1,9 @@
 //! Sets in files: an intset, a listpack, or single members.
 
-use super::bad_value::{BadValue, WRONG_PART};
 use super::build_options::{BuildOptions, RESERVED_ELEMENTS_MAX};
-use super::sink::ValueSink;
+use crate::bad_value::{BadValue, WRONG_PART};
 use crate::types::{Collection, Set};
+use crate::value_sink::ValueSink;
 use shoal_formats::intset::Intset;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::rdb::{Element, RdbElement, RdbValue, ValueLayout};

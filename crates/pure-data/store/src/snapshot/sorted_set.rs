@@ -1,10 +1,10 @@
 //! Sorted sets in files: a listpack, a ziplist, or single members.
 
-use super::bad_value::{BadValue, WRONG_PART};
 use super::build_options::{BuildOptions, RESERVED_ELEMENTS_MAX};
-use super::sink::ValueSink;
+use crate::bad_value::{BadValue, WRONG_PART};
 use crate::types::sorted_set::Unsorted;
 use crate::types::{Collection, SortedSet};
+use crate::value_sink::ValueSink;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::rdb::{RdbElement, RdbValue, ValueLayout};
 use shoal_formats::ziplist::Ziplist;

@@ -1,12 +1,12 @@
 //! Streams in files: first the nodes, then the groups with their pending entries and consumers, then the
 //! records of idempotent XADD.
 
-use super::bad_value::{BadValue, WRONG_PART};
 use super::build_options::BuildOptions;
-use super::sink::{Payload, ValueSink};
+use crate::bad_value::{BadValue, WRONG_PART};
 use crate::hasher::Hasher;
 use crate::types::stream::{Consumer, ConsumerId, Group, Idempotence, Log, Pending, StreamId, Window};
 use crate::types::{Collection, Stream};
+use crate::value_sink::{Payload, ValueSink};
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::listpack::{Listpack, Malformed};
 use shoal_formats::rdb::{Element, RdbElement, StreamMeta, ValueLayout};

@@ -1,7 +1,7 @@
 //! Tests that write a keyspace and read it back.
 
 use super::*;
-use crate::digest::keyspace_digest;
+use crate::data_digest::keyspace_digest;
 use crate::hasher::Hasher;
 use crate::testing::Fixture;
 

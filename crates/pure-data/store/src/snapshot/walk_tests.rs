@@ -2,8 +2,8 @@
 
 use super::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions, Stopped};
 use crate::batch::Batch;
+use crate::data_digest::keyspace_digest;
 use crate::database::Layout;
-use crate::digest::keyspace_digest;
 use crate::keyspace::{Census, Keyspace};
 use crate::testing::Fixture;
 use shoal_protocol::slot::key_slot;

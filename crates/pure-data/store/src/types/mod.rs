@@ -8,6 +8,7 @@ mod block;
 pub mod draft;
 pub mod hash;
 mod lead;
+mod limits;
 pub mod list;
 pub mod set;
 pub mod sorted_set;
@@ -15,12 +16,12 @@ pub mod stream;
 
 pub use array::Array;
 pub use hash::Hash;
+pub use limits::EncodingLimits;
 pub use list::List;
 pub use set::Set;
 pub use sorted_set::SortedSet;
 pub use stream::Stream;
 
-use crate::context::EncodingLimits;
 use crate::digest::Digest;
 use crate::entry::{Value, ValueMut};
 use crate::hasher::Hasher;

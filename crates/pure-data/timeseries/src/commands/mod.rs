@@ -22,7 +22,7 @@ use shoal_store::{Change, Database, Found, KeyContext, StoreOptions};
 
 pub(crate) const HANDLERS: [Option<Handler>; CommandId::COUNT] = shoal_protocol::handlers!(timeseries);
 
-/// See [`shoal_store::module::UnnamedKeys`].
+/// See [`shoal_store::family::UnnamedKeys`].
 pub(crate) fn unnamed_keys(
     command: &Command,
     request: &Request<'_>,

@@ -9,7 +9,7 @@ mod stored;
 use crate::FAMILY;
 use shoal_protocol::OwnedRequest;
 use shoal_store::Layout;
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::testing::Fixture;
 
 static FAMILIES: [&Family; 1] = [&FAMILY];

@@ -1,7 +1,7 @@
 //! Replies, errors and payloads.
 
 use super::*;
-use shoal_store::digest::keyspace_digest;
+use shoal_store::data_digest::keyspace_digest;
 use shoal_store::testing::WRONG_TYPE;
 
 const BAD_VECTOR: &str = "-ERR invalid vector specification";

@@ -6,7 +6,7 @@ mod model;
 
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::value::{Decoder, Value};
-use shoal_store::module::Family;
+use shoal_store::family::Family;
 use shoal_store::testing::Fixture;
 
 fn fixture() -> Fixture {

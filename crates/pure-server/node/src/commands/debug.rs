@@ -14,7 +14,7 @@ use shoal_cluster::ClusterCommand;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 use shoal_replication::{Lineage, ReplicationId};
-use shoal_store::digest::{keyspace_digest, value_digest};
+use shoal_store::data_digest::{keyspace_digest, value_digest};
 use shoal_store::populate::Populate;
 use shoal_store::table::Item;
 use shoal_store::{Entry, StoreOptions, Text, access, snapshot};

@@ -1,6 +1,6 @@
 //! The expected replies are those of Redis 8.8.
 
-use crate::digest::value_digest;
+use crate::data_digest::value_digest;
 use crate::snapshot::{Snapshot, SnapshotOptions, dump};
 use crate::testing::{Fixture, WRONG_TYPE};
 use shoal_formats::crc64::crc64;

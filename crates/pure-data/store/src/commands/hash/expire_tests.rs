@@ -267,7 +267,7 @@ fn payloads_keep_expiries() {
         let mut fixture = Fixture::after(&[&format!("HSET h {fields}"), "HEXPIRE h 10 FIELDS 1 a"]);
         let digest = |fixture: &Fixture, key: &[u8]| {
             let database = fixture.keyspace.database(0);
-            crate::digest::value_digest(database, database.find(key))
+            crate::data_digest::value_digest(database, database.find(key))
         };
         let database = fixture.keyspace.database(0);
         let found = database.find(b"h").unwrap();

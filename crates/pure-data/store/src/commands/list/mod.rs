@@ -7,7 +7,7 @@ pub(super) mod push;
 pub(super) mod read;
 pub(super) mod relocate;
 
-use crate::context::EncodingLimits;
+use crate::types::EncodingLimits;
 use crate::types::list::{End, NewElement};
 use crate::types::{Collection, List};
 use shoal_protocol::{Arguments, ErrorReply, errors};

@@ -424,7 +424,7 @@ fn copies_and_digests_are_independent_of_the_encoding() {
     fixture.check("SCARD s", ":600");
     fixture.check("SADD t 5", ":1");
     let database = fixture.keyspace.database(0);
-    let digest = |key: &[u8]| crate::digest::value_digest(database, database.find(key)).to_string();
+    let digest = |key: &[u8]| crate::data_digest::value_digest(database, database.find(key)).to_string();
     assert_eq!(digest(b"s"), digest(b"t"));
     let found = database.find(b"s").unwrap();
     assert!(matches!(database.entry(found).value(), Value::Set(set) if set.table().is_some()));

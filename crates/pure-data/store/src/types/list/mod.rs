@@ -13,11 +13,11 @@ pub use packed::Needle;
 pub use quicklist::{Quicklist, Statistics};
 
 use super::{Collection, collection_of};
-use crate::context::EncodingLimits;
-use crate::database::Removed;
 use crate::digest::Digest;
 use crate::entry::Text;
 use crate::mover::{Mover, Next};
+use crate::removed::Removed;
+use crate::types::EncodingLimits;
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_protocol::SharedBytes;
 use std::borrow::Cow;

@@ -1,9 +1,9 @@
 //! The nodes of a quicklist and their size limits.
 
 use super::{NewElement, Part};
-use crate::context::EncodingLimits;
 use crate::mover::Mover;
 use crate::sharing::{self, Contents};
+use crate::types::EncodingLimits;
 use shoal_formats::listpack::{HEADER_BYTES, Listpack};
 use shoal_formats::lzf;
 use shoal_formats::thin_bytes::ThinBytes;

@@ -19,11 +19,11 @@
 use super::node::{Node, Shape};
 use super::packed::{self, Needle};
 use super::{End, Fill, NewElement, Part};
-use crate::context::EncodingLimits;
-use crate::database::Removed;
 use crate::entry::Text;
 use crate::mover::Mover;
 use crate::removal::Removal;
+use crate::removed::Removed;
+use crate::types::EncodingLimits;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::lzf;
 use shoal_protocol::SharedBytes;

@@ -1,8 +1,8 @@
 //! Sets against a model, and their changes of encoding.
 
 use super::*;
-use crate::context::EncodingLimits;
 use crate::hasher::Hasher;
+use crate::types::EncodingLimits;
 use proptest::prelude::*;
 use shoal_state_machine::Rng;
 use std::collections::BTreeSet;

@@ -17,10 +17,10 @@ pub use tree::Unsorted;
 
 use super::draft::{self, Drafted};
 use super::{Collection, Settings, are_distinct, collection_of};
-use crate::database::Removed;
 use crate::digest::Digest;
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
+use crate::removed::Removed;
 use bounds::Edge;
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_protocol::number::DoubleText;

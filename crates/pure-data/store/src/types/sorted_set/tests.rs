@@ -1,7 +1,7 @@
 //! Sorted sets against a plain model.
 
 use super::*;
-use crate::context::EncodingLimits;
+use crate::types::EncodingLimits;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

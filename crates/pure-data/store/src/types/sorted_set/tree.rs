@@ -4,9 +4,9 @@
 
 use super::nodes::{ElementTarget, LEAF_BYTES, LEAF_MAX, Leaf, Node, Target};
 use super::scored::{Link, Scored};
-use crate::database::Removed;
 use crate::hasher::Hasher;
 use crate::mover::Mover;
+use crate::removed::Removed;
 use crate::table::{Position, Statistics, Table};
 use crate::types::draft::{self, Drafted};
 use arrayvec::ArrayVec;

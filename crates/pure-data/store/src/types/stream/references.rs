@@ -4,7 +4,7 @@
 use super::group::Group;
 use super::log::Trim;
 use super::{Parts, Stream};
-use crate::database::Removed;
+use crate::removed::Removed;
 use shoal_formats::stream_id::StreamId;
 
 /// The treatment of the references to entries that a command deletes.

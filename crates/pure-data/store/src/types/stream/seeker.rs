@@ -39,7 +39,7 @@ impl<'a> Seeker<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::EncodingLimits;
+    use crate::types::EncodingLimits;
 
     #[test]
     fn it_finds_what_the_log_contains_in_any_order() {

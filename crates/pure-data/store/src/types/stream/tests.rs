@@ -2,7 +2,7 @@
 
 use super::node::Node;
 use super::*;
-use crate::context::EncodingLimits;
+use crate::types::EncodingLimits;
 use shoal_formats::listpack::{Element, Listpack};
 use shoal_state_machine::Rng;
 

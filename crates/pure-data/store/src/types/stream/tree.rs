@@ -6,10 +6,10 @@
 
 use super::id_map::{IdMap, Range};
 use super::node::Node;
-use crate::database::Removed;
 use crate::keyspace::LAZY_FREE_EFFORT;
 use crate::mover::Mover;
 use crate::removal::Removal;
+use crate::removed::Removed;
 use crate::sharing::{Contents, Part};
 use crate::types::scaled;
 use shoal_formats::stream_id::StreamId;

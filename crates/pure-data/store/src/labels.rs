@@ -16,16 +16,16 @@ pub struct Labels {
 }
 
 impl Labels {
-    pub(super) fn keys(&self, name: &[u8], value: &[u8]) -> Option<&BTreeSet<Arc<[u8]>>> {
+    pub(crate) fn keys(&self, name: &[u8], value: &[u8]) -> Option<&BTreeSet<Arc<[u8]>>> {
         self.keys.get(&term(name, value))
     }
 
-    pub(super) fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.members * MEMBER_BYTES
     }
 
     #[inline]
-    pub(super) fn add(&mut self, entry: &Entry) {
+    pub(crate) fn add(&mut self, entry: &Entry) {
         let mut key = None;
         for_each_term(entry, |term| {
             let key = key.get_or_insert_with(|| Arc::from(entry.key()));
@@ -34,7 +34,7 @@ impl Labels {
     }
 
     #[inline]
-    pub(super) fn remove(&mut self, entry: &Entry) {
+    pub(crate) fn remove(&mut self, entry: &Entry) {
         for_each_term(entry, |term| {
             let Some(keys) = self.keys.get_mut(&term) else { return };
             self.members -= usize::from(keys.remove(entry.key()));

@@ -1,12 +1,11 @@
 //! The memory that a database has given up.
 
-use super::Labels;
 use crate::account::Kept;
 use crate::entry::Entry;
 use crate::field_expiry::FieldExpiry;
-use crate::sharing::record_left;
+use crate::labels::Labels;
+use crate::removed::Removed;
 use crate::table::Table;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 const MEASURED_KEYS_PER_STEP: usize = 64;
@@ -26,26 +25,9 @@ pub enum Garbage {
 #[derive(Debug, Default)]
 pub struct Lists {
     /// The hashes and the streams with expiring parts.
-    pub(super) expiries: [FieldExpiry; 2],
-    pub(super) labels: Labels,
-    pub(super) indexes: Option<Removed>,
-}
-
-/// The elements or nodes that a command has removed from a collection.
-#[derive(Debug)]
-pub struct Removed {
-    _parts: Box<dyn Debug + Send>,
-    effort: usize,
-    size_bytes: usize,
-}
-
-impl Removed {
-    /// `effort` is the approximate number of allocations.
-    pub fn new(parts: impl Debug + Send + 'static, effort: usize, size_bytes: usize) -> Self {
-        // A view may still have the parts.
-        record_left(size_bytes);
-        Self { _parts: Box::new(parts), effort, size_bytes }
-    }
+    pub(crate) expiries: [FieldExpiry; 2],
+    pub(crate) labels: Labels,
+    pub(crate) indexes: Option<Removed>,
 }
 
 impl Garbage {

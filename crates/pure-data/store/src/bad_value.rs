@@ -4,7 +4,7 @@ use shoal_formats::rdb::RdbProblem;
 use std::fmt;
 
 /// The error for a part that belongs to another type.
-pub(super) const WRONG_PART: BadValue = BadValue::Malformed("a part of another type");
+pub(crate) const WRONG_PART: BadValue = BadValue::Malformed("a part of another type");
 
 /// The reason why a value is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]

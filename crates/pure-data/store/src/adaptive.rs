@@ -115,7 +115,7 @@ impl Adaptive {
     /// Counts a sample that represents `keys` keys. Returns its score of 48 bits.
     /// Keys with a higher score are evicted first.
     #[inline]
-    pub(super) fn rate_sample(&mut self, access: u32, keys: f32) -> u64 {
+    pub(crate) fn rate_sample(&mut self, access: u32, keys: f32) -> u64 {
         let age = self.age(access);
         let class = self.class(access);
         class.new_size += keys;
@@ -123,7 +123,7 @@ impl Adaptive {
         u64::from(!class.rate.to_bits()) << 16 | u64::from(age)
     }
 
-    pub(super) fn record_eviction(&mut self, hash: u64) {
+    pub(crate) fn record_eviction(&mut self, hash: u64) {
         self.evictions += 1;
         if let Some((ghost, tag)) = self.ghost(hash) {
             *ghost = tag;
@@ -131,7 +131,7 @@ impl Adaptive {
     }
 
     /// Begins the next tick if it is due. `keys` is the number of keys in all databases.
-    pub(super) fn advance(&mut self, keys: usize) {
+    pub(crate) fn advance(&mut self, keys: usize) {
         let ghosts = (keys / KEYS_PER_GHOST).min(GHOSTS_MAX);
         // A new size loses all ghosts, so small changes are ignored.
         if self.ghosts.len().abs_diff(ghosts) > ghosts / 4 {

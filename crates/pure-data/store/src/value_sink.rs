@@ -22,7 +22,7 @@ pub trait ValueSink {
 }
 
 /// A payload that takes parts until it has this size.
-pub(super) struct Payload<'a>(pub &'a mut PayloadWriter, pub usize);
+pub(crate) struct Payload<'a>(pub &'a mut PayloadWriter, pub usize);
 
 impl ValueSink for Payload<'_> {
     fn value(&mut self, value: RdbValue<'_>) {

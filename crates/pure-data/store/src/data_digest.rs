@@ -1,0 +1,84 @@
+//! Digests of data, as `DEBUG DIGEST` and `DEBUG DIGEST-VALUE` print them. Equal data has the same digest in
+//! this server and in Redis, except for the values of modules. The order of keys and the encodings of values
+//! do not matter.
+
+use crate::database::{Database, Found};
+use crate::digest::Digest;
+use crate::entry::{Entry, Value};
+use crate::keyspace::Keyspace;
+use crate::table::Item;
+use crate::types::{Collection, Type};
+
+/// The number of a type in Redis digests.
+const fn type_number(kind: Type) -> u32 {
+    match kind {
+        Type::String => 0,
+        Type::List => 1,
+        Type::Set => 2,
+        Type::SortedSet => 3,
+        Type::Hash => 4,
+        Type::Module => 5,
+        Type::Stream => 6,
+        Type::Array => 7,
+    }
+}
+
+/// The bytes that a digest includes for a key with an expiry.
+const EXPIRES: &[u8] = b"!!expire!!";
+
+pub fn keyspace_digest(keyspace: &Keyspace) -> Digest {
+    let mut whole = Digest::default();
+    for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty()) {
+        whole.mix(&(index as u32).to_be_bytes());
+        database.for_each(|entry| {
+            let mut digest = Digest::default();
+            digest.mix(entry.key());
+            mix_value(&mut digest, entry);
+            whole.xor(&digest.0);
+        });
+    }
+    whole
+}
+
+/// The digest of one value, without its key. The digest of a missing key is all zeros.
+pub fn value_digest(database: &Database, found: Option<Found>) -> Digest {
+    let mut digest = Digest::default();
+    if let Some(found) = found {
+        mix_value(&mut digest, &database.entry(found));
+    }
+    digest
+}
+
+/// The digest of a value, without its key, its expiry and its links.
+pub fn content_digest(value: Value<'_>) -> Digest {
+    let mut digest = Digest::default();
+    mix_content(&mut digest, value);
+    digest
+}
+
+fn mix_value(digest: &mut Digest, entry: &Entry) {
+    mix_content(digest, entry.value());
+    if let Value::Module(module) = entry.value() {
+        module.value().linked_keys().into_iter().for_each(|key| digest.mix(key));
+    }
+    if entry.expiry_ms().is_some() {
+        digest.xor(EXPIRES);
+    }
+}
+
+fn mix_content(digest: &mut Digest, value: Value<'_>) {
+    digest.mix(&type_number(value.kind()).to_be_bytes());
+    match value {
+        Value::String(text) => text.with_bytes(|bytes| digest.mix(bytes)),
+        Value::List(list) => list.mix_into(digest),
+        Value::Set(set) => set.mix_into(digest),
+        Value::Hash(hash) => hash.mix_into(digest),
+        Value::SortedSet(set) => set.mix_into(digest),
+        Value::Array(array) => array.mix_into(digest),
+        Value::Stream(stream) => stream.mix_into(digest),
+        Value::Module(module) => {
+            digest.mix(module.value().module_type().name.as_bytes());
+            module.value().mix_into(digest);
+        }
+    }
+}
