@@ -3,7 +3,7 @@
 use crate::authorities::{Authorities, Authority};
 use crate::certificate::{parse, without_trust_settings};
 use crate::{Identity, libcrypto};
-use pkcs8::{EncryptedPrivateKeyInfo, SecretDocument};
+use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
@@ -181,6 +181,6 @@ fn key(text: &str, password: &str) -> Result<Arc<dyn SigningKey>, String> {
 fn decrypt_key(text: &str, password: &str) -> Option<Vec<u8>> {
     let text = &text[text.find(KEY_BEGIN)?..];
     let (_, document) = SecretDocument::from_pem(&text[..text.find(KEY_END)? + KEY_END.len()]).ok()?;
-    let key = EncryptedPrivateKeyInfo::try_from(document.as_bytes()).ok()?.decrypt(password).ok()?;
+    let key = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes()).ok()?.decrypt(password).ok()?;
     Some(key.as_bytes().to_vec())
 }

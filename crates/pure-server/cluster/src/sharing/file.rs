@@ -1,6 +1,7 @@
 //! The file of a table: a first block with all entries, and an appended block for each change.
 
 use super::Table;
+use crate::digests::hexadecimal;
 use sha2::{Digest, Sha256};
 
 const FIRST_LINE: &str = "shoal-settings 2\n";
@@ -52,5 +53,5 @@ impl Table {
 }
 
 fn last_line(lines: &[u8]) -> String {
-    format!("end {:x}", Sha256::digest(lines))
+    format!("end {}", hexadecimal(&Sha256::digest(lines)))
 }

@@ -1,6 +1,7 @@
 //! The shared entries, their order and their text.
 
 use crate::NodeId;
+use crate::digests::hexadecimal;
 use sha2::{Digest, Sha256};
 use shoal_protocol::quoting::{quote, split_arguments};
 use std::collections::BTreeMap;
@@ -223,7 +224,7 @@ impl Table {
 
     /// Equal tables have equal digests.
     pub fn digest(&self) -> String {
-        format!("{:x}", sha2::digest::Output::<Sha256>::from(self.digest))
+        hexadecimal(&self.digest)
     }
 
     fn select(&self, is_wanted: impl Fn(&Key, &Entry) -> bool) -> Self {
