@@ -526,6 +526,7 @@ impl<W> Participant<W> {
     pub fn tick(&mut self, now: Monotonic) -> Vec<Connection> {
         if self.ticked_at.replace(now).is_some_and(|at| now.ms_since(at) > STALL_MS) {
             self.branches.values_mut().for_each(|branch| branch.heard_at = now);
+            self.held.values_mut().for_each(|held| held.heard_at = now);
         }
         self.branches.retain(|_, branch| now.ms_since(branch.heard_at) < SILENCE_MS + branch.extension_ms);
         self.held.retain(|_, held| now.ms_since(held.heard_at) < SILENCE_MS);

@@ -191,6 +191,20 @@ fn a_reservation_keeps_a_slot_for_one_connection_and_expires() {
 }
 
 #[test]
+fn a_stall_of_the_participant_does_not_end_held_locks() {
+    let mut participant = Participant::default();
+    participant.tick(Monotonic(0));
+    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, false), || ()).unwrap();
+    participant.hold(Monotonic(0), 1, ID).unwrap();
+    participant.tick(Monotonic::from_ms(60_000));
+    assert!(participant.has_holds());
+    for second in 61..120 {
+        participant.tick(Monotonic::from_ms(second * 1000));
+    }
+    assert!(!participant.has_holds(), "the silence of the coordinator ends them");
+}
+
+#[test]
 fn spans_of_one_connection_end_singly_and_pass_no_waiting_request() {
     let mut participant = prepared();
     let mut attempt =
