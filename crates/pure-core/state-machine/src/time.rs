@@ -32,6 +32,19 @@ impl Monotonic {
     pub const fn plus_ms(self, milliseconds: u64) -> Self {
         Self(self.0.saturating_add(milliseconds.saturating_mul(1000)))
     }
+
+    /// The earliest of the times that are set. Event loops call this in each turn, and the compiler unrolls
+    /// this loop better than a chain of iterators.
+    #[inline]
+    pub fn earliest<const N: usize>(times: [Option<Self>; N]) -> Option<Self> {
+        let mut earliest = None;
+        for time in &times {
+            if let Some(time) = *time {
+                earliest = Some(earliest.map_or(time, |earlier| time.min(earlier)));
+            }
+        }
+        earliest
+    }
 }
 
 impl Add<Duration> for Monotonic {
@@ -97,5 +110,12 @@ mod tests {
         assert_eq!(early - late, Duration::ZERO);
         assert_eq!(Monotonic(u64::MAX).plus_ms(1), Monotonic(u64::MAX));
         assert_eq!(early + Duration::from_micros(3), Monotonic(5003));
+    }
+
+    #[test]
+    fn the_earliest_time_ignores_unset_ones() {
+        let times = [None, Some(Monotonic(7)), Some(Monotonic(3)), None, Some(Monotonic(5))];
+        assert_eq!(Monotonic::earliest(times), Some(Monotonic(3)));
+        assert_eq!(Monotonic::earliest([None, None]), None);
     }
 }

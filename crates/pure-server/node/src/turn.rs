@@ -111,13 +111,13 @@ impl Service for Node {
     fn wake_at(&self) -> Option<Monotonic> {
         let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
         let spanning_at = self.spanning.as_ref().and_then(|spanning| spanning.wake_at());
-        let others = [
+        Monotonic::earliest([
+            Some(self.timers_at()),
             self.replication.quorum.wake_at(),
             forwarding_at,
             spanning_at,
             self.base.budget().pace.wake_at(),
-        ];
-        Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
+        ])
     }
 
     fn has_more(&self) -> bool {

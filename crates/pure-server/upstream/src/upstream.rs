@@ -108,14 +108,14 @@ impl Upstream {
 
     /// The next time for [`crate::RelayContext::work`] and [`Upstream::send_due`].
     pub(crate) fn wake_at(&self) -> Option<Monotonic> {
-        let others = [
+        Monotonic::earliest([
+            self.state.links().iter().filter_map(Link::deadline).min(),
             self.pool().wake_at(),
             self.retries.wake_at(&self.state),
             self.replica_checks.wake_at(),
             self.inspections.wake_at(),
             self.versions.deadline(),
-        ];
-        self.state.links().iter().filter_map(Link::deadline).chain(others.into_iter().flatten()).min()
+        ])
     }
 
     /// Ends requests that are over their time limit, and the connections with them: a late reply could reach

@@ -135,14 +135,13 @@ impl Forwarding {
     /// The time at which [`Forwarding::work`] must run again.
     #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
-        let times = [
+        Monotonic::earliest([
             self.relay.wake_at(&self.upstream),
             self.feeds.wake_at(),
             self.surveys.wake_at(),
             self.confirmations.wake_at(),
             self.looks.wake_at(),
-        ];
-        times.into_iter().flatten().min()
+        ])
     }
 
     /// Whether [`Forwarding::work`] can resume a client.

@@ -159,7 +159,7 @@ impl Spanning {
     /// The time at which [`Spanning::work`] must run again.
     #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
-        self.timers.first().map(|&(at, _)| at).into_iter().chain(self.batches.wake_at()).min()
+        Monotonic::earliest([self.timers.first().map(|&(at, _)| at), self.batches.wake_at()])
     }
 
     /// The start of this process, or the last time at which it was a replica.

@@ -38,6 +38,13 @@ pub(super) struct ClientScripts {
     in_transaction: BTreeSet<Digest>,
 }
 
+impl ClientScripts {
+    #[cold]
+    fn end_transaction(&mut self) {
+        self.in_transaction.clear();
+    }
+}
+
 impl KnownScripts {
     /// Notes an accepted request.
     #[inline]
@@ -47,10 +54,15 @@ impl KnownScripts {
                 client.has_sent_text = true;
                 self.keep(request.argument(1));
             }
-            CommandId::Exec | CommandId::Discard => client.in_transaction.clear(),
-            CommandId::ScriptFlush => *self = Self::default(),
+            CommandId::Exec | CommandId::Discard => client.end_transaction(),
+            CommandId::ScriptFlush => self.flush(),
             _ => {}
         }
+    }
+
+    #[cold]
+    fn flush(&mut self) {
+        *self = Self::default();
     }
 
     /// The EVAL that replaces an EVALSHA in a transaction. `None` if the request stays as it is.
@@ -63,6 +75,8 @@ impl KnownScripts {
         Some(OwnedRequest::new([b"EVAL".as_slice(), text].into_iter().chain(request.iter().skip(2))))
     }
 
+    // Inlined, it would make `observe` too large for the path of each request.
+    #[inline(never)]
     fn keep(&mut self, text: &[u8]) {
         if text.len() > TEXTS_MAX_BYTES || self.texts.contains(text) {
             return;

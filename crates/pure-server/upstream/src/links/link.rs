@@ -441,7 +441,7 @@ impl Link {
     /// Takes a reply that comes before the last one of its request. Returns false for other replies.
     #[inline]
     pub fn skip(&mut self, reply: &[u8]) -> bool {
-        self.expected.front().is_some_and(|first| self.batch.skip(first.skipped, reply))
+        self.expected.front().is_some_and(|first| first.skipped > 0 && self.batch.skip(first.skipped, reply))
     }
 
     /// Removes the request that has got its last reply.

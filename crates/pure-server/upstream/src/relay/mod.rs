@@ -133,7 +133,7 @@ impl Relay {
 
     /// The next time for [`RelayContext::work`] and [`Upstream::send_due`].
     pub fn wake_at(&self, upstream: &Upstream) -> Option<Monotonic> {
-        upstream.wake_at().into_iter().chain(self.chores_at()).min()
+        Monotonic::earliest([upstream.wake_at(), self.chores_at()])
     }
 
     /// Whether [`Relay::resume`] has work.

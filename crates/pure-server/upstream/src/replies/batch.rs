@@ -27,6 +27,7 @@ pub struct Batch {
 
 impl Batch {
     /// Takes a reply if it is one of the first `skipped`. Returns false for the last one.
+    #[inline(never)]
     pub fn skip(&mut self, skipped: u32, reply: &[u8]) -> bool {
         if self.count == skipped {
             return false;
