@@ -82,7 +82,8 @@ pub struct Branch<W> {
     extension_ms: u64,
 }
 
-/// The locks of HOLD, which last beyond their branch.
+/// The locks of HOLD, which last beyond their branch. A span keeps them until the other nodes have its
+/// Pub/Sub messages, so that the next span on these slots cannot publish first.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Held {
     connection: Connection,
@@ -199,7 +200,7 @@ impl<W> Participant<W> {
         let would_pass = !waits
             && old.is_none()
             && self.waiters.is_behind(self.waiters.len(), *need, slots, &self.reservations);
-        if would_pass || self.is_held(*need, slots) {
+        if would_pass || self.is_taken(*need, slots) {
             return Err(Refusal::Locked);
         }
         if self.branches.len() + self.ledger.len() >= SPANS_MAX || self.ledger.find(id).is_some() {
@@ -313,6 +314,7 @@ impl<W> Participant<W> {
     pub fn abort(&mut self, id: SpanId) -> Option<Record> {
         self.end_branch(id);
         self.held.remove(&id);
+        // `commit` only removes the prepared record and returns its changes. They are dropped here.
         self.commit(id)?.record
     }
 
@@ -446,9 +448,9 @@ impl<W> Participant<W> {
 
     /// Returns true if a request must wait. [`Participant::wake`] then names its connection later.
     pub fn must_wait(&mut self, connection: Connection, need: Need, slots: SlotRanges) -> bool {
-        let is_held = self.is_held(need, &slots);
+        let is_taken = self.is_taken(need, &slots);
         let count = self.waiters.len();
-        let must_wait = self.waiters.enter(connection, need, slots, is_held, &self.reservations);
+        let must_wait = self.waiters.enter(connection, need, slots, is_taken, &self.reservations);
         self.has_room |= self.waiters.len() < count;
         must_wait
     }
@@ -462,7 +464,7 @@ impl<W> Participant<W> {
     pub fn wake(&mut self) -> Vec<Connection> {
         self.has_room = false;
         let mut waiters = std::mem::take(&mut self.waiters);
-        let woken = waiters.wake(|need, slots| self.is_held(need, slots), &self.reservations);
+        let woken = waiters.wake(|need, slots| self.is_taken(need, slots), &self.reservations);
         self.waiters = waiters;
         woken
     }
@@ -492,7 +494,8 @@ impl<W> Participant<W> {
         self.reservations.slots().any(|slot| wanted.contains(slot))
     }
 
-    fn is_held(&self, need: Need, wanted: &SlotRanges) -> bool {
+    /// Whether a lock, a reservation or a stored decision keeps a request with this need from these slots.
+    fn is_taken(&self, need: Need, wanted: &SlotRanges) -> bool {
         match need {
             Need::Move => self.pinned().intersects(wanted),
             Need::Use | Need::Read if self.is_reserved(wanted) => true,

@@ -37,18 +37,18 @@ impl Waiters {
         self.0.len()
     }
 
-    /// Returns whether the request must wait. `is_held` tells whether a span has one of its slots.
+    /// Returns whether the request must wait. `is_taken` tells whether a span has one of its slots.
     pub fn enter(
         &mut self,
         connection: Connection,
         need: Need,
         slots: SlotRanges,
-        is_held: bool,
+        is_taken: bool,
         reserved: &Reservations,
     ) -> bool {
         let place = self.0.iter().position(|waiter| waiter.connection == connection);
         let place = place.inspect(|&place| drop(self.0.remove(place))).unwrap_or(self.0.len());
-        let must_wait = is_held || self.is_behind(place, need, &slots, reserved);
+        let must_wait = is_taken || self.is_behind(place, need, &slots, reserved);
         if must_wait {
             self.0.insert(place, Waiter { connection, need, slots, state: State::Waiting });
         }
@@ -63,7 +63,7 @@ impl Waiters {
     /// again.
     pub fn wake(
         &mut self,
-        is_held: impl Fn(Need, &SlotRanges) -> bool,
+        is_taken: impl Fn(Need, &SlotRanges) -> bool,
         reserved: &Reservations,
     ) -> Vec<Connection> {
         let mut woken = Vec::new();
@@ -71,7 +71,7 @@ impl Waiters {
             let Waiter { connection, need, slots, state } = &self.0[place];
             if *state == State::Waiting
                 && !self.is_behind(place, *need, slots, reserved)
-                && !is_held(*need, slots)
+                && !is_taken(*need, slots)
             {
                 woken.push((need.is_lock(), *connection));
                 self.0[place].state = State::Woken;

@@ -168,8 +168,8 @@ impl Control {
         }
     }
 
-    /// A loss ends the copy at once. The snapshots are judged again, because the source can change until they
-    /// begin.
+    /// If the source has lost data (`Ruling::Keep`), the copy ends at once. The snapshots are judged again,
+    /// because the source can change until they begin.
     fn after_look(&self, now_ms: u64, admission: Admission, primaries: &[Primary]) -> (Phase, Action) {
         let ruling = self.judge(&admission.held, primaries);
         let left_ms = self.pause.map_or(0, |pause| pause.end_ms.saturating_sub(now_ms));

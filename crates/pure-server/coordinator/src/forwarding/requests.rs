@@ -36,7 +36,8 @@ pub struct Arrival<'a> {
     pub has_unconfirmed_write: bool,
 }
 
-/// The commands that concern one server run on this node. Those without a route are refused.
+/// The routes of the forwarding port. A command that gets `None` here is refused.
+/// Any other command for which the relay has no route concerns one server, and runs on this node.
 pub(super) fn routes() -> Routes {
     use CommandId as Id;
     let mut routes = Routes::new(true);
@@ -255,7 +256,7 @@ impl Forwarding {
         } else if is_pubsub(command, route) {
             return self.place_pubsub(below, command, call);
         } else if matches!(route, Route::Here | Route::Any) {
-            // Such a command can wait, close the connection or change it.
+            // Such a command can block, close the connection or change it. So all earlier replies come first.
             if context.upstream.clients().owes_replies(client) {
                 return Placement::Elsewhere(context.pause(client, PauseCause::Replies));
             }

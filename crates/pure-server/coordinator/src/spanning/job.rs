@@ -163,6 +163,7 @@ impl Job {
         loop {
             let now = node.below().now.monotonic;
             let is_late = std::mem::take(&mut is_prompted) || self.wake_at <= now;
+            // Each step returns the next state, and whether to handle it at once.
             let (state, continues) = match std::mem::replace(&mut self.state, State::Ended) {
                 State::New(site) => {
                     let errand = Errand::first(node, tools, self.owner(), &self.orders, site);
@@ -310,7 +311,7 @@ impl Job {
     }
 
     /// Returns `None` if the client has disconnected.
-    fn client_of(&self, below: &Below<'_>, order: &CrossShardOrder, is_follower: bool) -> Option<Client> {
+    fn client_of(&self, below: &Below<'_>, order: &CrossShardOrder, follows_script: bool) -> Option<Client> {
         let own = order.session(below.base)?;
         let mut session = Box::new(Session::new(own.id, own.identity.clone(), below.now));
         session.user = own.user;
@@ -324,7 +325,7 @@ impl Job {
             session,
             first_view: below.view().cloned(),
             now: below.now,
-            is_follower,
+            follows_script,
             libraries: self.lessons.libraries.clone(),
             is_full: self.lessons.full.contains(&order.client),
             expects_partners: self.lessons.expects_partners || matches!(order.origin, Origin::Blocked),
@@ -349,7 +350,7 @@ impl Job {
         self.ends_at =
             timeout_ms.map(|timeout_ms| self.began_at.plus_ms(timeout_ms.min(u64::from(u32::MAX))));
         let state = match result {
-            Ok(()) | Err(Failure::RepliesLost) => self.commit(node, tools, run),
+            Ok(()) | Err(Failure::RepliesLost) => self.after_commit(node, tools, run),
             Err(failure) => {
                 self.end_attempt(&mut node.below(), tools, &mut run);
                 self.fail(node, tools, &run, failure)
@@ -368,7 +369,9 @@ impl Job {
         }
     }
 
-    fn commit(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> State {
+    /// Handles an attempt that has committed. A blocking command without data waits or times out.
+    /// Other orders get their replies, after the delivery of their Pub/Sub messages.
+    fn after_commit(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> State {
         let mut below = node.below();
         let now = below.now.monotonic;
         run.feed(&mut below);

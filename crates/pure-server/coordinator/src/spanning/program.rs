@@ -81,7 +81,7 @@ pub(super) struct Client {
     /// An earlier attempt has found one of the nodes without memory. So scripts see a full server.
     pub is_full: bool,
     /// Its script follows another one in this attempt.
-    pub is_follower: bool,
+    pub follows_script: bool,
     /// See [`plans::Surroundings::expects_partners`].
     pub expects_partners: bool,
     pub guesses: Guesses,

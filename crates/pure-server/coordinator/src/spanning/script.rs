@@ -355,7 +355,7 @@ impl Serving<'_> {
             self.state.memory = Some(if needs_memory { Memory::Usual } else { Memory::Ignored });
         }
         let memory = self.state.memory.unwrap_or_default();
-        let kind = if self.client.is_follower { StepKind::Pipelined } else { StepKind::Usual };
+        let kind = if self.client.follows_script { StepKind::Pipelined } else { StepKind::Usual };
         let step = SlotCommand { is_resp3, memory, kind, ..SlotCommand::of(self.state.database, request) };
         if let Some(database) = selected_by(base.keys(), command, &request) {
             self.state.database = database;

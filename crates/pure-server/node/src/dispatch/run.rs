@@ -68,6 +68,7 @@ impl Node {
         let waiting_bytes = session.output.len();
         let is_good = match scope {
             Ok(Scope::Here) => self.run_handler(now, host, handle, session, command, request),
+            // `labelled::scope` has passed the request to the coordinator, which will answer it.
             Ok(Scope::AllShards) => true,
             Err(error) => {
                 self.record_failure(host, session, command, &request, Err(error));

@@ -100,7 +100,7 @@ impl<P> Gather<P> {
     }
 
     /// Returns the parts that the caller must ask for now. An attempt begins only after all requests of the
-    /// previous one have ended, and after a pause.
+    /// previous one have ended. The pause counts from the start of that attempt, so it may be over by then.
     ///
     /// # Errors
     /// The attempts have failed for longer than `patience_ms`.

@@ -181,7 +181,8 @@ impl<'a> Driver<'a> {
                 tell(&writer.operator, &format!("{} is open now, so the copy ends.", writer.name()));
                 return Ok(Break(if writer.position.is_reversed { End::Reversed } else { End::Done }));
             }
-            // A lost source answers slowly, and the destination may be opening.
+            // Another process may have taken the destination in order to open it. The claim shows that at
+            // once, so it precedes the survey of the source, which is slow if the source is unreachable.
             writer.persist(|destination| destination.claim(false))?;
         }
         self.require_separate_sides()?;

@@ -233,6 +233,7 @@ impl FullSyncs {
              enable streaming"
         );
         below.notice(&text);
+        // A connection that wants only the snapshot enters the stage `Served` instead.
         replicas.put_online(below, handle, Stage::AwaitAck);
     }
 }

@@ -7,6 +7,8 @@
 //!                             for many) └ by file ──▶ SendFile ────────────▶ Online
 //! ```
 //!
+//! A connection that wants only the snapshot ends in the stage `Served`, and gets no stream.
+//!
 //! A replica can receive the snapshot on a separate connection (`REPLCONF rdb-channel 1`). It then requests
 //! the stream with a second PSYNC on the first connection. This connection enters the stage `BesideSnapshot`,
 //! and `Online` with its first acknowledgement.
@@ -245,7 +247,7 @@ impl Primary {
     }
 
     /// Handles `REPLCONF set-rdb-client-id`. This connection gets the stream, and the connection of
-    /// `client_id` gets the snapshot. Returns false if this connection does not exist.
+    /// `client_id` gets the snapshot. Returns false if no snapshot connection has that ID.
     pub fn link_channels(&mut self, base: &Base, handle: Handle, client_id: u64) -> bool {
         let found = self.replicas.in_stage(|replica| replica.is_snapshot_channel);
         let channel = found

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// The maximum number of replicas whose format the node remembers.
 const REPLICAS_MAX: usize = 64;
 
-/// The minimum time from a refusal to the next snapshot.
+/// For this time after a refusal, a request starts no snapshot itself. The periodic task starts it instead.
 /// A replica without a pause would otherwise cause hundreds per second.
 const PAUSE_MS: u64 = 1000;
 
