@@ -201,8 +201,9 @@ impl ClientService for Node {
         self.check_fast_path(handle);
     }
 
-    /// Commands on the fast path raise no events.
-    /// Their garbage and their changes wait for [`Service::work`], except for the limits of replicas.
+    /// Commands on the fast path record their changes at once, but raise no events and skip `Node::settle`.
+    /// So this function lets the replicas catch up with the change log, which also applies their limits.
+    /// Slot migrations and the freeing of garbage can wait until [`Service::work`].
     #[inline]
     fn requests_end(&mut self, host: &mut Self::Host) {
         if let Some(handle) = self.requests.batch() {
@@ -697,7 +698,8 @@ impl Node {
         });
     }
 
-    /// Closes idle and slow clients, and learns about syncs that clients wait for.
+    /// Closes idle and slow clients, and flushes the append-only file. Even a flush without data reports the
+    /// finished syncs, for which the clients of WAITAOF wait.
     fn look_after_clients(&mut self, now: Now, host: &mut dyn Host) {
         self.base.core_mut().close_idle_clients(now);
         self.base.core_mut().check_output_limits(now, host);

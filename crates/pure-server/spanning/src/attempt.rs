@@ -11,9 +11,12 @@
 //! - Deciding: the home gets DECIDE. The span is committed when the home has stored that decision.
 //! - Committing: the prepared branches get COMMIT. Afterwards, the home may forget the decision.
 //!
-//! Each phase sends messages, and waits for all their answers. A failure before `deciding` aborts all
-//! branches. A *queued* call runs only at the commit, so its reply arrives with the answer to DECIDE or
-//! COMMIT.
+//! Each phase sends messages, and waits for all their answers. Calls that are known early leave with their
+//! locks. If [`Attempt::commit`] is called that early too, PREPARE can also leave during `locking`.
+//! An attempt without writes has no home, and ends after PREPARE has released its branches.
+//!
+//! A failure before `deciding` aborts all branches, and so does a refusal of DECIDE. A *queued* call runs
+//! only at the commit, so its reply arrives with the answer to DECIDE or COMMIT.
 //!
 //! The attempt does no input or output. Its caller repeats [`Attempt::proceed`], sends the results of
 //! [`Attempt::take_messages`], and passes the answers to [`Attempt::receive`].
@@ -151,7 +154,7 @@ pub struct Attempt {
     holds: bool,
     /// The node of the coordinator. Its messages cost no round trip.
     myself: Option<Peer>,
-    /// The index of the branch that decides. It is chosen with the last calls, and `None` without a write.
+    /// The index of the branch that decides. [`Attempt::commit`] chooses it. It is `None` without a write.
     home: Option<usize>,
     /// A participant has not confirmed its commit.
     is_incomplete: bool,
@@ -267,7 +270,8 @@ impl Attempt {
         }
     }
 
-    /// Commits after all calls.
+    /// Chooses the home, and lets [`Attempt::proceed`] commit once the calls have run. No call may follow.
+    /// The attempt need not be ready, or have any locks yet.
     pub fn commit(&mut self) {
         let rank = |branch: &Branch| (branch.write_bytes / LARGE_BYTES, Some(branch.peer) == self.myself);
         let writers = self.branches.iter().enumerate().filter(|(_, branch)| branch.write_bytes > 0);

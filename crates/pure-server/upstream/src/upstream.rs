@@ -24,7 +24,9 @@ use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
 use std::borrow::Cow;
 
-/// See the crate's comment. Servers and connections are named by their indexes.
+/// See the crate's comment. Servers and connections are named by their indexes. The *owner* is the proxy or
+/// the node that uses this upstream, but `Link::owner` is the client that has a connection for itself.
+/// A *source* is the server that the proxy asks which servers exist.
 pub struct Upstream {
     state: State,
     retries: Retries,
@@ -101,7 +103,8 @@ impl Upstream {
         self.state.set_limits_unread(limits_unread);
     }
 
-    /// Begins each new connection with these encoded requests. All of them must succeed.
+    /// Begins each new connection with these encoded requests. Those with [`Task::Ignored`] may fail. An
+    /// error for one with [`Task::Usual`] ends the connection, if the dialect has `needs_setup`.
     pub fn set_greeting(&mut self, requests: Vec<(Vec<u8>, Task)>) {
         self.greeting = requests;
     }

@@ -1,6 +1,7 @@
 //! Decides what happens to the data of a destination before other data replace them.
 //!
-//! Only the lineages can permit that. All other facts merely choose between two ways of keeping the data.
+//! Unless the destination is empty or its data are given up, only the lineages can permit the replacement.
+//! All other facts merely choose between two ways of keeping the data.
 
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, Lineage, Proof, Successor, Verdict, compare};
@@ -49,7 +50,8 @@ pub enum Ruling {
     Replace(Permit),
     /// The data must be saved first. The text has sentences with the reason.
     SetAside(String),
-    /// The source has lost data, and the destination may be the only one to have them.
+    /// The source has lost data, or has restarted without a sign of them. The destination may be the only one
+    /// to have them, so the copy stops. With `continues_after_loss`, the caller sets them aside instead.
     /// The text describes the loss.
     Keep(String),
 }
@@ -67,7 +69,8 @@ pub(crate) enum Basis {
     SetAside,
 }
 
-/// The reason why the source is not known to contain one origin.
+/// The reason why the source is not known to contain one origin. The order matters: the last variant that
+/// applies to any origin decides, and those after `SmallLoss` lead to [`Ruling::Keep`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Doubt {
     Unknown,
@@ -114,7 +117,7 @@ impl Origin {
         compare(std::slice::from_ref(point), &Vec::from_iter(successors))
     }
 
-    /// The present primary of some of these slots, if it has the address of the origin.
+    /// The present primary of some of these slots, if it has the address of the origin or that is unknown.
     fn same_server<'a>(&self, slots: &SlotRanges, primaries: &'a [Primary]) -> Option<&'a Primary> {
         primaries.iter().find(|primary| {
             let is_at_address = self.address == 0 || primary.address == self.address;

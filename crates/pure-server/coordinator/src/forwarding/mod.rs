@@ -221,7 +221,8 @@ impl Forwarding {
         has_workers
     }
 
-    /// Undoes [`Forwarding::recall_workers`].
+    /// Forwards blocking writes again after [`Forwarding::recall_blocked_writes`], because the shutdown is
+    /// cancelled. *Workers* are the clients of such writes.
     pub fn allow_workers(&mut self, core: &mut ClientCore) {
         self.upstream.allow_waits(core);
     }
@@ -363,7 +364,7 @@ impl Forwarding {
 }
 
 /// Whether [`shoal_upstream::PauseCause::Client`] lasts.
-/// The client has many open requests, or a reply that must not leave yet.
+/// The open requests of the client still fill half of their limit, or it has a reply that must not leave yet.
 #[inline]
 fn is_busy(core: &ClientCore, upstream: &Upstream, client: Handle, is_holding: bool) -> bool {
     let is_held =

@@ -100,8 +100,9 @@ pub struct Spanning {
     timers: BTreeSet<(Monotonic, u64)>,
     /// The jobs that run scripts, each with the slots that its first one has declared.
     scripts: BTreeMap<u64, SlotRanges>,
-    /// The orders of other nodes, and the jobs that must stop waiting.
+    /// The new orders from the ordinary port: those of its clients, and the scripts that other nodes ship.
     orders: Vec<Vec<CrossShardOrder>>,
+    /// The jobs that must stop waiting for data, or for the delivery of their Pub/Sub messages.
     prompted: BTreeSet<u64>,
     batches: Batches,
     recoveries: Recoveries,
@@ -189,7 +190,8 @@ impl Spanning {
         session.is_asking = false;
     }
 
-    /// Takes the scripts of another node.
+    /// Takes the scripts of another node, or the order of [`Spanning::order_for`]. The list must not be
+    /// empty. Its orders begin in the next [`Spanning::work`].
     pub fn add_orders(&mut self, orders: Vec<CrossShardOrder>) {
         self.orders.push(orders);
     }

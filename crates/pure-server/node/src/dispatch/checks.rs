@@ -1,12 +1,16 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
 //!
-//! The source of a request decides which checks apply. A connection gets all of them:
+//! The source of a request decides which checks apply. The connection of an ordinary client gets all of them:
 //!
 //! - `admit_connection` applies `maxclients` and the memory limit of clients, waits for the shared settings,
 //!   and evicts keys.
 //! - `check` tests authentication, permissions, the slot, the majority of a durable shard, and `maxmemory`.
 //! - `check_state` tests the disk, the role, loading, and busy scripts.
 //! - `waits::find` then looks for a reason to wait, such as CLIENT PAUSE.
+//!
+//! For the primary, `check` ends after the permissions. For the source of a slot migration, it then tests
+//! only `maxmemory` and the releases of the shard's nodes. A blocked command that runs again gets only
+//! `check` and `check_state`, without the test of `maxmemory`.
 //!
 //! A command from the append-only file is not checked. A command that EXEC runs gets only a second check of
 //! its permissions. A script has its own rules.
@@ -235,6 +239,7 @@ impl Node {
         if self.replication.is_stale(config) && !needs.common_flags.contains(Flags::STALE) {
             return Err(errors::MASTER_DOWN);
         }
+        // The kind is also `Hidden` if no snapshot arrives from a primary.
         let refuses_while_loading = match self.replication.load_kind() {
             LoadKind::Hidden => self.base.is_loading() && !needs.common_flags.contains(Flags::LOADING),
             LoadKind::Blocking => !needs.common_flags.contains(Flags::LOADING),

@@ -3,6 +3,7 @@
 //!
 //! An old timeline is removed only if a later one provably contains its data. Otherwise its last state is
 //! *set aside*: it stays beyond the kept time, until larger states of its kind displace it.
+//! There are two kinds: the later data certainly lack something of the state, or that is unknown.
 
 use crate::catalog::{Catalog, SetAside, Timeline, TimelineId};
 use crate::periods::{self, Period};
@@ -44,7 +45,9 @@ pub(crate) struct Plan {
     pub given_up: Vec<(TimelineId, SetAside)>,
 }
 
-/// The last state before a break or an open loss.
+/// The last state before a break or an open loss. At a *break*, no later timeline provably contains the data.
+/// A loss is *open* while its shard has not regained half of its former keys. Such a loss keeps its state
+/// even if a lineage proves that a later timeline contains it.
 struct State {
     facts: SetAside,
     /// The timelines whose data no later one provably contains.

@@ -33,6 +33,9 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
 /// Sets the dataset aside, unless the new one provably contains it, or the user has given it up. A primary
 /// that has lost its data, for example after a start without its files, would otherwise delete the last copy.
 ///
+/// Neither the user's consent nor `set-aside-files 0` gives up writes that a durable shard may have
+/// confirmed. [`LOSS_FACTOR`] is another exception, but a failed save for that reason alone is only logged.
+///
 /// # Errors
 /// The dataset cannot be saved, so it must stay.
 pub(super) fn set_aside_old_dataset(
@@ -47,7 +50,8 @@ pub(super) fn set_aside_old_dataset(
     if below.dataset().is_empty() || below.config().set_aside_files_max == 0 && !is_vital {
         return Ok(());
     }
-    // The other writes of a member were never confirmed.
+    // `common_end` is the first offset that this replica and its primary do not share. Unless `is_vital`, the
+    // writes of a member from there on were never confirmed. The *saved tail* is a file with these writes.
     let is_given_up = guard.has_consent_of_user() || below.is_durable() && guard.common_end().is_some();
     // A proof that depends on no file of discarded writes covers the confirmed writes too.
     let is_whole = !guard.has_saved_tail() && !below.stream().lineage.has_own_writes();
@@ -124,6 +128,7 @@ fn judge(below: &Below<'_>, guard: &Guard, new: &NewData) -> Verdict {
 }
 
 /// Installs a loaded dataset. The stream continues after the offset in `origin`.
+/// `is_hidden` tells that the load was `LoadKind::Hidden`. It only chooses the lines in the log.
 pub(super) fn install_dataset(
     below: &mut Below<'_>,
     loaded: Loaded,
