@@ -74,11 +74,14 @@ pub(super) fn kill_running(context: &mut NodeContext<'_>, is_function: bool) -> 
     let node = &mut *context.node;
     let threshold_ms = node.config().busy_reply_threshold_ms;
     let now = context.now.monotonic;
-    let killed =
-        node.spanning.as_mut().map_or(0, |spanning| spanning.kill_scripts(now, threshold_ms, is_function));
-    if killed == 0 {
-        node.scripts.kill(is_function)?;
+    // The coordinator stands still while a script is suspended, so that script must end first.
+    if !node.base.is_script_running()
+        && let Some(spanning) = &mut node.spanning
+        && spanning.kill_scripts(now, threshold_ms, is_function) > 0
+    {
+        return context.reply_ok();
     }
+    node.scripts.kill(is_function)?;
     context.reply_ok()
 }
 

@@ -225,6 +225,30 @@ fn script_kill_reaches_the_scripts_of_other_nodes() {
     }
 }
 
+#[test]
+fn script_kill_ends_a_local_script_while_one_across_shards_waits() {
+    let nodes = Nodes::start(3, "busy-reply-threshold 50");
+    let [_, b, c] = keys();
+    let coordinator = &nodes.cluster.nodes[0];
+    let text = "redis.call('mset',KEYS[1],1,KEYS[2],1) while true do end";
+    let digest = Server::shoal("").call(&["SCRIPT", "LOAD", text]);
+    let script = format!("EVAL {} 2 {b} {c}", text.replace(' ', "~"));
+    let mut client = nodes.connect(0);
+    let across = std::thread::spawn(move || client.pipeline(&["MULTI", &script, "EXEC"].map(request)));
+    wait_for("the script across shards runs", LATER, || {
+        coordinator.call(&["SCRIPT", "EXISTS", &digest]) == "1"
+    });
+    let mut client = coordinator.connect();
+    let local = std::thread::spawn(move || call(&mut client, "EVAL while~true~do~end 0"));
+    wait_for("the local script is suspended", LATER, || coordinator.call(&["PING"]).starts_with("BUSY"));
+    wait_for("both scripts end", LATER, || {
+        coordinator.call(&["SCRIPT", "KILL"]);
+        local.is_finished() && across.is_finished()
+    });
+    assert!(local.join().unwrap().starts_with("ERR Script killed by user"));
+    assert!(across.join().unwrap().concat().contains("Script killed by user"));
+}
+
 /// The keys of a whole SCAN. `meanwhile` runs after the first page with keys.
 fn scan(client: &mut Connection, options: &str, meanwhile: impl FnOnce()) -> BTreeSet<String> {
     let mut cursor = "0".to_owned();
