@@ -211,12 +211,7 @@ impl PrimaryConnection {
         handle: Handle,
         id: Option<ReplicationId>,
     ) {
-        let id = id.unwrap_or(below.stream().id());
-        if id != below.stream().id() {
-            below.warn(&format!("Master replication ID changed to {id}"));
-            below.raise(Event::HistoryChanged);
-        }
-        below.stream_mut().continue_as(id);
+        adopt_stream_id(below, id.unwrap_or(below.stream().id()));
         below.stream_mut().set_resumable(true);
         self.link_is_up(below, guard, Incoming::new(handle, false, VecDeque::new()));
         below.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
@@ -494,7 +489,7 @@ impl PrimaryConnection {
             (Arrival::Loaded, _) => self.finish_transfer(below, keeper)?,
         }
         if let Link::Dual(dual) = &mut self.link
-            && let Some(Joined { mut loaded, kind, end, kept }) = dual.join()
+            && let Some(Joined { mut loaded, kind, end, stream_id, kept }) = dual.join()
         {
             let main = dual.main();
             let has_kept = !kept.is_empty();
@@ -503,6 +498,7 @@ impl PrimaryConnection {
             set_aside_old_dataset(below, keeper, &loaded.facts(Some((end.id, end.offset))))
                 .map_err(Fault::Snapshot)?;
             install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
+            adopt_stream_id(below, stream_id);
             self.finish_synchronisation(below, keeper, Incoming::new(main, false, kept));
             self.hold(below, main, has_kept);
             self.send_ack(below, &keeper.persistence.aof);
@@ -638,6 +634,15 @@ impl Link {
         let Self::Up(incoming) = self else { return None };
         (incoming.handle() == handle).then_some(incoming)
     }
+}
+
+/// Continues the stream under the ID that the primary has named in its reply to PSYNC.
+fn adopt_stream_id(below: &mut Below<'_>, id: ReplicationId) {
+    if id != below.stream().id() {
+        below.warn(&format!("Master replication ID changed to {id}"));
+        below.raise(Event::HistoryChanged);
+    }
+    below.stream_mut().continue_as(id);
 }
 
 #[cfg(test)]

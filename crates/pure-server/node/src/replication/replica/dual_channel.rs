@@ -12,10 +12,10 @@
 use super::snapshot_receive::{Arrival, LoadKind, Loaded, SnapshotReceiver};
 use crate::base::{Base, Below};
 use shoal_replication::{
-    Failure, HandshakeSettings, MainChannel, Note, Output, SnapshotChannel, SnapshotEnd,
+    Failure, HandshakeSettings, MainChannel, Note, Output, ReplicationId, SnapshotChannel, SnapshotEnd,
 };
 use shoal_server_core::{ClientKind, Close, Handle};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::collections::VecDeque;
 
 /// The maximum number of buffered stream bytes, if `client-output-buffer-limit replica` sets no hard limit.
@@ -43,8 +43,8 @@ enum MainStream {
     Parked,
     /// The replica has requested the stream.
     Handshake(Box<MainChannel>),
-    /// The stream arrives and is buffered.
-    Kept { blocks: VecDeque<Vec<u8>>, bytes: u64 },
+    /// The stream arrives and is buffered. `id` is its replication ID, if the primary has named it.
+    Kept { id: Option<ReplicationId>, blocks: VecDeque<Vec<u8>>, bytes: u64 },
 }
 
 /// The state of the snapshot connection.
@@ -77,6 +77,8 @@ pub(super) struct Joined {
     pub loaded: Loaded,
     pub kind: LoadKind,
     pub end: SnapshotEnd,
+    /// The ID of the stream. It differs from that of the snapshot if the primary was promoted in between.
+    pub stream_id: ReplicationId,
     pub kept: VecDeque<Vec<u8>>,
 }
 
@@ -225,11 +227,13 @@ impl DualChannel {
         if !matches!(self.channel, Channel::Done(..)) {
             return None;
         }
-        let MainStream::Kept { blocks, .. } = &mut self.stream else { return None };
+        let MainStream::Kept { id, blocks, .. } = &mut self.stream else { return None };
         let Channel::Done(loaded, kind) = std::mem::replace(&mut self.channel, Channel::Gone) else {
             return None;
         };
-        Some(Joined { loaded: *loaded, kind, end, kept: std::mem::take(blocks) })
+        let stream_id = id.unwrap_or(end.id);
+        record_situation("a primary changes its ID between the two channels", || stream_id != end.id);
+        Some(Joined { loaded: *loaded, kind, end, stream_id, kept: std::mem::take(blocks) })
     }
 
     /// Forgets the snapshot connection. Returns the snapshot that was arriving or being loaded.
@@ -260,8 +264,8 @@ impl DualChannel {
                 let consumed = machine.receive(bytes, &mut outputs);
                 for output in converse(below, self.main, outputs) {
                     match output {
-                        Output::Continue(_) => {
-                            self.stream = MainStream::Kept { blocks: VecDeque::new(), bytes: 0 }
+                        Output::Continue(id) => {
+                            self.stream = MainStream::Kept { id, blocks: VecDeque::new(), bytes: 0 };
                         }
                         Output::Failed(failure) => return Err(Fault::Handshake(failure)),
                         _ => {}
@@ -269,7 +273,7 @@ impl DualChannel {
                 }
                 return Ok(consumed);
             }
-            MainStream::Kept { blocks, bytes: count } => {
+            MainStream::Kept { blocks, bytes: count, .. } => {
                 *count += bytes.len() as u64;
                 match blocks.back_mut() {
                     Some(block) if block.len() + bytes.len() <= KEPT_BLOCK_BYTES => {
