@@ -48,6 +48,22 @@ impl Lineage {
         ids_of(report).any(|id| self.ids.contains(id)) || report.dataset.ids().any(has_prefix)
     }
 
+    /// Whether a master with keys certainly has another dataset than the group's master, although both are
+    /// known. A Sentinel learns the IDs of a stranger if it meets one before its master has a backlog.
+    pub fn has_two_datasets(&self, rival: &Report, master: &Report) -> bool {
+        let is_comparable = self.is_conclusive(false)
+            && rival.dataset.keeps_prefix
+            && master.dataset.keeps_prefix
+            && rival.membership.shard.is_none();
+        let prefixes = prefix_of(rival).zip(prefix_of(master));
+        is_comparable
+            && rival.role == Some(Role::Master)
+            && rival.dataset.has_keys
+            && prefixes.is_some_and(|(one, other)| one != other)
+            && !rival.dataset.is_related_to(&master.dataset)
+            && self.knows(rival)
+    }
+
     /// Records the IDs of a member. Returns whether one was new.
     pub fn learn(&mut self, report: &Report) -> bool {
         let count = self.ids.len();
@@ -85,6 +101,10 @@ impl Lineage {
     pub fn end_doubt(&mut self) {
         self.doubted_since = None;
     }
+}
+
+fn prefix_of(report: &Report) -> Option<&str> {
+    report.dataset.id.as_ref()?.get(..PREFIX_DIGITS)
 }
 
 /// A master keeps its data when it changes its replication ID, so its run ID counts too.

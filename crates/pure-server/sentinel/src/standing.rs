@@ -80,7 +80,10 @@ impl Group {
             || master.standing.has_data()
                 && !master.report.dataset.has_backlog
                 && self.is_followed_by(common, report);
-        let is_known = self.lineage.knows(report);
+        let is_rival = *member != Instance::Master
+            && master.standing == Standing::Own
+            && self.lineage.has_two_datasets(report, &master.report);
+        let is_known = self.lineage.knows(report) && !is_rival;
         let is_conclusive = self.lineage.is_conclusive(*member == Instance::Master);
         let Some(Server { sighting, address, .. }) = self.server_mut(member) else { return };
         let old = sighting.standing;
@@ -299,6 +302,10 @@ impl Group {
         let own_data = &own.report.dataset;
         let other_data = &other.report.dataset;
         if server.is_same_process(master) || !own.is_current || !other.is_current {
+            return false;
+        }
+        if own.standing.has_data() && self.lineage.has_two_datasets(&own.report, &other.report) {
+            shoal_state_machine::record_situation("a Sentinel knows the IDs of two datasets", || true);
             return false;
         }
         let is_trusted = other.standing == Standing::Own

@@ -163,3 +163,13 @@ fn a_primary_that_has_handed_over_replaces_its_failed_successor() {
         plan
     });
 }
+
+#[test]
+fn a_replica_takes_the_id_of_a_primary_that_was_promoted_during_a_dual_channel_sync() {
+    check_seed("a primary changes its ID between the two channels", 18_001_315);
+}
+
+#[test]
+fn a_sentinel_that_has_met_a_stranger_first_demotes_neither_dataset() {
+    check_seed("a Sentinel knows the IDs of two datasets", 18_001_572);
+}
