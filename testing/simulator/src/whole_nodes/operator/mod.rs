@@ -68,6 +68,8 @@ pub(super) struct Operator {
     removed: Vec<NodeId>,
     /// The move by keys of this episode.
     key_move: Option<KeyMove>,
+    /// The moves by keys of earlier episodes.
+    finished_moves: Vec<KeyMove>,
 }
 
 impl Operator {
@@ -80,6 +82,7 @@ impl Operator {
             joining: Vec::new(),
             removed: Vec::new(),
             key_move: None,
+            finished_moves: Vec::new(),
         }
     }
 
@@ -191,6 +194,7 @@ impl Operator {
                 operator.forget_removed_members(cluster);
             }
             operator.finish_key_move(cluster)?;
+            operator.close_reopened_slots(cluster)?;
             let (layout, settled_us) = (operator.layout(cluster)?, cluster.network.now_us());
             layout.shards.iter().try_for_each(|nodes| operator.check_shard(cluster, nodes))?;
             if cluster.settings.durability != Durability::Async {
@@ -202,7 +206,7 @@ impl Operator {
                 Err("roles change".to_owned())
             }
         });
-        self.key_move = None;
+        self.record_finished_move();
         result.map_err(|text| format!("the cluster does not settle: {text}"))
     }
 

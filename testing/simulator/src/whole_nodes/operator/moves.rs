@@ -113,6 +113,26 @@ impl Operator {
         Ok(())
     }
 
+    pub(super) fn record_finished_move(&mut self) {
+        let Some(finished) = self.key_move.take() else { return };
+        self.finished_moves.retain(|earlier| earlier.slot != finished.slot || earlier.from != finished.to);
+        self.finished_moves.push(finished);
+    }
+
+    /// The source of an earlier move can restart from a snapshot that still has the moved keys. Like Redis,
+    /// it keeps them and imports the slot, until an operator gives them up.
+    pub(super) fn close_reopened_slots(&mut self, cluster: &mut Cluster) -> Result<(), String> {
+        for KeyMove { slot, from, .. } in self.finished_moves.clone() {
+            let is_moving = self.key_move.is_some_and(|present| present.slot == slot);
+            let Ok(source) = primary_of(cluster, from) else { continue };
+            if !is_moving && source.view.importing.contains_key(&slot) {
+                self.order(cluster, source.node, &format!("CLUSTER FLUSHSLOT {slot}"))?;
+                self.order(cluster, source.node, &format!("CLUSTER SETSLOT {slot} STABLE"))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Opens a slot, and moves at most `count` keys.
     fn send_keys(
         &mut self,
