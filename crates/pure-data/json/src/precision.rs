@@ -1,11 +1,8 @@
-//! The types of floats that FPHA names.
+//! The types of floats that FPHA names, and that typed arrays in files have.
 //!
-//! A number of such a type becomes the double with the fewest digits that give the same number again. Redis
-//! shows these digits.
-
-use crate::number::parse_float;
-use arrayvec::ArrayString;
-use std::fmt::Write;
+//! A number of such a type becomes the double with exactly its value. Fewer digits would change data, because
+//! Redis 8.8 also chooses a small type without FPHA, if the type loses nothing. A file does not say which
+//! case it is. So FPHA keeps the exact value too, and a command gives the same document as its `DUMP`.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {
@@ -29,17 +26,9 @@ impl Precision {
         }
     }
 
-    /// Rounds a number to this type, and returns its short form. Returns `None` if it is out of range.
-    pub fn shorten(self, number: f64) -> Option<f64> {
-        let rounded = Some(self.round(number)).filter(|rounded| rounded.is_finite())?;
-        Some(match self {
-            Self::Double => rounded,
-            Self::Single => parse_float(ryu::Buffer::new().format_finite(rounded as f32).as_bytes()),
-            Self::Half | Self::Brain => {
-                let mut candidates = (0..5).map(|decimals| with_decimals(rounded, decimals));
-                candidates.find(|candidate| self.round(*candidate) == rounded).unwrap_or(rounded)
-            }
-        })
+    /// The nearest number of this type. Returns `None` if the number is out of range.
+    pub fn nearest(self, number: f64) -> Option<f64> {
+        Some(self.round(number)).filter(|rounded| rounded.is_finite())
     }
 
     /// The number that has these bits.
@@ -78,10 +67,4 @@ impl Precision {
 
 fn power_of_two(exponent: i32) -> f64 {
     f64::from_bits(((exponent + 1023) as u64) << 52)
-}
-
-/// Rounds a number to this many decimals after its first digit.
-fn with_decimals(number: f64, decimals: usize) -> f64 {
-    let mut text = ArrayString::<24>::new();
-    write!(text, "{number:.decimals$e}").map_or(number, |()| parse_float(text.as_bytes()))
 }

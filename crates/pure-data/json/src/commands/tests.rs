@@ -156,7 +156,7 @@ fn set_creates_only_the_last_member() {
             ("JSON.SET k b.v [[1,0.123456789],[1,\"x\"]] FPHA bf16", "+OK"),
             ("JSON.SET k b.v [1.5,70000.0] FPHA FP16", "-value out of range for F16 at line 1 column 13"),
             ("JSON.MERGE k $ {\"a\":null,\"b\":{\"w\":{\"x\":null,\"y\":2}}}", "+OK"),
-            ("JSON.GET k", r#"{"b":{"v":[[1.0,0.1235],[1,"x"]],"w":{"y":2}}}"#),
+            ("JSON.GET k", r#"{"b":{"v":[[1.0,0.12353515625],[1,"x"]],"w":{"y":2}}}"#),
             ("EXPIRE k 100", ":1"),
             ("JSON.SET k . 1", "+OK"),
             ("TTL k", ":100"),

@@ -114,10 +114,7 @@ impl<'a> Reader<'a> {
                 bits = bits.swap_bytes() >> unused_bits;
             }
             match precision {
-                Some(precision) => {
-                    let number = precision.shorten(precision.decode(bits)).ok_or(INVALID)?;
-                    self.builder.number(&Number::Float(number));
-                }
+                Some(precision) => self.builder.number(&finite(precision.decode(bits))?),
                 None if tag & 8 != 0 => {
                     self.integer(((bits << unused_bits).cast_signed() >> unused_bits).into())?;
                 }

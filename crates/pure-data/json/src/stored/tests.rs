@@ -59,8 +59,6 @@ fn cbor_loads() {
         ("82 d840 42 01ff d848 42 01ff", "[[1,255],[1,-1]]"),
         ("82 d841 42 0102 d84d 44 0201 feff", "[[258],[258,-2]]"),
         ("d847 48 ffffffffffffffff", "[18446744073709551615]"),
-        ("83 d854 42 662e d855 44 cdcccc3d d856 48 9a9999999999b93f", "[[0.1],[0.1],[0.1]]"),
-        ("da 00010000 44 cd3d 80bf", "[0.1,-1.0]"),
     ] {
         assert_eq!(of_cbor(hex).as_deref(), Some(text));
     }
@@ -70,6 +68,24 @@ fn cbor_loads() {
         assert_eq!(of_cbor(hex), None, "{hex}");
     }
     assert_eq!(of_cbor(&"81".repeat(5000)), None);
+}
+
+#[test]
+fn typed_arrays_of_floats_equal_the_commands_that_wrote_them() {
+    for (hex, text, precision, rounded) in [
+        ("d854 46 0070 b15c 662e", "[8192.0,300.25,0.0999755859375]", "FP16", "[8192,300.2,0.1]"),
+        ("da 00010000 46 8049 cd3d 80bf", "[1048576.0,0.10009765625,-1.0]", "BF16", "[1050000,0.1,-1]"),
+        ("d855 48 cdcccc3d 0000004f", "[0.10000000149011612,2147483648.0]", "FP32", "[0.1,2147483647]"),
+        ("d856 48 9a9999999999b93f", "[0.1]", "FP64", "[0.1]"),
+    ] {
+        assert_eq!(of_cbor(hex).as_deref(), Some(text));
+        for arguments in [&[text][..], &[rounded, "FPHA", precision]] {
+            let mut fixture = empty();
+            run(&mut fixture, &[&["JSON.SET", "k", "$"], arguments].concat());
+            assert_eq!(run(&mut fixture, &["JSON.GET", "k"]), text);
+        }
+    }
+    assert_eq!(of_cbor("d854 42 007c"), None);
 }
 
 #[test]

@@ -209,7 +209,7 @@ impl<'a> Parser<'a> {
         let mut float =
             Some(parse_float(text)).filter(|float| float.is_finite()).ok_or("number out of range")?;
         if let Some(precision) = precision {
-            float = precision.shorten(float).ok_or(precision.range_error()).inspect_err(|_| self.at += 1)?;
+            float = precision.nearest(float).ok_or(precision.range_error()).inspect_err(|_| self.at += 1)?;
         }
         self.builder.number(&Number::Float(float));
         Ok(())

@@ -65,11 +65,12 @@ fn errors_have_the_positions_of_serde() {
 }
 
 #[test]
-fn precisions_round_to_short_numbers() {
-    let text = "[0.123456789,65519,1e-8,-3]";
-    assert_eq!(rewritten(text, Some(Precision::Half)), "[0.1235,65500.0,0.0,-3.0]");
-    assert_eq!(rewritten(text, Some(Precision::Brain)), "[0.1235,65500.0,1e-8,-3.0]");
-    assert_eq!(rewritten(text, Some(Precision::Single)), "[0.12345679,65519.0,1e-8,-3.0]");
+fn precisions_round_to_their_nearest_number() {
+    let text = "[0.1,65519,8192,-3]";
+    assert_eq!(rewritten(text, Some(Precision::Half)), "[0.0999755859375,65504.0,8192.0,-3.0]");
+    assert_eq!(rewritten(text, Some(Precision::Brain)), "[0.10009765625,65536.0,8192.0,-3.0]");
+    assert_eq!(rewritten(text, Some(Precision::Single)), "[0.10000000149011612,65519.0,8192.0,-3.0]");
+    assert_eq!(rewritten("[1e-8]", Some(Precision::Half)), "[0.0]");
     assert!(rewritten("[65520]", Some(Precision::Half)).starts_with("value out of range for F16"));
 }
 
