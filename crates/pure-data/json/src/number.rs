@@ -90,26 +90,23 @@ impl<'a> Number<'a> {
 }
 
 impl Operation {
-    /// Two integers of 64 bits must give such an integer, as in Redis. Longer integers stay exact.
+    /// The result for two integers is exact, even if it needs more than 64 bits.
     #[inline]
     pub fn apply(self, left: &Number<'_>, right: &Number<'_>) -> Result<Number<'static>, ErrorReply> {
         if let Number::Integer(left) = *left
             && let Number::Integer(right) = *right
         {
-            self.apply_to_integers(left, right)
-        } else {
-            self.apply_to_others(left, right)
+            let result = match self {
+                Self::Add => left.checked_add(right),
+                Self::Multiply => left.checked_mul(right),
+                // Redis refuses a negative exponent for these integers.
+                Self::Power => left.checked_pow(u32::try_from(right).or(Err(OVERFLOW))?),
+            };
+            if let Some(result) = result {
+                return Ok(Number::Integer(result));
+            }
         }
-    }
-
-    #[inline]
-    fn apply_to_integers(self, left: i64, right: i64) -> Result<Number<'static>, ErrorReply> {
-        let result = match self {
-            Self::Add => left.checked_add(right),
-            Self::Multiply => left.checked_mul(right),
-            Self::Power => u32::try_from(right).ok().and_then(|exponent| left.checked_pow(exponent)),
-        };
-        result.map(Number::Integer).ok_or(OVERFLOW)
+        self.apply_to_others(left, right)
     }
 
     fn apply_to_others(self, left: &Number<'_>, right: &Number<'_>) -> Result<Number<'static>, ErrorReply> {

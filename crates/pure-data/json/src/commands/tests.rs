@@ -185,7 +185,7 @@ fn numbers_keep_their_type_and_their_digits() {
     check(
         &mut with_document(r#"[127,1.0,9223372036854775807,18446744073709551616,"x"]"#),
         &[
-            ("JSON.NUMINCRBY k $[*] 1", "-ERR numeric overflow"),
+            ("JSON.NUMPOWBY k $[*] 20", "-ERR numeric overflow"),
             ("JSON.NUMINCRBY k $[0,1,3,4,0] 1", "[128,2.0,18446744073709551617,null,128]"),
             ("JSON.NUMINCRBY k [3] -18446744073709551610", "7"),
             ("JSON.NUMMULTBY k $[0] 1e14", "[1.28e16]"),
@@ -348,6 +348,20 @@ fn only_a_primary_can_store_invalid_utf8() {
             assert_eq!(reply == b"+OK\r\n", from_primary);
         }
     }
+}
+
+#[test]
+fn integers_grow_beyond_64_bits() {
+    check(
+        &mut with_document("[9223372036854775800,-9223372036854775808,4294967296,2]"),
+        &[
+            ("JSON.NUMINCRBY k $[0] 10", "[9223372036854775810]"),
+            ("JSON.NUMINCRBY k $[1] -1", "[-9223372036854775809]"),
+            ("JSON.NUMMULTBY k $[2] 4294967296", "[18446744073709551616]"),
+            ("JSON.NUMPOWBY k $[3] 1024", "-ERR numeric overflow"),
+            ("JSON.NUMPOWBY k $[3] 64", "[18446744073709551616]"),
+        ],
+    );
 }
 
 #[test]
