@@ -1,13 +1,11 @@
 //! The commands that change arrays.
 
 use super::change::{Cost, Verdict, change_each, check_size, event, reply_each, reply_length};
-use super::{OUT_OF_BOUNDS, clamp, finish, parse_value, take_optional_i64};
+use super::{NO_ARRAY, OUT_OF_BOUNDS, clamp, finish, parse_value, take_optional_i64};
 use crate::path::Path;
 use crate::value::{Key, Kind, Node, Trash, Value};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_store::{Change, KeyContext};
-
-const NO_ARRAY: ErrorReply = ErrorReply::new("ERR Path does not exist or not an array");
 
 pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;

@@ -1,19 +1,23 @@
 //! The commands that reply with a property of each match.
 
 use super::{
-    NO_KEY, NO_PATH, clamp, find, finish, last_path, parse_value, read_document, take_optional_i64,
+    NO_ARRAY, NO_KEY, NO_PATH, clamp, find, finish, last_path, parse_value, read_document, take_optional_i64,
     wrong_kind,
 };
 use crate::limits::{Budget, Stop};
 use crate::path::{Path, are_equal};
 use crate::value::{Kind, Node};
-use shoal_protocol::{Arguments, Outcome, Reply};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
 use shoal_store::KeyContext;
+
+const NO_OBJECT: ErrorReply = ErrorReply::new("ERR Path does not exist or not an object");
 
 /// The replies of a command that differ from those of the others.
 struct Rules {
     /// With another type, a match gives null, or an error if the path is old.
     kind: Option<Kind>,
+    /// The error for an old path whose match has another type. Without it, the error names both types.
+    other_kind: Option<ErrorReply>,
     /// The reply if the key does not exist. The argument tells whether the path is old.
     without_key: fn(&mut Reply<'_>, bool) -> Outcome,
     /// An old path without a match gives an error, and not null.
@@ -23,9 +27,15 @@ struct Rules {
 }
 
 impl Rules {
-    const ANY: Self = Self { kind: None, without_key: null_if_old, needs_match: false, is_wrapped: false };
+    const ANY: Self = Self {
+        kind: None,
+        other_kind: None,
+        without_key: null_if_old,
+        needs_match: false,
+        is_wrapped: false,
+    };
 
-    const fn of(kind: Kind) -> Self {
+    fn of(kind: Kind) -> Self {
         Self { kind: Some(kind), ..Self::ANY }
     }
 }
@@ -47,11 +57,14 @@ pub(super) fn string_length(context: &mut KeyContext<'_, '_>, arguments: Argumen
 }
 
 pub(super) fn array_length(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    measure(context, arguments, "json.arrlen", &Rules::of(Kind::Array), |node| node.count())
+    let rules = Rules { other_kind: Some(NO_ARRAY), needs_match: true, ..Rules::of(Kind::Array) };
+    measure(context, arguments, "json.arrlen", &rules, |node| node.count())
 }
 
 pub(super) fn object_length(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    measure(context, arguments, "json.objlen", &Rules::of(Kind::Object), |node| node.count())
+    let without_key = |reply: &mut Reply<'_>, is_old| null_if_old(reply, is_old).or(Err(NO_OBJECT));
+    let rules = Rules { without_key, ..Rules::of(Kind::Object) };
+    measure(context, arguments, "json.objlen", &rules, |node| node.count())
 }
 
 pub(super) fn memory(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -75,7 +88,8 @@ pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcom
 pub(super) fn names(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = last_path(&mut arguments, "json.objkeys")?;
-    inspect(context, key, &path, &Rules::of(Kind::Object), |node, reply, budget| {
+    let rules = Rules { other_kind: Some(NO_OBJECT), ..Rules::of(Kind::Object) };
+    inspect(context, key, &path, &rules, |node, reply, budget| {
         reply.array(node.count());
         for child in node.children() {
             budget.spend_reply(b"$1\r\n\r\n".len() + child.name.len())?;
@@ -153,7 +167,9 @@ fn inspect(
         }
         for node in nodes {
             match rules.kind.filter(|kind| *kind != node.kind()) {
-                Some(kind) if path.is_old() => return Err(wrong_kind(kind.name(), node)),
+                Some(kind) if path.is_old() => {
+                    return Err(rules.other_kind.clone().unwrap_or_else(|| wrong_kind(kind.name(), node)));
+                }
                 Some(_) => reply.null(),
                 None => answer(node, reply, budget)?,
             }

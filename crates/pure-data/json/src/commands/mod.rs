@@ -29,6 +29,7 @@ const WRONG_TYPE: ErrorReply = ErrorReply::new("Existing key has wrong Redis typ
 const NO_KEY: ErrorReply =
     ErrorReply::new("ERR could not perform this operation on a key that doesn't exist");
 const NO_PATH: ErrorReply = ErrorReply::new("ERR Path does not exist");
+const NO_ARRAY: ErrorReply = ErrorReply::new("ERR Path does not exist or not an array");
 const OUT_OF_BOUNDS: ErrorReply = ErrorReply::new("ERR index out of bounds");
 
 /// A larger buffer is not kept for the next reply.
