@@ -1,10 +1,13 @@
 //! The commands that change arrays.
 
 use super::change::{Cost, Verdict, change_each, check_size, event, reply_each, reply_length};
+use super::formats::{NEEDS_RESP3, reply_nested, take_format};
 use super::{NO_ARRAY, OUT_OF_BOUNDS, clamp, finish, parse_value, take_optional_i64};
+use crate::limits::Budget;
 use crate::path::Path;
 use crate::value::{Key, Kind, Node, Trash, Value};
-use shoal_protocol::{Arguments, ErrorReply, Outcome};
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::{Arguments, Outcome, OwnedRequest};
 use shoal_store::{Change, KeyContext};
 
 pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -25,6 +28,14 @@ pub(super) fn insert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 
 pub(super) fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
+    // An index follows an old path with the name of the option.
+    let has_index = arguments.rest().nth(1).and_then(parse_i64).is_some();
+    let has_format = !has_index && arguments.take_option("FORMAT");
+    let nesting = if has_format { take_format(&mut arguments, "STRINGS")? } else { None };
+    if nesting.is_some() && !context.reply.is_resp3() && !context.access.from_primary {
+        return Err(NEEDS_RESP3);
+    }
+    let after_format = arguments.rest();
     let path = arguments.take_optional().map_or(Ok(Path::OLD_ROOT), Path::parse)?;
     let index = take_optional_i64(&mut arguments, -1)?;
     finish(&arguments, "json.arrpop")?;
@@ -38,15 +49,26 @@ pub(super) fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         })
     };
     let results = change_each(context, key, &path, event("json.arrpop"), judge, |array, trash| {
-        let mut text = None;
+        let mut popped = None;
         array.edit_child(clamp(index, array.node().count()), &mut |element| {
-            text = Some(element.node().to_text());
+            popped = Some(element.clone());
             trash.take(element);
         });
-        text
+        popped
     })?;
-    reply_each(context.reply, &path, results, NO_ARRAY, |reply, text| {
-        reply.or_null(text, |reply, text| reply.bulk_owned(text));
+    if has_format {
+        // Replicas and files use RESP2, in which Redis refuses the option.
+        let mut request = OwnedRequest::new([b"JSON.ARRPOP", key]);
+        after_format.for_each(|word| request.push(word));
+        context.propagate_request_instead(request);
+    }
+    reply_each(context.reply, &path, results, NO_ARRAY, |reply, popped| match (popped, nesting) {
+        (None, _) => reply.null(),
+        (Some(value), None) => reply.bulk_owned(value.node().to_text()),
+        (Some(value), Some(nesting)) => {
+            // The plan has checked the size of the reply, and an unlimited budget cannot fail.
+            let _ = reply_nested(reply, value.node(), nesting, &mut { Budget::UNLIMITED });
+        }
     })
 }
 

@@ -1,29 +1,16 @@
 //! The commands that reply with values: JSON.GET, JSON.MGET and JSON.RESP.
 
-use super::{NO_PATH, find, last_path, read_document, read_keys, reply_number, reply_text};
+use super::formats::{NEEDS_RESP3, Nesting, reply_json, reply_nested, take_format};
+use super::{NO_PATH, find, last_path, read_document, read_keys, reply_text};
 use crate::document::Document;
 use crate::limits::{Budget, Stop};
 use crate::path::{Path, PlainKeys, is_old};
 use crate::text::{Style, Writer, write_packed};
-use crate::value::{Content, Form, Node, packed};
+use crate::value::{Form, Node, packed};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
 use shoal_store::{Found, KeyContext};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-
-const WRONG_FORMAT: ErrorReply = ErrorReply::new("ERR wrong reply format");
-const NEEDS_RESP3: ErrorReply = ErrorReply::new("ERR FORMAT argument is not supported on RESP2");
-/// The bytes of a short reply, for the budget.
-const ITEM_BYTES: usize = 8;
-
-/// The forms in which containers become nested replies.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Nesting {
-    /// An array that begins with `[` or `{`, as in JSON.RESP.
-    Marked,
-    /// Arrays and maps of RESP3, for this many levels. Deeper containers are texts.
-    Expanded(usize),
-}
 
 #[derive(Default)]
 struct Options<'a> {
@@ -161,8 +148,7 @@ impl<'a> Options<'a> {
             {
                 *text = arguments.take()?;
             } else if arguments.take_option("FORMAT") {
-                let choices = [("STRING", None), ("EXPAND1", Some(1)), ("EXPAND", Some(usize::MAX))];
-                options.nesting = arguments.take_choice(choices).ok_or(WRONG_FORMAT)?.map(Nesting::Expanded);
+                options.nesting = take_format(&mut arguments, "STRING")?;
             } else if !arguments.take_keyword("NOESCAPE") {
                 let text = arguments.take()?;
                 options.paths.push((text, Path::parse(text)?));
@@ -212,54 +198,4 @@ fn write_matches(writer: &mut Writer<'_>, nodes: &[Node<'_>], is_old: bool) -> R
         [first, ..] if is_old => writer.node(*first),
         _ => writer.array(nodes.iter().copied()),
     }
-}
-
-/// Replies with a text, if the budget allows it.
-fn reply_json(
-    reply: &mut Reply<'_>,
-    style: Style<'_>,
-    budget: &mut Budget,
-    write: impl FnOnce(&mut Writer<'_>) -> Result<(), Stop>,
-) -> Result<(), Stop> {
-    reply_text(reply, |text| {
-        let written = write(&mut Writer::new(text, style, budget.room_bytes()));
-        budget.spend_reply(text.len()).and(written)
-    })
-}
-
-fn reply_nested(
-    reply: &mut Reply<'_>,
-    node: Node<'_>,
-    nesting: Nesting,
-    budget: &mut Budget,
-) -> Result<(), Stop> {
-    let content = node.content();
-    budget.spend_reply(ITEM_BYTES + if node.kind().is_container() { 0 } else { node.size_bytes() })?;
-    let is_object = matches!(content, Content::Object);
-    match (content, nesting) {
-        (Content::Null, _) => reply.null(),
-        (Content::Boolean(value), Nesting::Marked) => reply.simple(if value { "true" } else { "false" }),
-        (Content::Boolean(value), _) => reply.boolean(value),
-        (Content::Number(number), _) => reply_number(reply, &number),
-        (Content::String(text), _) => reply.bulk(text),
-        (_, Nesting::Expanded(0)) => {
-            return reply_json(reply, Style::default(), budget, |writer| writer.node(node));
-        }
-        (_, Nesting::Expanded(_)) if is_object => reply.map(node.count()),
-        (_, Nesting::Expanded(_)) => reply.array(node.count()),
-        (_, Nesting::Marked) => {
-            reply.array(1 + (node.count() << u8::from(is_object)));
-            reply.simple(if is_object { "{" } else { "[" });
-        }
-    }
-    for child in node.children() {
-        if is_object {
-            budget.spend_reply(ITEM_BYTES + child.name.len())?;
-            reply.bulk(child.name);
-        }
-        let inner =
-            if let Nesting::Expanded(levels) = nesting { Nesting::Expanded(levels - 1) } else { nesting };
-        reply_nested(reply, child.node, inner, budget)?;
-    }
-    Ok(())
 }

@@ -3,6 +3,7 @@
 mod arrays;
 mod change;
 mod delete;
+mod formats;
 mod get;
 mod inspect;
 mod scalars;

@@ -82,7 +82,7 @@ fn some_replies_differ_in_resp3() {
         &mut fixture,
         &[
             ("JSON.GET k FORMAT EXPAND $.c n", r#"[[{"a" [] "t" #true}] [,1.5]]"#),
-            ("JSON.GET k FORMAT EXPAND1 $.c", r#"[[{"a" "[]" "t" #true}]]"#),
+            ("JSON.GET k FORMAT EXPAND1 $.c $.c.*", r#"[["{"a":[],"t":true}"] ["[]" #true]]"#),
             ("JSON.TYPE k $..a", r#"[["array" "string" "array"]]"#),
             ("JSON.TYPE k", r#"["object"]"#),
             ("JSON.TYPE none", "[nil]"),
@@ -90,6 +90,30 @@ fn some_replies_differ_in_resp3() {
             ("JSON.NUMMULTBY k .* 2", "[nil nil nil ,3]"),
         ],
     );
+}
+
+#[test]
+fn arrpop_has_formats_and_propagates_none() {
+    let text = r#"{"format":[0,1,[2],{"n":3},{"n":4},5,6]}"#;
+    let mut fixture = Fixture { resp3: true, ..with_document(text) };
+    check(
+        &mut fixture,
+        &[
+            ("JSON.ARRPOP k format 0", "0"),
+            ("JSON.ARRPOP k format", "6"),
+            ("JSON.ARRPOP k FORMAT STRING $.*", "-ERR wrong reply format"),
+            ("JSON.ARRPOP k FORMAT STRINGS $.* 0", r#"["1"]"#),
+            ("JSON.ARRPOP k FORMAT EXPAND1 $.*", "[:5]"),
+            ("JSON.ARRPOP k FORMAT EXPAND1 $.*", r#"["{"n":4}"]"#),
+            ("JSON.ARRPOP k FORMAT EXPAND $.* -1", r#"[{"n" :3}]"#),
+        ],
+    );
+    assert_eq!(fixture.propagated(""), ["JSON.ARRPOP k $.* -1"]);
+    fixture.resp3 = false;
+    let line = "JSON.ARRPOP k FORMAT EXPAND $.*";
+    check(&mut fixture, &[(line, "-ERR FORMAT argument is not supported on RESP2")]);
+    fixture.access.from_primary = true;
+    check(&mut fixture, &[(line, "[[:2]]")]);
 }
 
 #[test]
