@@ -1,7 +1,7 @@
 //! The entry points for fuzzers.
 
 use crate::limits::Budget;
-use crate::path::{Path, PlainKeys, are_equal};
+use crate::path::{Path, PlainKeys, Selection, are_equal};
 use crate::precision::Precision;
 use crate::stored::read_cbor;
 use crate::targets::Targets;
@@ -21,10 +21,15 @@ pub fn fuzz_json_text(data: &[u8]) {
     }
 }
 
-/// Reads the first line as a path, and the rest as a document. Then finds, replaces and deletes the matches.
+/// Reads the first line as a path, and the rest as a document. Then reads, replaces and deletes the matches.
 pub fn fuzz_json_path(data: &[u8]) {
     let (text, rest) = data.split_at(data.iter().position(|byte| *byte == b'\n').unwrap_or(data.len()));
     let Some(document) = parse(rest).or_else(|| parse(DOCUMENT)) else { return };
+    if let Ok(selection) = Selection::parse(text)
+        && let Ok(values) = selection.select(document.node(), &mut Budget::BASIC.with_slice(STEPS_MAX), false)
+    {
+        values.shown().iter().take(1).for_each(|node| drop(node.to_text()));
+    }
     let plain = PlainKeys::new(text).follow(document.node()).map(Node::to_text);
     let Ok(path) = Path::parse(text) else { return assert_eq!(plain, None) };
     let mut targets = Targets::default();

@@ -13,7 +13,7 @@ pub const DOCUMENT_MAX_BYTES: usize = 512 << 20;
 /// The names of one group of members must fit into offsets of 32 bits.
 pub const NAME_MAX_BYTES: usize = 128 << 20;
 pub const PATH_MAX_BYTES: usize = 1 << 20;
-/// The depth of filters and of their parentheses.
+/// The depth of filters, parentheses and arguments of functions.
 pub const FILTER_DEPTH_MAX: usize = 16;
 /// The depth of a search, with that of the paths in its filters.
 pub const WALK_DEPTH_MAX: usize = STORED_DEPTH_MAX + DEPTH_MAX;
@@ -32,6 +32,10 @@ const FREE_REPLY_BYTES: usize = 64 << 20;
 const REPLY_BYTES_PER_DOCUMENT_BYTE: usize = 16;
 /// Comparing or writing this many bytes takes about as long as a step.
 pub const STEP_BYTES: usize = 16;
+/// A search for a key skips at most about this many entries, and eight of them count as a step.
+pub const SKIPPED_MAX: usize = 128;
+/// A step pays for this much memory in a computed value.
+const COMPUTED_BYTES_PER_STEP: usize = 4;
 
 /// The reason why a search or a reply ends early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +92,17 @@ impl Budget {
     pub fn spend_on_match(&mut self, steps: usize) -> Result<(), Stop> {
         self.match_steps = self.match_steps.checked_sub(steps).ok_or(Stop::TooMuchWork)?;
         self.spend(steps)
+    }
+
+    /// Pays for the memory of a computed value.
+    pub fn spend_on_memory(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.spend_on_match(bytes.div_ceil(COMPUTED_BYTES_PER_STEP))
+    }
+
+    /// Pays for the search of one child in a container with this many children.
+    #[inline]
+    pub fn spend_on_search(&mut self, count: usize) -> Result<(), Stop> {
+        self.spend(1 + count.min(SKIPPED_MAX) / 8)
     }
 
     #[inline]

@@ -80,7 +80,8 @@ impl<'a> Number<'a> {
         roughly.then_with(|| self.to_big().zip(other.to_big()).map_or(Ordering::Equal, |(a, b)| a.cmp(&b)))
     }
 
-    fn to_big(&self) -> Option<BigInt> {
+    /// Returns `None` for a float.
+    pub(crate) fn to_big(&self) -> Option<BigInt> {
         match self {
             Self::Integer(integer) => Some((*integer).into()),
             Self::Float(_) => None,

@@ -1,10 +1,10 @@
 //! The commands that reply with values: JSON.GET, JSON.MGET and JSON.RESP.
 
 use super::formats::{NEEDS_RESP3, Nesting, reply_json, reply_nested, take_format};
-use super::{NO_PATH, find, last_path, read_document, read_keys, reply_text};
+use super::{NO_PATH, find, finish, read_document, read_keys, reply_text};
 use crate::document::Document;
 use crate::limits::{Budget, Stop};
-use crate::path::{Path, PlainKeys, is_old};
+use crate::path::{PlainKeys, Selection, is_old};
 use crate::text::{Style, Writer, write_packed};
 use crate::value::{Form, Node, packed};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
@@ -16,7 +16,7 @@ use std::convert::Infallible;
 struct Options<'a> {
     style: Style<'a>,
     nesting: Option<Nesting>,
-    paths: Vec<(&'a [u8], Path)>,
+    paths: Vec<(&'a [u8], Selection)>,
     has_several_paths: bool,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn get(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
 
 pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let keys = arguments.rest().take(arguments.remaining() - 1);
-    let path = Path::parse(arguments.rest().last().unwrap_or_default())?;
+    let path = Selection::parse(arguments.rest().last().unwrap_or_default())?;
     read_keys(context, keys.clone(), |context, budget| {
         context.reply.array(keys.len());
         let mut outcome = Ok(());
@@ -54,7 +54,8 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
             };
             outcome = context.read_module(found, |document: &Document, reply| {
                 budget.add_document(document.0.size_bytes());
-                let nodes = path.select(document.root(), budget)?;
+                let values = path.select(document.root(), budget, path.is_old())?;
+                let nodes = values.shown();
                 if path.is_old() && nodes.is_empty() {
                     reply.null();
                     return Ok(());
@@ -70,19 +71,21 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
 
 pub(super) fn resp(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let path = last_path(&mut arguments, "json.resp")?;
+    let path = arguments.take_optional().map_or(Ok(Selection::OLD_ROOT), Selection::parse)?;
+    finish(&arguments, "json.resp")?;
     let Some(found) = find(context, key)? else {
         context.reply.null();
         return Ok(());
     };
     read_document(context, key, found, |root, reply, budget| {
-        let nodes = path.select(root, budget)?;
+        let values = path.select(root, budget, path.is_old())?;
+        let nodes = values.shown();
         if !path.is_old() {
             reply.array(nodes.len());
         } else if nodes.is_empty() {
             return Err(NO_PATH);
         }
-        Ok(nodes.into_iter().try_for_each(|node| reply_nested(reply, node, Nesting::Marked, budget))?)
+        Ok(nodes.iter().try_for_each(|node| reply_nested(reply, *node, Nesting::Marked, budget))?)
     })
 }
 
@@ -151,14 +154,14 @@ impl<'a> Options<'a> {
                 options.nesting = take_format(&mut arguments, "STRING")?;
             } else if !arguments.take_keyword("NOESCAPE") {
                 let text = arguments.take()?;
-                options.paths.push((text, Path::parse(text)?));
+                options.paths.push((text, Selection::parse(text)?));
             }
         }
         if options.nesting.is_some() && !is_resp3 {
             return Err(NEEDS_RESP3);
         }
         if options.paths.is_empty() {
-            options.paths.push((b".", Path::OLD_ROOT));
+            options.paths.push((b".", Selection::OLD_ROOT));
         }
         options.has_several_paths = options.paths.len() > 1;
         if options.has_several_paths && options.nesting.is_none() {
@@ -172,23 +175,24 @@ impl<'a> Options<'a> {
         let is_old = self.nesting.is_none() && self.paths.iter().all(|(_, path)| path.is_old());
         let mut matches = Vec::with_capacity(self.paths.len());
         for (text, path) in &self.paths {
-            let nodes = path.select_some(root, budget, is_old)?;
-            if is_old && nodes.is_empty() {
+            let values = path.select(root, budget, is_old)?;
+            if is_old && values.count() == 0 {
                 return Err(NO_PATH);
             }
-            matches.push((*text, nodes));
+            matches.push((*text, values));
         }
         if let Some(nesting) = self.nesting {
             reply.array(matches.len());
-            for (_, nodes) in matches {
-                reply.array(nodes.len());
-                nodes.into_iter().try_for_each(|node| reply_nested(reply, node, nesting, budget))?;
+            for (_, values) in matches {
+                reply.array(values.count());
+                values.shown().iter().try_for_each(|node| reply_nested(reply, *node, nesting, budget))?;
             }
             return Ok(());
         }
         Ok(reply_json(reply, self.style, budget, |writer| match self.has_several_paths {
-            true => writer.object(matches.into_iter(), |writer, nodes| write_matches(writer, &nodes, is_old)),
-            false => write_matches(writer, &matches[0].1, is_old),
+            true => writer
+                .object(matches.into_iter(), |writer, values| write_matches(writer, &values.shown(), is_old)),
+            false => write_matches(writer, &matches[0].1.shown(), is_old),
         })?)
     }
 }

@@ -22,7 +22,7 @@ pub fn run(fixture: &mut Fixture, words: &[&str]) -> String {
     }
 }
 
-fn with_document(text: &str) -> Fixture {
+pub fn with_document(text: &str) -> Fixture {
     let mut fixture = empty();
     assert_eq!(run(&mut fixture, &["JSON.SET", "k", "$", text]), "+OK");
     fixture

@@ -1,78 +1,53 @@
-//! Paths in the dialect of Redis 8.8.
+//! Paths in the dialect of Redis 8.10, and those of RFC 9535.
 //!
 //! A path that begins with `$` selects all its matches. An old path has the same syntax without the `$`.
 //! Commands reply with only one of its matches.
+//!
+//! | module | job |
+//! |---|---|
+//! | `parse`, `syntax` | the text of a path; its parsed form |
+//! | `walk`, `slice`, `plain` | the steps of a path; the fast path for names and indexes |
+//! | `evaluate`, `values` | the expressions in filters; their results |
+//! | `compare`, `functions`, `arithmetic`, `pattern` | operators and functions |
+//! | `selection` | a path or an expression, for the commands that accept both |
 
+mod arithmetic;
 mod compare;
+mod evaluate;
+mod functions;
 mod parse;
 mod pattern;
 mod plain;
+mod selection;
+mod slice;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod values;
 mod walk;
 
 pub(crate) use compare::are_equal;
 pub(crate) use pattern::Patterns;
 pub(crate) use plain::PlainKeys;
+pub(crate) use selection::Selection;
 
 use crate::limits::{Budget, Stop};
-use crate::value::{Key, Kind, Node, Value};
+use crate::value::{Key, Kind, Node};
 use shoal_protocol::ErrorReply;
+use syntax::{Expression, PathSegment};
 use walk::Walk;
+
+const COMPUTES: ErrorReply = ErrorReply::new(
+    "ERR The path computes a value. Only JSON.GET, JSON.MGET and JSON.RESP accept such a projection",
+);
 
 /// A parsed path.
 #[derive(Clone, Debug)]
 pub struct Path {
     steps: Vec<PathSegment>,
     is_old: bool,
-    /// The number of comparisons and other tests in all filters.
+    /// The number of comparisons, other tests and calls in all filters.
     conditions: usize,
-}
-
-#[derive(Clone, Debug)]
-struct PathSegment {
-    /// The selector applies to the value and to all containers in it.
-    descends: bool,
-    selector: Selector,
-}
-
-#[derive(Clone, Debug)]
-enum Selector {
-    Name(Box<[u8]>),
-    Index(i64),
-    All,
-    Slice {
-        start: i64,
-        end: i64,
-        step: usize,
-    },
-    Filter(Box<Condition>),
-    /// No member is a union.
-    Union(Vec<Selector>),
-}
-
-#[derive(Clone, Debug)]
-enum Condition {
-    Any(Vec<Condition>),
-    All(Vec<Condition>),
-    Exists(Operand),
-    Comparison(Operand, Operator, Operand),
-}
-
-#[derive(Clone, Debug)]
-enum Operand {
-    Literal(Value),
-    Current(Vec<PathSegment>),
-    Root(Vec<PathSegment>),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
-    Equal,
-    NotEqual,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
-    Matches,
 }
 
 /// A function that gets the positions from the root to a match, and the match.
@@ -85,7 +60,9 @@ impl Path {
     /// # Errors
     /// The text is not a path, or is too long.
     pub fn parse(text: &[u8]) -> Result<Self, ErrorReply> {
-        parse::path(text)
+        let parse::Whole { expression, is_old, conditions } = parse::whole(text, false)?;
+        let Expression::Query(query) = expression else { return Err(COMPUTES) };
+        Ok(Self { steps: query.steps, is_old, conditions })
     }
 
     /// Whether the path does not begin with the root `$`.
@@ -138,7 +115,7 @@ impl Path {
         self.select_some(root, budget, self.is_old)
     }
 
-    pub(crate) fn select_some<'a>(
+    fn select_some<'a>(
         &'a self,
         root: Node<'a>,
         budget: &mut Budget,
@@ -161,17 +138,6 @@ impl Path {
     pub(crate) fn split_last(&self) -> Option<(Self, Key<'_>)> {
         let (last, steps) = self.steps.split_last()?;
         Some((Self { steps: steps.to_vec(), ..*self }, last.key()?))
-    }
-}
-
-impl PathSegment {
-    fn key(&self) -> Option<Key<'_>> {
-        match &self.selector {
-            _ if self.descends => None,
-            Selector::Name(name) => Some(Key::Name(name)),
-            Selector::Index(index) => Some(Key::Index(*index)),
-            _ => None,
-        }
     }
 }
 
@@ -205,7 +171,12 @@ pub(crate) fn push_name(path: &mut Vec<u8>, name: &[u8]) {
 /// Whether a text is an old path. `$a` is one, and names the member `$a`.
 #[inline]
 pub(crate) fn is_old(text: &[u8]) -> bool {
-    !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
+    match text {
+        [b'$'] | [b'$', b'.' | b'[', ..] => false,
+        // RFC 9535 allows white space before each step.
+        [b'$', rest @ ..] => !matches!(rest.trim_ascii_start(), [b'.' | b'[', ..]),
+        _ => true,
+    }
 }
 
 /// Whether a name after a dot can have this byte.

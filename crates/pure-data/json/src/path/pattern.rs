@@ -1,5 +1,5 @@
-//! The regular expressions of `=~`. A lazy automaton takes linear time, and the budget pays for each state
-//! that it builds.
+//! The regular expressions of `=~`, `match()` and `search()`. A lazy automaton takes linear time, and the
+//! budget pays for each state that it builds.
 
 use crate::limits::{AUTOMATON_MAX_BYTES, Budget, PATTERN_MAX_BYTES, STEP_BYTES, Stop};
 use regex_automata::Input;
@@ -24,9 +24,27 @@ const CACHE_BYTES: usize = 1 << 20;
 /// A simulation pays a step for each byte of the text and this many states. Most states are not active.
 const STATES_PER_STEP: usize = 64;
 
-/// The expressions that a command has used. An invalid one has no automaton, and matches nothing.
+/// The meaning of a regular expression.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// `=~` looks for a matching part of the text.
+    Operator,
+    /// `search()` does the same, but `.` does not match a carriage return either, as in RFC 9485.
+    Search,
+    /// `match()` is like `search()`, but the whole text must match.
+    Match,
+}
+
+/// The expressions that a command has used.
 #[derive(Default)]
-pub struct Patterns(Vec<(Vec<u8>, Option<Box<Automaton>>)>);
+pub struct Patterns(Vec<Compiled>);
+
+struct Compiled {
+    dialect: Dialect,
+    pattern: Vec<u8>,
+    /// An invalid expression has no automaton, and matches nothing.
+    automaton: Option<Box<Automaton>>,
+}
 
 struct Automaton {
     states: DFA,
@@ -40,30 +58,44 @@ struct Automaton {
 impl Patterns {
     pub const NONE: Self = Self(Vec::new());
 
-    /// Whether a part of the text matches.
-    pub fn is_match(&mut self, pattern: &[u8], text: &[u8], budget: &mut Budget) -> Result<bool, Stop> {
+    pub fn is_match(
+        &mut self,
+        dialect: Dialect,
+        pattern: &[u8],
+        text: &[u8],
+        budget: &mut Budget,
+    ) -> Result<bool, Stop> {
         budget.spend(1 + pattern.len() / STEP_BYTES)?;
-        let at = match self.0.iter().position(|(known, _)| *known == pattern) {
+        let at = match self.0.iter().position(|known| known.dialect == dialect && known.pattern == pattern) {
             Some(at) => at,
             None => {
                 self.0.truncate(KEPT_MAX - 1);
-                self.0.push((pattern.to_vec(), Automaton::compile(pattern, budget)?));
+                let automaton = Automaton::compile(dialect, pattern, budget)?;
+                self.0.push(Compiled { dialect, pattern: pattern.to_vec(), automaton });
                 self.0.len() - 1
             }
         };
-        self.0[at].1.as_mut().map_or(Ok(false), |automaton| automaton.is_match(text, budget))
+        self.0[at].automaton.as_mut().map_or(Ok(false), |automaton| automaton.is_match(text, budget))
     }
 }
 
 impl Automaton {
-    fn compile(pattern: &[u8], budget: &mut Budget) -> Result<Option<Box<Self>>, Stop> {
+    fn compile(dialect: Dialect, pattern: &[u8], budget: &mut Budget) -> Result<Option<Box<Self>>, Stop> {
         if pattern.len() > PATTERN_MAX_BYTES {
             return Err(Stop::LargePattern);
         }
         let Ok(pattern) = str::from_utf8(pattern) else { return Ok(None) };
         budget.spend(parsing_steps(pattern))?;
-        let syntax = syntax::Config::new().nest_limit(NESTING_MAX);
-        let Ok(tree) = syntax::parse_with(pattern, &syntax) else { return Ok(None) };
+        let syntax = syntax::Config::new().nest_limit(NESTING_MAX).crlf(dialect != Dialect::Operator);
+        let Ok(mut tree) = syntax::parse_with(pattern, &syntax) else { return Ok(None) };
+        // The expression must first be valid alone, because the group would repair a text such as `a)|(b`.
+        if dialect == Dialect::Match {
+            budget.spend(parsing_steps(pattern))?;
+            let anchored =
+                syntax::parse_with(&format!(r"\A(?:{pattern})\z"), &syntax.nest_limit(NESTING_MAX + 2));
+            let Ok(anchored) = anchored else { return Ok(None) };
+            tree = anchored;
+        }
         let limits = thompson::Config::new()
             .which_captures(WhichCaptures::Implicit)
             .nfa_size_limit(Some(AUTOMATON_MAX_BYTES));

@@ -3,81 +3,113 @@
 //! ```text
 //!  step       .name  .*  ..name  ..*  [selectors]  .[selectors]  ..[selectors]
 //!  selector   "name"  'name'  index  start:end:step  *  ?condition
-//!  condition  operand  operand == operand  (condition)  condition && condition  condition || condition
-//!  operand    @steps  $steps  "string"  'string'  number  true  false  null
 //! ```
 
-use super::{Condition, Operand, Operator, Path, PathSegment, Selector, is_in_name, is_old};
-use crate::limits::{FILTER_DEPTH_MAX, PATH_MAX_BYTES};
-use crate::text::{self, unescape};
-use crate::value::{Limits, Value};
+mod expression;
+
+use super::slice::Slice;
+use super::syntax::{Expression, PathSegment, Query, Selector};
+use super::{is_in_name, is_old};
+use crate::limits::PATH_MAX_BYTES;
+use crate::text::unescape;
 use shoal_protocol::ErrorReply;
 
 const TOO_LONG: ErrorReply = ErrorReply::new("ERR The path is too long");
 /// An error shows at most this much of the path on each side of the position.
 const SHOWN_MAX_BYTES: usize = 128;
 
-/// A longer sign comes before the sign that begins it.
-const OPERATORS: [(&str, Operator); 7] = [
-    ("==", Operator::Equal),
-    ("!=", Operator::NotEqual),
-    ("<=", Operator::LessOrEqual),
-    (">=", Operator::GreaterOrEqual),
-    ("=~", Operator::Matches),
-    ("<", Operator::Less),
-    (">", Operator::Greater),
-];
-
 /// The error lists the expected tokens.
 type Parsed<T> = Result<T, &'static str>;
 
+/// A parsed argument of a command.
+pub struct Whole {
+    /// A path is an [`Expression::Query`].
+    pub expression: Expression,
+    pub is_old: bool,
+    /// The number of comparisons, other tests and calls.
+    pub conditions: usize,
+}
+
+#[derive(Default)]
 struct Parser<'a> {
     text: &'a [u8],
     at: usize,
     /// The number of open filters and parentheses.
     depth: usize,
+    /// The number of open filters. Only a filter has a current value.
+    filters: usize,
     conditions: usize,
+    /// An expression has used `$`.
+    has_root: bool,
 }
 
-pub fn path(text: &[u8]) -> Result<Path, ErrorReply> {
+/// Reads a path, or an expression that computes values. `prefers_projection` decides for a text that is both.
+pub fn whole(text: &[u8], prefers_projection: bool) -> Result<Whole, ErrorReply> {
     if text.len() > PATH_MAX_BYTES {
         return Err(TOO_LONG);
     }
-    if text == b"." {
-        return Ok(Path::OLD_ROOT);
+    let mut path_parser = Parser { text, ..Parser::default() };
+    let path = path_parser.whole_path();
+    if !prefers_projection && let Ok(path) = path {
+        return Ok(path);
     }
-    let is_old = is_old(text);
-    let mut parser = Parser { text, at: usize::from(!is_old), depth: 0, conditions: 0 };
-    let steps = parser.whole_path(is_old).map_err(|expected| {
-        let (before, after) = text.split_at(parser.at.min(text.len()));
+    let mut parser = Parser { text, ..Parser::default() };
+    match (parser.whole_projection(), path) {
+        (Ok(whole), _) | (_, Ok(whole)) => Ok(whole),
+        // The attempt that has read more is probably the intended one.
+        (Err(expected), _) if parser.has_root && parser.at > path_parser.at => Err(parser.error(expected)),
+        (_, Err(expected)) => Err(path_parser.error(expected)),
+    }
+}
+
+impl<'a> Parser<'a> {
+    fn whole_path(&mut self) -> Parsed<Whole> {
+        let is_old = is_old(self.text);
+        let mut steps = Vec::new();
+        if !is_old || self.text == b"." {
+            self.at = 1;
+        } else if !matches!(self.text, [b'.' | b'[', ..]) {
+            steps.push(PathSegment { descends: false, selector: self.after_dot()? });
+        }
+        let expression = Expression::Query(Query { is_absolute: true, steps: self.steps(steps)? });
+        if !self.rest().is_empty() {
+            return Err("'.', '['");
+        }
+        Ok(Whole { expression, is_old, conditions: self.conditions })
+    }
+
+    fn whole_projection(&mut self) -> Parsed<Whole> {
+        let expression = self.sum()?;
+        if !self.rest().is_empty() || !self.has_root {
+            return Err("<operator>");
+        }
+        Ok(Whole { expression, is_old: false, conditions: self.conditions })
+    }
+
+    fn error(&self, expected: &str) -> ErrorReply {
+        let (before, after) = self.text.split_at(self.at.min(self.text.len()));
         let start = format!("Error occurred on position {}, \"", before.len());
         let before = &before[before.len().saturating_sub(SHOWN_MAX_BYTES)..];
         let words =
             [start.as_bytes(), before, &after[..after.len().min(SHOWN_MAX_BYTES)], expected.as_bytes()];
         ErrorReply::with_words("{}{} ---->>>> {}\", expected one of the following: {}.", &words)
-    })?;
-    Ok(Path { steps, is_old, conditions: parser.conditions })
-}
-
-impl<'a> Parser<'a> {
-    fn whole_path(&mut self, is_old: bool) -> Parsed<Vec<PathSegment>> {
-        let mut steps = Vec::new();
-        if is_old && !matches!(self.text, [b'.' | b'[', ..]) {
-            steps.push(PathSegment { descends: false, selector: self.after_dot()? });
-        }
-        let steps = self.steps(steps)?;
-        if self.rest().is_empty() { Ok(steps) } else { Err("'.', '['") }
     }
 
+    /// Reads steps. They end before a method, such as `.length()`.
     fn steps(&mut self, mut steps: Vec<PathSegment>) -> Parsed<Vec<PathSegment>> {
         loop {
             let descends = self.take_token("..");
+            let start = self.at;
             let has_dot = descends || self.take(".");
             let selector = match self.take("[") {
                 true => self.selectors()?,
                 false if has_dot => self.after_dot()?,
                 false => return Ok(steps),
             };
+            if !descends && self.text[self.at - 1] != b']' && self.rest().starts_with(b"(") {
+                self.at = start;
+                return Ok(steps);
+            }
             steps.push(PathSegment { descends, selector });
         }
     }
@@ -102,7 +134,10 @@ impl<'a> Parser<'a> {
             return Ok(Selector::All);
         }
         if self.take("?") {
-            return Ok(Selector::Filter(Box::new(self.condition()?)));
+            self.filters += 1;
+            let condition = self.condition()?;
+            self.filters -= 1;
+            return Ok(Selector::Filter(Box::new(condition)));
         }
         if let Some(name) = self.string()? {
             return Ok(Selector::Name(name.into()));
@@ -111,50 +146,9 @@ impl<'a> Parser<'a> {
         if !self.take_token(":") {
             return start.map(Selector::Index).ok_or("<string>, <number>, <start:end:step>, '*', '?'");
         }
-        let end = self.integer().unwrap_or(i64::MAX);
+        let end = self.integer();
         let step = if self.take_token(":") { self.integer().unwrap_or(1) } else { 1 };
-        let step = usize::try_from(step).ok().filter(|step| *step > 0).ok_or("<a step above 0>")?;
-        Ok(Selector::Slice { start: start.unwrap_or(0), end, step })
-    }
-
-    fn condition(&mut self) -> Parsed<Condition> {
-        if self.depth == FILTER_DEPTH_MAX {
-            return Err("<fewer nested filters and parentheses>");
-        }
-        self.depth += 1;
-        let condition =
-            self.list("||", |parser| parser.list("&&", Self::test, Condition::All), Condition::Any);
-        self.depth -= 1;
-        condition
-    }
-
-    fn test(&mut self) -> Parsed<Condition> {
-        if self.take_token("(") {
-            let condition = self.condition()?;
-            return if self.take_token(")") { Ok(condition) } else { Err("<operator>, ')'") };
-        }
-        self.conditions += 1;
-        let left = self.operand()?;
-        Ok(match OPERATORS.into_iter().find(|(sign, _)| self.take_token(sign)) {
-            Some((_, operator)) => Condition::Comparison(left, operator, self.operand()?),
-            None => Condition::Exists(left),
-        })
-    }
-
-    fn operand(&mut self) -> Parsed<Operand> {
-        if self.take_token("@") {
-            return self.steps(Vec::new()).map(Operand::Current);
-        }
-        if self.take("$") {
-            return self.steps(Vec::new()).map(Operand::Root);
-        }
-        if let Some(text) = self.string()? {
-            return Ok(Operand::Literal(Value::of_string(&text)));
-        }
-        let word = self.take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
-        let literal =
-            text::Parser::new(word, Limits::STORED, None).parse().inspect_err(|_| self.at -= word.len());
-        Ok(Operand::Literal(literal.or(Err("'@', '$', <string>, <number>, true, false, null"))?.value))
+        Ok(Selector::Slice(Slice { start, end, step }))
     }
 
     /// Reads items with a separator between them. `join` combines several.
@@ -200,7 +194,7 @@ impl<'a> Parser<'a> {
 
     /// Reads an integer, if one follows. A very large one becomes the nearest one of 64 bits.
     fn integer(&mut self) -> Option<i64> {
-        self.take_while(|byte| byte.is_ascii_whitespace());
+        self.skip_space();
         let sign = if matches!(self.rest(), [b'-', b'0'..=b'9', ..]) && self.take("-") { -1 } else { 1 };
         let digits = self.take_while(|byte| byte.is_ascii_digit());
         let add = |number: i64, digit: &u8| number.saturating_mul(10).saturating_add((digit - b'0').into());
@@ -220,8 +214,12 @@ impl<'a> Parser<'a> {
 
     /// Skips white space, and then the token if it follows.
     fn take_token(&mut self, token: &str) -> bool {
-        self.take_while(|byte| byte.is_ascii_whitespace());
+        self.skip_space();
         self.take(token)
+    }
+
+    fn skip_space(&mut self) {
+        self.take_while(|byte| byte.is_ascii_whitespace());
     }
 
     fn take_while(&mut self, is_wanted: impl Fn(u8) -> bool) -> &'a [u8] {
