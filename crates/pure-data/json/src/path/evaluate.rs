@@ -55,8 +55,10 @@ impl<'a, 'b> Walk<'a, 'b> {
         }
     }
 
-    /// Whether one pair of values passes. If an operand has no value, only `!=` and `nin` hold, because they
-    /// negate a comparison that fails.
+    /// Whether one pair of values passes. If an operand has no value, only `nin` holds.
+    ///
+    /// In Redis, `!=` holds too. Here it does not, because the writes in the append-only files and streams of
+    /// earlier releases would then change or delete more values than they did when they ran.
     fn compare(&mut self, comparison: &'a Comparison, current: Node<'a>) -> Result<bool, Stop> {
         let mut has_pair = false;
         let has_passed = self.any(&comparison.left, current, &mut |walk, left| {
@@ -65,7 +67,7 @@ impl<'a, 'b> Walk<'a, 'b> {
                 passes(left, comparison.operator, right, &mut walk.patterns, walk.budget)
             })
         })?;
-        Ok(has_passed || !has_pair && matches!(comparison.operator, Operator::NotEqual | Operator::NotIn))
+        Ok(has_passed || !has_pair && matches!(comparison.operator, Operator::NotIn))
     }
 
     /// Whether one of the values of an operand passes a test. Literals and paths need no list for this.

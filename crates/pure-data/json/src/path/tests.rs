@@ -19,22 +19,23 @@ fn get(document: &str, path: &str) -> String {
 }
 
 #[test]
-fn not_equal_holds_for_a_missing_value() {
+fn not_equal_keeps_its_meaning_for_a_missing_value() {
     check(
         TASKS,
         &[
-            ("$[?(@.state != 'done')].id", "[2,3]"),
-            ("$[?('done' != @.state)].id", "[2,3]"),
+            ("$[?(@.state != 'done')].id", "[2]"),
+            ("$[?('done' != @.state)].id", "[2]"),
+            ("$[?!(@.state == 'done')].id", "[2,3]"),
             ("$[?@.state nin ['done']].id", "[2,3]"),
-            ("$[?@.state != @.none].id", "[1,2,3]"),
+            ("$[?@.state != @.none].id", "[]"),
             ("$[?@.state == @.none].id", "[]"),
             ("$[?@.state <= 'z'].id", "[1,2]"),
             ("$[?@.* != 3].id", "[1,2]"),
         ],
     );
     let mut fixture = with_document(TASKS);
-    assert_eq!(run(&mut fixture, &["JSON.DEL", "k", "$[?(@.state!='done')]"]), ":2");
-    assert_eq!(run(&mut fixture, &["JSON.GET", "k", "$[*].id"]), "[1]");
+    assert_eq!(run(&mut fixture, &["JSON.DEL", "k", "$[?(@.state!='done')]"]), ":1");
+    assert_eq!(run(&mut fixture, &["JSON.GET", "k", "$[*].id"]), "[1,3]");
 }
 
 #[test]
