@@ -1,35 +1,22 @@
 //! The commands that reply with values: JSON.GET, JSON.MGET and JSON.RESP.
 
-use super::{NO_PATH, find, last_path, read_document, read_keys, reply_number, reply_text};
+use super::formats::{NEEDS_RESP3, Nesting, reply_json, reply_nested, take_format};
+use super::{NO_PATH, find, finish, read_document, read_keys, reply_text};
 use crate::document::Document;
 use crate::limits::{Budget, Stop};
-use crate::path::{Path, PlainKeys, is_old};
+use crate::path::{PlainKeys, Selection, is_old};
 use crate::text::{Style, Writer, write_packed};
-use crate::value::{Content, Form, Node, packed};
+use crate::value::{Form, Node, packed};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
 use shoal_store::{Found, KeyContext};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 
-const WRONG_FORMAT: ErrorReply = ErrorReply::new("ERR wrong reply format");
-const NEEDS_RESP3: ErrorReply = ErrorReply::new("ERR FORMAT argument is not supported on RESP2");
-/// The bytes of a short reply, for the budget.
-const ITEM_BYTES: usize = 8;
-
-/// The forms in which containers become nested replies.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Nesting {
-    /// An array that begins with `[` or `{`, as in JSON.RESP.
-    Marked,
-    /// Arrays and maps of RESP3, for this many levels. Deeper containers are texts.
-    Expanded(usize),
-}
-
 #[derive(Default)]
 struct Options<'a> {
     style: Style<'a>,
     nesting: Option<Nesting>,
-    paths: Vec<(&'a [u8], Path)>,
+    paths: Vec<(&'a [u8], Selection)>,
     has_several_paths: bool,
 }
 
@@ -51,7 +38,7 @@ pub(super) fn get(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
 
 pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let keys = arguments.rest().take(arguments.remaining() - 1);
-    let path = Path::parse(arguments.rest().last().unwrap_or_default())?;
+    let path = Selection::parse(arguments.rest().last().unwrap_or_default())?;
     read_keys(context, keys.clone(), |context, budget| {
         context.reply.array(keys.len());
         let mut outcome = Ok(());
@@ -67,7 +54,8 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
             };
             outcome = context.read_module(found, |document: &Document, reply| {
                 budget.add_document(document.0.size_bytes());
-                let nodes = path.select(document.root(), budget)?;
+                let values = path.select(document.root(), budget, path.is_old())?;
+                let nodes = values.shown();
                 if path.is_old() && nodes.is_empty() {
                     reply.null();
                     return Ok(());
@@ -83,19 +71,21 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
 
 pub(super) fn resp(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let path = last_path(&mut arguments, "json.resp")?;
+    let path = arguments.take_optional().map_or(Ok(Selection::OLD_ROOT), Selection::parse)?;
+    finish(&arguments, "json.resp")?;
     let Some(found) = find(context, key)? else {
         context.reply.null();
         return Ok(());
     };
     read_document(context, key, found, |root, reply, budget| {
-        let nodes = path.select(root, budget)?;
+        let values = path.select(root, budget, path.is_old())?;
+        let nodes = values.shown();
         if !path.is_old() {
             reply.array(nodes.len());
         } else if nodes.is_empty() {
             return Err(NO_PATH);
         }
-        Ok(nodes.into_iter().try_for_each(|node| reply_nested(reply, node, Nesting::Marked, budget))?)
+        Ok(nodes.iter().try_for_each(|node| reply_nested(reply, *node, Nesting::Marked, budget))?)
     })
 }
 
@@ -161,18 +151,17 @@ impl<'a> Options<'a> {
             {
                 *text = arguments.take()?;
             } else if arguments.take_option("FORMAT") {
-                let choices = [("STRING", None), ("EXPAND1", Some(1)), ("EXPAND", Some(usize::MAX))];
-                options.nesting = arguments.take_choice(choices).ok_or(WRONG_FORMAT)?.map(Nesting::Expanded);
+                options.nesting = take_format(&mut arguments, "STRING")?;
             } else if !arguments.take_keyword("NOESCAPE") {
                 let text = arguments.take()?;
-                options.paths.push((text, Path::parse(text)?));
+                options.paths.push((text, Selection::parse(text)?));
             }
         }
         if options.nesting.is_some() && !is_resp3 {
             return Err(NEEDS_RESP3);
         }
         if options.paths.is_empty() {
-            options.paths.push((b".", Path::OLD_ROOT));
+            options.paths.push((b".", Selection::OLD_ROOT));
         }
         options.has_several_paths = options.paths.len() > 1;
         if options.has_several_paths && options.nesting.is_none() {
@@ -186,23 +175,24 @@ impl<'a> Options<'a> {
         let is_old = self.nesting.is_none() && self.paths.iter().all(|(_, path)| path.is_old());
         let mut matches = Vec::with_capacity(self.paths.len());
         for (text, path) in &self.paths {
-            let nodes = path.select_some(root, budget, is_old)?;
-            if is_old && nodes.is_empty() {
+            let values = path.select(root, budget, is_old)?;
+            if is_old && values.count() == 0 {
                 return Err(NO_PATH);
             }
-            matches.push((*text, nodes));
+            matches.push((*text, values));
         }
         if let Some(nesting) = self.nesting {
             reply.array(matches.len());
-            for (_, nodes) in matches {
-                reply.array(nodes.len());
-                nodes.into_iter().try_for_each(|node| reply_nested(reply, node, nesting, budget))?;
+            for (_, values) in matches {
+                reply.array(values.count());
+                values.shown().iter().try_for_each(|node| reply_nested(reply, *node, nesting, budget))?;
             }
             return Ok(());
         }
         Ok(reply_json(reply, self.style, budget, |writer| match self.has_several_paths {
-            true => writer.object(matches.into_iter(), |writer, nodes| write_matches(writer, &nodes, is_old)),
-            false => write_matches(writer, &matches[0].1, is_old),
+            true => writer
+                .object(matches.into_iter(), |writer, values| write_matches(writer, &values.shown(), is_old)),
+            false => write_matches(writer, &matches[0].1.shown(), is_old),
         })?)
     }
 }
@@ -212,54 +202,4 @@ fn write_matches(writer: &mut Writer<'_>, nodes: &[Node<'_>], is_old: bool) -> R
         [first, ..] if is_old => writer.node(*first),
         _ => writer.array(nodes.iter().copied()),
     }
-}
-
-/// Replies with a text, if the budget allows it.
-fn reply_json(
-    reply: &mut Reply<'_>,
-    style: Style<'_>,
-    budget: &mut Budget,
-    write: impl FnOnce(&mut Writer<'_>) -> Result<(), Stop>,
-) -> Result<(), Stop> {
-    reply_text(reply, |text| {
-        let written = write(&mut Writer::new(text, style, budget.room_bytes()));
-        budget.spend_reply(text.len()).and(written)
-    })
-}
-
-fn reply_nested(
-    reply: &mut Reply<'_>,
-    node: Node<'_>,
-    nesting: Nesting,
-    budget: &mut Budget,
-) -> Result<(), Stop> {
-    let content = node.content();
-    budget.spend_reply(ITEM_BYTES + if node.kind().is_container() { 0 } else { node.size_bytes() })?;
-    let is_object = matches!(content, Content::Object);
-    match (content, nesting) {
-        (Content::Null, _) => reply.null(),
-        (Content::Boolean(value), Nesting::Marked) => reply.simple(if value { "true" } else { "false" }),
-        (Content::Boolean(value), _) => reply.boolean(value),
-        (Content::Number(number), _) => reply_number(reply, &number),
-        (Content::String(text), _) => reply.bulk(text),
-        (_, Nesting::Expanded(0)) => {
-            return reply_json(reply, Style::default(), budget, |writer| writer.node(node));
-        }
-        (_, Nesting::Expanded(_)) if is_object => reply.map(node.count()),
-        (_, Nesting::Expanded(_)) => reply.array(node.count()),
-        (_, Nesting::Marked) => {
-            reply.array(1 + (node.count() << u8::from(is_object)));
-            reply.simple(if is_object { "{" } else { "[" });
-        }
-    }
-    for child in node.children() {
-        if is_object {
-            budget.spend_reply(ITEM_BYTES + child.name.len())?;
-            reply.bulk(child.name);
-        }
-        let inner =
-            if let Nesting::Expanded(levels) = nesting { Nesting::Expanded(levels - 1) } else { nesting };
-        reply_nested(reply, child.node, inner, budget)?;
-    }
-    Ok(())
 }

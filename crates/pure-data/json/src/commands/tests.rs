@@ -22,7 +22,7 @@ pub fn run(fixture: &mut Fixture, words: &[&str]) -> String {
     }
 }
 
-fn with_document(text: &str) -> Fixture {
+pub fn with_document(text: &str) -> Fixture {
     let mut fixture = empty();
     assert_eq!(run(&mut fixture, &["JSON.SET", "k", "$", text]), "+OK");
     fixture
@@ -82,7 +82,7 @@ fn some_replies_differ_in_resp3() {
         &mut fixture,
         &[
             ("JSON.GET k FORMAT EXPAND $.c n", r#"[[{"a" [] "t" #true}] [,1.5]]"#),
-            ("JSON.GET k FORMAT EXPAND1 $.c", r#"[[{"a" "[]" "t" #true}]]"#),
+            ("JSON.GET k FORMAT EXPAND1 $.c $.c.*", r#"[["{"a":[],"t":true}"] ["[]" #true]]"#),
             ("JSON.TYPE k $..a", r#"[["array" "string" "array"]]"#),
             ("JSON.TYPE k", r#"["object"]"#),
             ("JSON.TYPE none", "[nil]"),
@@ -90,6 +90,30 @@ fn some_replies_differ_in_resp3() {
             ("JSON.NUMMULTBY k .* 2", "[nil nil nil ,3]"),
         ],
     );
+}
+
+#[test]
+fn arrpop_has_formats_and_propagates_none() {
+    let text = r#"{"format":[0,1,[2],{"n":3},{"n":4},5,6]}"#;
+    let mut fixture = Fixture { resp3: true, ..with_document(text) };
+    check(
+        &mut fixture,
+        &[
+            ("JSON.ARRPOP k format 0", "0"),
+            ("JSON.ARRPOP k format", "6"),
+            ("JSON.ARRPOP k FORMAT STRING $.*", "-ERR wrong reply format"),
+            ("JSON.ARRPOP k FORMAT STRINGS $.* 0", r#"["1"]"#),
+            ("JSON.ARRPOP k FORMAT EXPAND1 $.*", "[:5]"),
+            ("JSON.ARRPOP k FORMAT EXPAND1 $.*", r#"["{"n":4}"]"#),
+            ("JSON.ARRPOP k FORMAT EXPAND $.* -1", r#"[{"n" :3}]"#),
+        ],
+    );
+    assert_eq!(fixture.propagated(""), ["JSON.ARRPOP k $.* -1"]);
+    fixture.resp3 = false;
+    let line = "JSON.ARRPOP k FORMAT EXPAND $.*";
+    check(&mut fixture, &[(line, "-ERR FORMAT argument is not supported on RESP2")]);
+    fixture.access.from_primary = true;
+    check(&mut fixture, &[(line, "[[:2]]")]);
 }
 
 #[test]
@@ -103,7 +127,16 @@ fn properties_of_matches() {
             ("JSON.STRLEN k none", "-ERR Path does not exist"),
             ("JSON.OBJLEN k none", "nil"),
             ("JSON.OBJLEN none", "nil"),
-            ("JSON.OBJLEN none $", NO_KEY),
+            ("JSON.OBJLEN none $", "-ERR Path does not exist or not an object"),
+            ("JSON.OBJLEN k a", "-WRONGTYPE wrong type of path value - expected object but found array"),
+            ("JSON.ARRLEN k none", "-ERR Path does not exist"),
+            ("JSON.ARRLEN k .a[7]", "-ERR Path does not exist"),
+            ("JSON.ARRLEN k n", "-ERR Path does not exist or not an array"),
+            ("JSON.ARRLEN none", "nil"),
+            ("JSON.ARRLEN none $", NO_KEY),
+            ("JSON.OBJKEYS k n", "-ERR Path does not exist or not an object"),
+            ("JSON.OBJKEYS k none", "nil"),
+            ("JSON.OBJKEYS none $", NO_KEY),
             ("JSON.OBJKEYS k $['c','n']", r#"[["a" "t"] nil]"#),
             ("JSON.ARRINDEX k $..a 3", "[:2 nil :-1]"),
             ("JSON.ARRINDEX k a 3.0", ":-1"),
@@ -156,7 +189,7 @@ fn set_creates_only_the_last_member() {
             ("JSON.SET k b.v [[1,0.123456789],[1,\"x\"]] FPHA bf16", "+OK"),
             ("JSON.SET k b.v [1.5,70000.0] FPHA FP16", "-value out of range for F16 at line 1 column 13"),
             ("JSON.MERGE k $ {\"a\":null,\"b\":{\"w\":{\"x\":null,\"y\":2}}}", "+OK"),
-            ("JSON.GET k", r#"{"b":{"v":[[1.0,0.1235],[1,"x"]],"w":{"y":2}}}"#),
+            ("JSON.GET k", r#"{"b":{"v":[[1.0,0.12353515625],[1,"x"]],"w":{"y":2}}}"#),
             ("EXPIRE k 100", ":1"),
             ("JSON.SET k . 1", "+OK"),
             ("TTL k", ":100"),
@@ -185,7 +218,7 @@ fn numbers_keep_their_type_and_their_digits() {
     check(
         &mut with_document(r#"[127,1.0,9223372036854775807,18446744073709551616,"x"]"#),
         &[
-            ("JSON.NUMINCRBY k $[*] 1", "-ERR numeric overflow"),
+            ("JSON.NUMPOWBY k $[*] 20", "-ERR numeric overflow"),
             ("JSON.NUMINCRBY k $[0,1,3,4,0] 1", "[128,2.0,18446744073709551617,null,128]"),
             ("JSON.NUMINCRBY k [3] -18446744073709551610", "7"),
             ("JSON.NUMMULTBY k $[0] 1e14", "[1.28e16]"),
@@ -348,6 +381,20 @@ fn only_a_primary_can_store_invalid_utf8() {
             assert_eq!(reply == b"+OK\r\n", from_primary);
         }
     }
+}
+
+#[test]
+fn integers_grow_beyond_64_bits() {
+    check(
+        &mut with_document("[9223372036854775800,-9223372036854775808,4294967296,2]"),
+        &[
+            ("JSON.NUMINCRBY k $[0] 10", "[9223372036854775810]"),
+            ("JSON.NUMINCRBY k $[1] -1", "[-9223372036854775809]"),
+            ("JSON.NUMMULTBY k $[2] 4294967296", "[18446744073709551616]"),
+            ("JSON.NUMPOWBY k $[3] 1024", "-ERR numeric overflow"),
+            ("JSON.NUMPOWBY k $[3] 64", "[18446744073709551616]"),
+        ],
+    );
 }
 
 #[test]
