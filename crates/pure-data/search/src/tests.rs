@@ -455,3 +455,28 @@ fn the_vectors_of_later_writes_are_linked_in_a_full_memory() {
     build_beside(&mut fixture, 95);
     assert_eq!(upkeep::totals(&fixture.keyspace).linking, 0);
 }
+
+#[test]
+fn definitions_of_other_servers_get_their_databases() {
+    use shoal_formats::foreign_search::ForeignDefinition;
+    let definition = |database, name: &str, line: &str| ForeignDefinition {
+        database,
+        name: name.into(),
+        commands: (!line.is_empty()).then(|| vec![line.split(' ').map(Vec::from).collect()]),
+    };
+    let definitions = vec![
+        definition(1, "i", "FT.CREATE i SCHEMA t TAG"),
+        definition(0, "d", "FT.DICTADD d x"),
+        definition(2, "far", "FT.CREATE far SCHEMA t TAG"),
+        definition(0, "", ""),
+    ];
+    let mut loaded = Loaded::default();
+    loaded.foreign_search.insert(String::new(), definitions);
+    let mut fixture = fixture(Layout::Single, "SELECT 1; HSET k t x");
+    let now = fixture.now();
+    let warnings = upkeep::load(&mut (&mut fixture.keyspace).into(), &loaded, now);
+    assert!(matches!(&warnings[..], [far, unknown] if far.contains("database 2") && unknown.contains("unreadable")));
+    fixture.check("FT.SEARCH i @t:{x} NOCONTENT", r#"[:1 "k"]"#);
+    run(&mut fixture, "SELECT 0");
+    fixture.check("FT.DICTDUMP d", r#"["x"]"#);
+}

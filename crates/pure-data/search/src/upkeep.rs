@@ -6,6 +6,7 @@ use crate::indexes::{Age, DatabaseIndexes, SLICE_NS};
 use crate::room::Room;
 use crate::running::Asker;
 use crate::shard::COMMAND;
+use shoal_formats::foreign_search::ForeignDefinition;
 use shoal_formats::catalogue::{Record, Stored};
 use shoal_index::Budget;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors};
@@ -208,13 +209,12 @@ pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
             }
         });
     }
-    for index in &loaded.redis_indexes {
-        if let Err(reason) = take_over(keys, index.commands.as_deref(), now) {
-            warnings.push(format!(
-                "Create the search index '{}' again. Its definition was not taken over: {reason}",
-                index.name.escape_ascii()
-            ));
-        }
+    for definition in loaded.foreign_search.values().flatten() {
+        let Err(reason) = take_over(keys, definition, now) else { continue };
+        warnings.push(match definition.name.escape_ascii().to_string().as_str() {
+            "" => "The snapshot has unreadable search indexes or dictionaries. Create them again.".to_owned(),
+            name => format!("Create the search index '{name}' again. Its definition was not taken over: {reason}"),
+        });
     }
     warnings
 }
@@ -233,11 +233,14 @@ pub fn totals(keys: &Keyspace) -> Totals {
     totals
 }
 
-/// Redis has indexes only in database 0. Their versions are older than each change that Shoal has made.
-fn take_over(keys: &mut Keys<'_>, commands: Option<&[Vec<Vec<u8>>]>, now: Now) -> Outcome {
-    for words in commands.ok_or(ErrorReply::new("its stored form is unknown"))? {
-        let records = decide(keys.database(0), &OwnedRequest::new(words), Now { unix_us: 0, ..now })?;
-        add(keys, 0, records, now);
+/// The versions of these definitions are older than each change that Shoal has made.
+fn take_over(keys: &mut Keys<'_>, definition: &ForeignDefinition, now: Now) -> Outcome {
+    let database = definition.database;
+    let number = usize::try_from(database).ok().filter(|number| *number < keys.database_count());
+    let number = number.ok_or_else(|| format!("it belongs to database {database} {MORE_DATABASES}"))?;
+    for words in definition.commands.as_ref().ok_or(ErrorReply::new("its stored form is unknown"))? {
+        let records = decide(keys.database(number), &OwnedRequest::new(words), Now { unix_us: 0, ..now })?;
+        add(keys, number, records, now);
     }
     Ok(())
 }

@@ -5,8 +5,8 @@
 //! count.
 
 use shoal_formats::catalogue::{Kind, Name, RECORD_AUX, Record, Stored};
-use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter, aux_fields};
-use shoal_formats::redis_indexes::{self, DICTIONARIES_TYPE, INDEXES_TYPE};
+use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter};
+use shoal_formats::foreign_search;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,8 +42,8 @@ pub type Title = (Kind, Vec<u8>);
 #[derive(Clone, Debug, Default)]
 pub struct Definitions(pub BTreeMap<u64, Catalogue>);
 
-/// The records of one database. An index with an empty list of words is one of Redis whose definition is
-/// unknown.
+/// The records of one database. An index with an empty list of words is one of another server, whose
+/// definition is unknown.
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue(pub BTreeMap<Name, Record>);
 
@@ -84,7 +84,7 @@ impl Definitions {
         self.0.entry(database).or_default()
     }
 
-    /// Takes the definitions in an event of a snapshot of Shoal or Redis.
+    /// Takes the definitions in an event of a snapshot of Shoal, Redis or Valkey.
     pub fn see(&mut self, event: &RdbEvent<'_>) {
         match *event {
             RdbEvent::Aux { name, value } if name == RECORD_AUX.as_bytes() => {
@@ -92,19 +92,17 @@ impl Definitions {
                     self.at(database as u64).merge(record);
                 }
             }
-            RdbEvent::ModuleAux { module_id, data } if module_id.name() == INDEXES_TYPE => {
-                for index in redis_indexes::read(module_id.version(), &aux_fields(data)) {
-                    for words in index.commands.iter().flatten() {
-                        self.at(0).apply(&Vec::from_iter(words.iter().map(Vec::as_slice)));
+            RdbEvent::ModuleAux { module_id, data } => {
+                for definition in foreign_search::read(module_id, data).into_iter().flatten() {
+                    let catalogue = self.at(definition.database);
+                    let Some(commands) = definition.commands else {
+                        catalogue.add_unknown(&definition.name);
+                        continue;
+                    };
+                    for words in &commands {
+                        catalogue.apply(&Vec::from_iter(words.iter().map(Vec::as_slice)));
                     }
-                    self.at(0).add_unknown(&index.name);
                 }
-            }
-            RdbEvent::ModuleAux { module_id, data }
-                if module_id.name() == DICTIONARIES_TYPE
-                    && redis_indexes::has_dictionaries(&aux_fields(data)) =>
-            {
-                self.at(0).add_unknown(b"");
             }
             _ => {}
         }
@@ -152,7 +150,7 @@ impl Catalogue {
     /// Removes the indexes with unknown definitions. Returns a warning for each.
     pub fn take_unknown(&mut self, database: u64) -> Vec<String> {
         let text = |record: &Record| match record.name.owner.is_empty() {
-            true => "Redis has search dictionaries or indexes whose names cannot be read. Create them again."
+            true => "The source has search indexes or dictionaries whose names cannot be read. Create them again."
                 .to_owned(),
             false => {
                 loss_text(database, &title_of(&record.name), "its definition cannot be read from the source.")

@@ -27,6 +27,7 @@ mod fuzz;
 mod layout;
 pub mod length;
 mod module;
+pub(crate) mod module_aux;
 mod place;
 mod reader;
 pub mod string;
@@ -40,7 +41,7 @@ pub use copier::{RdbCopier, common_version};
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
 pub use layout::ValueLayout;
-pub use module::{ModuleField, ModuleId, aux_fields};
+pub use module::{ModuleField, ModuleId};
 pub use reader::{RdbEntry, RdbEvent, RdbOpen, RdbReader};
 pub use string::RdbString;
 pub use value_reader::{ValueEvent, ValueReader};
@@ -48,6 +49,7 @@ pub use writer::{EntryNotes, RdbWriter};
 
 pub(crate) use cursor::Cursor;
 pub(crate) use element::write_element;
+pub(crate) use module::aux_fields;
 pub(crate) use place::StringLocation;
 
 use shoal_protocol::Features;

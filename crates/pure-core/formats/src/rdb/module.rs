@@ -138,9 +138,9 @@ pub(super) fn write_field(
     }
 }
 
-/// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark.
+/// Decodes the data of [`super::RdbEvent::ModuleAux`].
 /// The result ends early at a damaged string, after 2^22 fields, or before 64 MiB of strings.
-pub fn aux_fields(data: &[u8]) -> Vec<ModuleField<Vec<u8>>> {
+pub(crate) fn aux_fields(data: &[u8]) -> Vec<ModuleField<Vec<u8>>> {
     let mut cursor = Cursor::new(data, 0);
     let mut fields = Vec::new();
     let mut room_bytes = AUX_BYTES_MAX;
@@ -165,18 +165,6 @@ fn copy_text(cursor: &mut Cursor<'_>, room_bytes: &mut usize) -> Result<Vec<u8>,
     let mut scratch = [Vec::new(), Vec::new()];
     let place = StringLocation::of_text(cursor, &mut scratch, 0)?;
     Ok(place.bytes(cursor.bytes(), &scratch).to_vec())
-}
-
-/// Reads module data outside the keys. Returns its type and the place of its fields.
-pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, StringLocation), Stop> {
-    let id = ModuleId(read_length(cursor)?);
-    // The data begins with the time at which the module wants to load it.
-    if !matches!(read_field(cursor, read_string)?, ModuleField::Unsigned(_)) {
-        return Err(RdbProblem::MalformedModuleData.into());
-    }
-    let start = cursor.position();
-    while !matches!(read_field(cursor, read_string)?, ModuleField::End) {}
-    Ok((id, StringLocation::Buffer { start, end: cursor.position() }))
 }
 
 #[cfg(test)]

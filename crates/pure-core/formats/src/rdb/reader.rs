@@ -6,7 +6,8 @@
 use super::cursor::{Cursor, Stop};
 use super::element::{Element, ElementReader, Opening, skip_to_packed};
 use super::length::read_length;
-use super::module::{ModuleId, read_aux};
+use super::module::ModuleId;
+use super::module_aux::ModuleAux;
 use super::string::read_string;
 use super::template::{self, Templates};
 use super::value_reader::value_of;
@@ -42,7 +43,7 @@ pub enum RdbEvent<'a> {
     },
     /// A function library's code.
     Function(&'a [u8]),
-    /// Module data outside the keys. [`super::aux_fields`] decodes `data`.
+    /// Module data outside the keys. `data` has only the fields that [`crate::foreign_search::read`] needs.
     ModuleAux { module_id: ModuleId, data: &'a [u8] },
     /// A key with its whole value.
     Entry(RdbEntry<'a>),
@@ -103,6 +104,8 @@ enum State {
     Elements(ElementReader),
     /// The fields of a hash with a template.
     Fields,
+    /// The fields of module data outside the keys.
+    ModuleAux,
     Checksum,
     Done,
 }
@@ -116,7 +119,9 @@ enum Record {
     Resize { keys: u64, expiring: u64 },
     SlotInfo { slot: u64, keys: u64, expiring: u64 },
     Function(StringLocation),
-    ModuleAux { module_id: ModuleId, data: StringLocation },
+    OpenModuleAux(ModuleId),
+    ModuleAuxField,
+    CloseModuleAux,
     Note(EntryNotes),
     Entry { key: StringLocation, layout: ValueLayout, value: StringLocation },
     Open { key: StringLocation, layout: ValueLayout, opening: Opening },
@@ -150,6 +155,8 @@ pub struct RdbReader {
     /// The key of the last stream, for errors.
     stream_key: String,
     templates: Templates,
+    /// The last record of module data.
+    module_aux: ModuleAux,
     failed: Option<RdbError>,
 }
 
@@ -171,6 +178,7 @@ impl RdbReader {
             scratch: [Vec::new(), Vec::new()],
             stream_key: String::new(),
             templates: Templates::default(),
+            module_aux: ModuleAux::new(ModuleId(0)),
             failed: None,
         }
     }
@@ -266,10 +274,14 @@ impl RdbReader {
                 }
                 Record::Element { reader, .. } => self.state = State::Elements(reader),
                 Record::OpenWithTemplate { .. } => self.state = State::Fields,
-                Record::Close => self.state = State::Records,
+                Record::OpenModuleAux(id) => {
+                    self.module_aux = ModuleAux::new(id);
+                    self.state = State::ModuleAux;
+                }
+                Record::Close | Record::CloseModuleAux => self.state = State::Records,
                 _ => {}
             }
-            if !matches!(record, Record::Note(_)) && self.state != State::Checksum {
+            if !matches!(record, Record::Note(_)) && !matches!(self.state, State::Checksum | State::ModuleAux) {
                 return Ok(Some(self.event(record)));
             }
         }
@@ -305,6 +317,10 @@ impl RdbReader {
                 .templates
                 .next_field(&mut cursor, &mut self.scratch)?
                 .map_or(Record::Close, Record::Field),
+            State::ModuleAux => match self.module_aux.next_field(&mut cursor, &mut self.scratch)? {
+                true => Record::ModuleAuxField,
+                false => Record::CloseModuleAux,
+            },
             State::Records | State::Done => {
                 let context =
                     Context { notes: self.notes, version: self.version, reads_foreign: self.reads_foreign };
@@ -340,7 +356,9 @@ impl RdbReader {
             Record::Resize { keys, expiring } => RdbEvent::Resize { keys, expiring },
             Record::SlotInfo { slot, keys, expiring } => RdbEvent::SlotInfo { slot, keys, expiring },
             Record::Function(code) => RdbEvent::Function(bytes(code)),
-            Record::ModuleAux { module_id, data } => RdbEvent::ModuleAux { module_id, data: bytes(data) },
+            Record::OpenModuleAux(_) | Record::ModuleAuxField | Record::CloseModuleAux => {
+                RdbEvent::ModuleAux { module_id: self.module_aux.id, data: &self.module_aux.kept }
+            }
             Record::Entry { key, layout, value } => {
                 let value = value_of(layout, value, bytes(value));
                 RdbEvent::Entry(RdbEntry { key: bytes(key), value, notes })
@@ -411,9 +429,7 @@ fn read_record(
         opcode::FREQUENCY => Record::Note(EntryNotes { frequency: Some(cursor.byte()?), ..notes }),
         opcode::FUNCTION2 => Record::Function(StringLocation::of_text(cursor, scratch, 0)?),
         opcode::FUNCTION_PREVIEW => read_preview_function(cursor, scratch)?,
-        opcode::MODULE_AUX => {
-            read_aux(cursor).map(|(module_id, data)| Record::ModuleAux { module_id, data })?
-        }
+        opcode::MODULE_AUX => Record::OpenModuleAux(ModuleAux::read_head(cursor)?),
         opcode::END => Record::EndOfRecords,
         opcode::HASH_TEMPLATE if template::exist_in(context.version) => {
             templates.define(cursor, scratch).map(|()| Record::Note(notes))?

@@ -8,8 +8,8 @@ use crate::database::{HashedKey, Layout};
 use crate::entry::{Entry, NewValue};
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
-use shoal_formats::rdb::{EntryNotes, ModuleId, RdbEntry, RdbEvent, RdbReader, aux_fields};
-use shoal_formats::redis_indexes::{self, DICTIONARIES_TYPE, INDEXES_TYPE, StoredIndex};
+use shoal_formats::rdb::{EntryNotes, ModuleId, RdbEntry, RdbEvent, RdbReader};
+use shoal_formats::foreign_search::{self, ForeignDefinition};
 use std::fmt::Debug;
 
 /// Moves a decoder to a new thread. Returns the decoder if no thread starts.
@@ -74,7 +74,7 @@ pub(super) enum CheckedRecord {
     Aux(Box<[u8]>, Box<[u8]>),
     Function(Vec<u8>),
     Module(ModuleId),
-    RedisIndexes(Box<[StoredIndex]>),
+    ForeignSearch(ModuleId, Box<[ForeignDefinition]>),
     /// The database of the following steps. The keyspace has it.
     Select(usize),
     /// The announced number of keys in the database.
@@ -203,15 +203,9 @@ impl Decoder {
 
 #[cold]
 fn step_of_module(id: ModuleId, data: &[u8]) -> CheckedRecord {
-    match id.name().as_str() {
-        INDEXES_TYPE => {
-            CheckedRecord::RedisIndexes(redis_indexes::read(id.version(), &aux_fields(data)).into())
-        }
-        // Redis also writes this record without dictionaries. The log must not report a loss then.
-        DICTIONARIES_TYPE if !redis_indexes::has_dictionaries(&aux_fields(data)) => {
-            CheckedRecord::RedisIndexes(Box::default())
-        }
-        _ => CheckedRecord::Module(id),
+    match foreign_search::read(id, data) {
+        Some(definitions) => CheckedRecord::ForeignSearch(id, definitions.into()),
+        None => CheckedRecord::Module(id),
     }
 }
 

@@ -18,9 +18,9 @@ use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;
 use shoal_formats::catalogue::Stored;
 use shoal_formats::rdb::{ModuleId, RdbError, RdbProblem};
-use shoal_formats::redis_indexes::StoredIndex;
+use shoal_formats::foreign_search::ForeignDefinition;
 use shoal_state_machine::Now;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 /// The decoder moves to a thread after this many bytes. A thread would not speed up a smaller file.
@@ -161,8 +161,9 @@ pub struct Loaded {
     pub aux: Vec<(Vec<u8>, Vec<u8>)>,
     /// Modules with data outside the keys. The loader skips this data.
     pub modules: Vec<ModuleId>,
-    /// The search indexes in a file of Redis. Such a file has one record for all of them.
-    pub redis_indexes: Vec<StoredIndex>,
+    /// The search indexes and dictionaries in a file of Redis or Valkey, by the type of their record.
+    /// Such a file has one record of each type.
+    pub foreign_search: BTreeMap<String, Vec<ForeignDefinition>>,
     /// The definitions and graphs of search indexes, with their databases.
     pub search: Vec<(usize, Stored)>,
     /// The code of function libraries.
@@ -390,8 +391,8 @@ impl Target {
                 }
             }
             CheckedRecord::Function(code) => loaded.functions.push(code),
-            CheckedRecord::RedisIndexes(indexes) if !indexes.is_empty() => {
-                loaded.redis_indexes = indexes.into();
+            CheckedRecord::ForeignSearch(id, definitions) if !definitions.is_empty() => {
+                loaded.foreign_search.insert(id.name(), definitions.into());
             }
             CheckedRecord::Module(id)
                 if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) =>
@@ -401,7 +402,7 @@ impl Target {
             CheckedRecord::Key(_)
             | CheckedRecord::Select(_)
             | CheckedRecord::Aux(..)
-            | CheckedRecord::RedisIndexes(_)
+            | CheckedRecord::ForeignSearch(..)
             | CheckedRecord::Module(_) => {}
         }
     }

@@ -141,7 +141,7 @@ fn problems_are_named() {
         (b"REDIS0011\x1e", "unknown type or opcode 30: damage, or a file of a newer server at offset 9"),
         (b"VALKEY080\x17", "unknown type or opcode 23: damage, or a file of a newer server at offset 9"),
         (b"REDIS0011\xf7\x05\x01\x02", "malformed module data at offset 9"),
-        (b"REDIS0011\xf7\x05\x02\x01\x09", "malformed module data at offset 9"),
+        (b"REDIS0011\xf7\x05\x02\x01\x09", "malformed module data at offset 13"),
         (b"REDIS0011\xfe\x82", "malformed length at offset 9"),
         (b"REDIS0011\x00\x01k\xc7", "malformed string at offset 9"),
     ] {
@@ -201,8 +201,8 @@ fn old_forms_are_read() {
     assert!(old[1].contains("expiry_ms: Some(10000)"));
     assert_eq!(old[2], "End { has_checksum: false }");
     let module = b"REDIS0012\xf7\x05\x02\x01\x01\x07\x05\x02ab\x03abcd\x04abcdefgh\x00\xf4\x01\x02\x03";
-    let aux = format!("ModuleAux {{ module_id: ModuleId(5), data: {:?} }}", &module[13..module.len() - 4]);
-    assert_eq!(events(module, 1).unwrap()[1..], [aux.as_str(), "SlotInfo { slot: 1, keys: 2, expiring: 3 }"]);
+    let aux = "ModuleAux { module_id: ModuleId(5), data: [] }";
+    assert_eq!(events(module, 1).unwrap()[1..], [aux, "SlotInfo { slot: 1, keys: 2, expiring: 3 }"]);
 }
 
 #[test]
@@ -377,4 +377,31 @@ fn newer_values_are_read_or_refused_by_name() {
         assert_eq!(error, refusal.map(|name| (RdbProblem::UnsupportedType(name), Some("k".to_owned()))));
         assert_eq!(reader.is_done(), refusal.is_none());
     }
+}
+
+#[test]
+fn the_vectors_of_valkey_are_skipped_as_they_arrive() {
+    let module_id = ModuleId::new("Vk-Search", 1);
+    let mut reader = RdbReader::new(true);
+    let mut feed = |bytes: &[u8]| {
+        reader.feed(bytes);
+        assert!(reader.buffer.len() < 100);
+        while let Some(event) = reader.next().unwrap() {
+            assert!(matches!(event, RdbEvent::Begin { .. }));
+        }
+    };
+    feed(&[&b"REDIS0011\xf7\x81"[..], &module_id.0.to_be_bytes(), b"\x02\x02"].concat());
+    let head = b"\x02\x09\x02\x02\x05\x04\x08\x01\x10\x02";
+    let second = b"\x05\x02\x08\x01";
+    head.chunks(1).for_each(&mut feed);
+    for _ in 0..2 {
+        // An empty header does not end its supplement.
+        feed(b"\x05\x00");
+        (0..1000).for_each(|_| feed(b"\x05\x06vector"));
+        feed(b"\x05\x00");
+    }
+    feed(second);
+    reader.feed(b"\x00");
+    let data = &[&head[..], second].concat();
+    assert_eq!(reader.next().unwrap(), Some(RdbEvent::ModuleAux { module_id, data }));
 }

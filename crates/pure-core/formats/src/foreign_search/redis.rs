@@ -1,4 +1,4 @@
-//! The definitions of search indexes in a snapshot of Redis.
+//! The search indexes and dictionaries in a snapshot of Redis.
 //!
 //! ```text
 //! count  (name  flags  attributes  HASH or JSON  settings  stop words  synonyms  lifetime  aliases)…
@@ -12,31 +12,16 @@ mod definition;
 #[cfg(test)]
 mod tests;
 
-use crate::rdb::ModuleField;
-
-/// The module type whose AUX data has the definitions.
-pub const INDEXES_TYPE: &str = "ft_index0";
-/// The module type whose AUX data has the dictionaries of FT.DICTADD.
-pub const DICTIONARIES_TYPE: &str = "scdtype00";
+use super::{Field, ForeignDefinition, number};
 
 /// Each attribute has at least a type, options and a position for sorting.
 const ATTRIBUTE_NUMBERS_MIN: usize = 3;
 
-/// An element of the result of [`crate::rdb::aux_fields`].
-pub type Field = ModuleField<Vec<u8>>;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredIndex {
-    pub name: Vec<u8>,
-    /// FT.CREATE, then each FT.SYNUPDATE and FT.ALIASADD. `None` if a part of the definition is unknown.
-    pub commands: Option<Vec<Vec<Vec<u8>>>>,
-}
-
-/// Reads the indexes in the AUX data of [`INDEXES_TYPE`]. The fields are not trusted.
+/// Reads the record of the indexes. Redis has them only in database 0.
 ///
 /// If the data announces more indexes than the reader finds, the last entry has an empty name and no
 /// commands.
-pub fn read(version: u16, fields: &[Field]) -> Vec<StoredIndex> {
+pub(super) fn read_indexes(version: u16, fields: &[Field]) -> Vec<ForeignDefinition> {
     let mut indexes = Vec::new();
     let mut rest = &fields[leading_numbers(fields)..];
     let header_numbers = rest.get(1..).map_or(0, leading_numbers);
@@ -44,18 +29,44 @@ pub fn read(version: u16, fields: &[Field]) -> Vec<StoredIndex> {
         let name = without_nul(name);
         let (own, others) =
             following.split_at(next_index(following, header_numbers).unwrap_or(following.len()));
-        indexes.push(StoredIndex { name: name.to_vec(), commands: definition::commands(version, name, own) });
+        let commands = definition::commands(version, name, own);
+        indexes.push(ForeignDefinition { database: 0, name: name.to_vec(), commands });
         rest = others;
     }
     if fields.first().is_some_and(|first| number(first).is_none_or(|count| count > indexes.len() as u64)) {
-        indexes.push(StoredIndex { name: Vec::new(), commands: None });
+        indexes.push(ForeignDefinition::UNREADABLE);
     }
     indexes
 }
 
-/// Whether the AUX data of [`DICTIONARIES_TYPE`] has more than a count of 0.
-pub fn has_dictionaries(fields: &[Field]) -> bool {
-    fields.iter().any(|field| number(field) != Some(0))
+/// Reads the record of the dictionaries. Redis also writes it if it has none.
+///
+/// ```text
+/// count  (name  count  (word  score)…)…
+/// ```
+pub(super) fn read_dictionaries(mut fields: &[Field]) -> Vec<ForeignDefinition> {
+    let mut dictionaries = Vec::new();
+    for _ in 0..fields.split_off_first().map_or(0, |count| number(count).unwrap_or(u64::MAX)) {
+        let Some(words) = take_dictionary(&mut fields) else {
+            dictionaries.push(ForeignDefinition::UNREADABLE);
+            break;
+        };
+        if let [_, name, _, ..] = &words[..] {
+            dictionaries.push(ForeignDefinition { database: 0, name: name.clone(), commands: Some(vec![words]) });
+        }
+    }
+    dictionaries
+}
+
+/// Returns the words of FT.DICTADD.
+fn take_dictionary(fields: &mut &[Field]) -> Option<Vec<Vec<u8>>> {
+    let [Field::Text(name), count] = fields.split_off(..2)? else { return None };
+    let mut words = vec![b"FT.DICTADD".to_vec(), without_nul(name).to_vec()];
+    for _ in 0..number(count)? {
+        let [Field::Text(word), Field::Double(_)] = fields.split_off(..2)? else { return None };
+        words.push(without_nul(word).to_vec());
+    }
+    Some(words)
 }
 
 /// Finds the name of the next index. It follows the key type and the default score of the current one.
@@ -85,14 +96,6 @@ fn begins_index(fields: &[Field], header_numbers: usize) -> bool {
 
 fn leading_numbers(fields: &[Field]) -> usize {
     fields.iter().map_while(number).count()
-}
-
-fn number(field: &Field) -> Option<u64> {
-    match field {
-        Field::Unsigned(number) => Some(*number),
-        Field::Signed(number) => Some(number.cast_unsigned()),
-        _ => None,
-    }
 }
 
 fn without_nul(text: &[u8]) -> &[u8] {
