@@ -14,7 +14,7 @@ use crate::types::list::End;
 use crate::types::stream::{Group, Pending, StreamId};
 use crate::types::{Array, Collection, Hash, List, Set, SortedSet, Stream};
 use shoal_formats::aof::BlockHead;
-use shoal_formats::rdb::{VERSION, VERSION_OF_REDIS_7_0};
+use shoal_formats::rdb::{ModuleId, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_protocol::Features;
 use shoal_protocol::number::DoubleText;
 use shoal_protocol::scanner::{bulk, elements};
@@ -255,7 +255,13 @@ impl Commands<'_> {
         self.command(4).word(b"RESTORE").word(key).word(b"0").last_word(&payload);
         if options.aof_base {
             // A loading server ignores a failed RESTORE, but stops at a command that it lacks.
-            self.words(&module.value_type().length_words(key));
+            let value_type = module.value_type();
+            if ModuleId::new(value_type.name, 0).is_series() {
+                // At TS.INFO, Redis would delete the rules to the series that the file creates later.
+                self.words(&[b"TS.GET", key]);
+            } else {
+                self.words(&value_type.length_words(key));
+            }
         }
     }
 

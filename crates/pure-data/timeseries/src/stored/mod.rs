@@ -18,7 +18,10 @@ use shoal_store::module::{FieldReader, FieldWriter, Module, ModuleType};
 use shoal_store::snapshot::BadValue;
 
 pub(crate) static TYPE: ModuleType =
-    ModuleType { name: "TSDB-TYPE", version: 9, readable_versions: &[8, 9], load };
+    ModuleType { name: "TSDB-TYPE", version: 9, readable_versions: &[7, 8, 9], load };
+
+/// Version 7, which Redis Stack 6.2.6 and 7.2 write, lacks the two fields of IGNORE.
+const IGNORE_SINCE: u16 = 8;
 
 const PLAIN: u64 = 1;
 const COMPRESSED: u64 = 2;
@@ -70,8 +73,9 @@ fn load(version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue> 
         number => Some(Policy::ALL.into_iter().find(|known| *known as u64 == number).ok_or(BAD_SETTING)?),
     };
     let source = if fields.unsigned()? == 0 { None } else { Some(fields.text()?.into()) };
-    let ignored_time_ms = read_time(fields)?;
-    let ignored_difference = fields.double()?;
+    let has_ignore = version >= IGNORE_SINCE;
+    let ignored_time_ms = if has_ignore { read_time(fields)? } else { 0 };
+    let ignored_difference = if has_ignore { fields.double()? } else { 0.0 };
     let labels: Result<Vec<_>, _> =
         (0..fields.count()?).map(|_| fields.text().and_then(|name| Ok((name, fields.text()?)))).collect();
     let labels = Labels::new(labels?).ok_or(BAD_SETTING)?;

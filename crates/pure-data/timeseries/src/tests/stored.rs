@@ -44,6 +44,30 @@ fn the_same_commands_give_the_bytes_of_redis() {
 }
 
 #[test]
+fn a_series_of_redis_stack_has_no_fields_for_ignore() {
+    const VERSION_AT: usize = 9;
+    let mut payload = from_redis();
+    payload[VERSION_AT] = 7;
+    // The absent source follows the policy.
+    payload.drain(POLICY_AT + 3..POLICY_AT + 14);
+    let mut fixture = unchecked();
+    assert_eq!(restore(&mut fixture, "k", &payload), b"+OK\r\n");
+    fixture.check("TS.MRANGE - + FILTER sensor=s1", r#"[["k" [] [[:100 +1.5] [:200 +2.5]]]]"#);
+    assert_eq!(info(&mut fixture, "k", "retentionTime"), ":60000");
+}
+
+#[test]
+fn a_rewritten_file_has_no_command_at_which_redis_drops_links() {
+    use shoal_store::snapshot::{Snapshot, SnapshotOptions};
+    let fixture = after(&["TS.CREATE a", "TS.CREATE b", "TS.CREATERULE a b AGGREGATION sum 10"]);
+    let usual = SnapshotOptions::new(fixture.now(), fixture.options);
+    let options = SnapshotOptions { as_commands: true, aof_base: true, checksum: false, ..usual };
+    let file = Snapshot::new(&fixture.keyspace, &options).to_vec();
+    let text = String::from_utf8_lossy(&file);
+    assert_eq!(Vec::from_iter(text.lines().filter(|line| line.starts_with("TS."))), ["TS.GET", "TS.GET"]);
+}
+
+#[test]
 fn a_chunk_must_have_its_samples() {
     for (at, byte) in [(SAMPLES_AT, 1), (SAMPLES_AT, 3), (SAMPLES_AT + 2, 36), (FROM_REDIS.len() - 4, 0x3f)] {
         let mut payload = from_redis();
