@@ -143,8 +143,11 @@ impl PolicyRule {
     }
 }
 
-/// A number with its unit. `m` means milliseconds, and `M` minutes.
+/// A number with its unit. `m` means milliseconds, and `M` minutes. 0 needs no unit.
 fn duration_ms(text: &[u8]) -> Option<u64> {
+    if text == b"0" {
+        return Some(0);
+    }
     let (unit, digits) = text.split_last()?;
     let unit_ms = match unit {
         b'm' => 1,
@@ -169,7 +172,8 @@ mod tests {
             .map(|rule| (rule.aggregator, rule.bucket_ms, rule.retention_ms, rule.alignment_ms))
             .collect();
         assert_eq!(rules, [("max", 60_000, 3_600_000, 0), ("twa", 172_800_000, 0, 30_000)]);
-        for wrong in ["max:0m:1h", "max:1:1h", "most:1M:1h", "max:1M", "max:-1M:1h", &"max:1M:1h;".repeat(17)]
+        assert_eq!(CompactionPolicy::parse(b"max:1M:1h:0;twa:2d:0:30s"), Some(policy));
+        for wrong in ["max:0:1h", "max:0m:1h", "max:1:1h", "most:1M:1h", "max:1M", "max:-1M:1h", &"max:1M:1h;".repeat(17)]
         {
             assert_eq!(CompactionPolicy::parse(wrong.as_bytes()), None, "{wrong}");
         }

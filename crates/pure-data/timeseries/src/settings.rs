@@ -75,12 +75,12 @@ impl Policy {
         ["block", "last", "first", "min", "max", "sum"][self as usize - 1]
     }
 
-    /// The value that stays.
+    /// The value that stays. As in Redis, LAST and FIRST prefer a number to `nan`.
     pub fn resolve(self, old: f64, new: f64) -> Result<f64, ErrorReply> {
         match self {
             Self::Block => Err(errors::DUPLICATE),
-            Self::Last => Ok(new),
-            Self::First => Ok(old),
+            Self::Last => Ok(if new.is_nan() { old } else { new }),
+            Self::First => Ok(if old.is_nan() { new } else { old }),
             _ if old.is_nan() != new.is_nan() => Err(errors::DUPLICATE),
             Self::Min => Ok(if new < old { new } else { old }),
             Self::Max => Ok(if new > old { new } else { old }),

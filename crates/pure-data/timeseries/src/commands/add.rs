@@ -2,6 +2,7 @@
 
 use super::create::create_for_sample;
 use super::numbers::{NOW, parse_sample, parse_time};
+use super::options::Spelling;
 use super::{Lookup, change, edit, options, partners, require_for_write};
 use crate::rule::{Rule, Update};
 use crate::samples::Samples;
@@ -74,7 +75,9 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     let time = arguments.take()?;
     let value = arguments.take()?;
     let sample = parse_sample(context, time, value)?;
-    let chosen = options::policy(arguments, "ON_DUPLICATE")?;
+    let chosen = Spelling::read(context, |spelling| options::policy(arguments, "ON_DUPLICATE", spelling))?;
+    // A replica could take a label for ON_DUPLICATE and its policy.
+    let may_have_labels = arguments.remaining() > 2;
     let existing = context.find_for_write(key);
     let found = match existing {
         Some(found) => found,
@@ -83,7 +86,7 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     prepare(context, found, key, sample)?;
     let written = write(context, found, key, sample, chosen, "ts.add")?;
     if let Written::Stored(policy) = written
-        && (existing.is_none() || time == NOW || policy != chosen)
+        && (existing.is_none() || time == NOW || policy != chosen || may_have_labels)
     {
         propagate_add(context, key, sample.time_ms, value, policy);
     }
@@ -149,7 +152,7 @@ fn increment(
     let key = arguments.take()?;
     let amount = arguments.take()?;
     let step = sign * parse_f64(amount).ok_or(errors::BAD_INCREMENT)?;
-    let chosen = options::after(arguments, "TIMESTAMP");
+    let chosen = Spelling::read(context, |spelling| Ok(options::after(arguments, "TIMESTAMP", spelling)))?;
     let time = chosen.map_or(Some(NOW), |rest| rest.peek()).ok_or(errors::BAD_TIME)?;
     let time_ms = parse_time(context, time)?;
     let found = match context.find_module_for_write::<Series>(key)? {

@@ -1,15 +1,15 @@
 //! TS.CREATE and TS.ALTER, and the creation of a series by its first sample.
 
+use super::options::Spelling;
 use super::{Lookup, change, edit, options, require_for_write};
 use crate::curve::Grid;
 use crate::errors;
 use crate::labels::Labels;
 use crate::rule::Rule;
 use crate::series::Series;
-use crate::settings::Settings;
+use crate::settings::{Policy, Settings};
 use shoal_protocol::join::series::Aggregator;
 use shoal_protocol::module_defaults::PolicyRule;
-use shoal_protocol::number::DoubleText;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_store::module::Module;
 use shoal_store::{Change, Found, KeyContext};
@@ -28,8 +28,15 @@ pub(crate) fn create(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 pub(crate) fn alter(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let found = require_for_write(context, key)?;
-    let settings = options::settings(arguments, *Lookup::new(context).at(found).samples.settings())?;
+    let old = *Lookup::new(context).at(found).samples.settings();
+    let mut settings = Spelling::read(context, |spelling| options::settings(arguments, old, spelling))?;
     if let Some(labels) = options::labels(arguments)? {
+        if options::has_ambiguous_label(arguments) {
+            // Files of Shoal 0.3.0 have such commands too. Their label `retention` must delete no samples.
+            settings.retention_ms = options::settings(arguments, old, Spelling::UpperCase)?.retention_ms;
+            settings.policy.get_or_insert_with(|| Policy::of_directive(&context.options.series));
+            propagate(context, b"TS.ALTER", key, &settings, &labels);
+        }
         let mut series = Series { labels, ..Series::clone(&Lookup::new(context).at(found)) };
         series.samples.configure(settings);
         context.store(Some(found), key, Module::new(series).into(), None, change("ts.alter"));
@@ -102,28 +109,27 @@ pub(super) fn destination_name(key: &[u8], rule: &PolicyRule) -> Vec<u8> {
 }
 
 fn parse_series(context: &KeyContext<'_, '_>, arguments: Arguments<'_>) -> Result<Series, ErrorReply> {
-    let settings = options::settings(arguments, Settings::new(&context.options.series))?;
+    let defaults = Settings::new(&context.options.series);
+    let settings = Spelling::read(context, |spelling| options::settings(arguments, defaults, spelling))?;
     Ok(Series::new(settings, options::labels(arguments)?.unwrap_or_default()))
 }
 
 /// Stores a new series, and propagates TS.CREATE with all its settings.
 fn insert(context: &mut KeyContext<'_, '_>, key: &[u8], series: Series, change: Change) -> Found {
+    propagate(context, b"TS.CREATE", key, series.samples.settings(), &series.labels);
+    context.store(None, key, Module::new(series).into(), None, change)
+}
+
+fn propagate(context: &mut KeyContext<'_, '_>, name: &[u8], key: &[u8], settings: &Settings, labels: &Labels) {
     if !context.effects.skip_propagation {
-        let settings = series.samples.settings();
-        let options = format!(
-            "RETENTION {} ENCODING {} CHUNK_SIZE {} DUPLICATE_POLICY {} IGNORE {}",
-            settings.retention_ms,
-            settings.encoding_name(),
-            settings.chunk_bytes,
-            settings.policy.map_or("block", |policy| policy.name()),
-            settings.ignored_time_ms,
-        );
-        let difference = DoubleText::shortest(settings.ignored_difference);
-        let mut words = vec![b"TS.CREATE".as_slice(), key];
-        words.extend(options.split(' ').map(str::as_bytes).chain([difference.as_bytes()]));
-        words.extend(series.labels.iter().next().map(|_| b"LABELS".as_slice()));
-        words.extend(series.labels.iter().flat_map(<[_; 2]>::from));
+        let options = options::text_of(settings);
+        let mut words = vec![name, key];
+        words.extend(options.split(' ').map(str::as_bytes));
+        // TS.ALTER needs the keyword to delete all labels.
+        if labels.iter().next().is_some() || name == b"TS.ALTER" {
+            words.push(b"LABELS");
+        }
+        words.extend(labels.iter().flat_map(<[_; 2]>::from));
         context.propagate_instead(words);
     }
-    context.store(None, key, Module::new(series).into(), None, change)
 }

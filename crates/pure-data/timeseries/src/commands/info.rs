@@ -1,5 +1,6 @@
 //! TS.INFO.
 
+use super::options::Spelling;
 use super::{Lookup, options, partners, require};
 use crate::rule::Rule;
 use crate::samples::Samples;
@@ -19,7 +20,7 @@ pub(crate) fn info(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let found = require(context, key)?;
     partners::ask_sources(context, &[(key, found)])?;
     partners::ask_destinations(context, found, key, &[])?;
-    let is_debug = options::after(arguments, "DEBUG").is_some();
+    let is_debug = options::after(arguments, "DEBUG", Spelling::AnyCase).is_some();
     if is_debug {
         let elements = Lookup::new(context).at(found).samples.chunk_count() * CHUNK_FIELDS;
         let links = context.database().direct_links(key);

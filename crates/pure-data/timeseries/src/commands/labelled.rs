@@ -14,6 +14,13 @@ pub(crate) fn queryindex(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     Ok(())
 }
 
+/// Redis needs this command to learn the shards for these queries. Shoal always knows them.
+#[allow(clippy::unnecessary_wraps, reason = "all handlers have this type")]
+pub(crate) fn refresh_cluster(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+    context.reply.ok();
+    Ok(())
+}
+
 pub(crate) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     read_many(context, arguments, Kind::Get)
 }

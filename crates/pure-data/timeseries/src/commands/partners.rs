@@ -55,12 +55,21 @@ pub(super) fn ask_for_samples(context: &mut KeyContext<'_, '_>, samples: &[(&[u8
 }
 
 /// Changes a destination. Later samples of the same command meet its new aggregate.
-pub(super) fn send(context: &mut KeyContext<'_, '_>, key: &[u8], destination: &[u8], update: Update) {
-    let (time_ms, value) = match update {
+pub(super) fn send(context: &mut KeyContext<'_, '_>, key: &[u8], destination: &[u8], mut update: Update) {
+    // TS.ADD prefers a number to `nan` with each policy, but an update must not.
+    match &mut update {
         Update::Closed(Sample { time_ms, value }) => {
-            (time_ms, Lookup::new(context).aggregate(key, destination, time_ms).or(Some(value)))
+            *value = Lookup::new(context).aggregate(key, destination, *time_ms).unwrap_or(*value);
         }
-        Update::Corrected(Sample { time_ms, value }) => (time_ms, Some(value)),
+        Update::Corrected(Sample { time_ms, value }) if !value.is_finite() => {
+            send(context, key, destination, Update::Removed(*time_ms, *time_ms));
+        }
+        _ => {}
+    }
+    let (time_ms, value) = match update {
+        Update::Closed(Sample { time_ms, value }) | Update::Corrected(Sample { time_ms, value }) => {
+            (time_ms, Some(value))
+        }
         Update::Removed(from_ms, _) => (from_ms.max(0), None),
     };
     let question = Topic::Aggregate(time_ms).question(key, destination);

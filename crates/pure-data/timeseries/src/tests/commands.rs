@@ -66,6 +66,49 @@ fn labels_are_options_only_in_upper_case() {
 }
 
 #[test]
+fn options_from_redis_can_follow_the_labels_in_any_case() {
+    let mut fixture = after(&[]);
+    fixture.access.from_primary = true;
+    fixture.check_all(&[
+        ("ts.create a labels x y retention 50 duplicate_policy sum", "+OK"),
+        ("TS.MADD a 1 1 a 99 1 a 99 1", "[:1 :99 :99]"),
+        ("TS.RANGE a - +", "[[:99 +2]]"),
+        ("ts.add a 99 7 labels x y on_duplicate last", ":99"),
+        ("ts.incrby a 1 labels x y timestamp 100", ":100"),
+        ("ts.alter a labels duplicate_policy min", "+OK"),
+        ("TS.ADD a 100 3", ":100"),
+        // Shoal has written these two.
+        ("TS.ALTER a LABELS encoding utf8", "+OK"),
+        ("TS.ALTER a LABELS retention 1", "+OK"),
+        ("TS.ADD a 102 1", ":102"),
+        ("TS.RANGE a - +", "[[:99 +7] [:100 +3] [:102 +1]]"),
+    ]);
+}
+
+#[test]
+fn a_replica_takes_no_label_for_an_option() {
+    let mut fixture = after(&["TS.ADD a 1 1 DUPLICATE_POLICY sum"]);
+    fixture.run("TS.ADD a 1 1 LABELS on_duplicate last");
+    assert_eq!(fixture.propagated("unchanged"), ["TS.ADD a 1 1"]);
+    fixture.run("TS.ALTER a LABELS duplicate_policy last");
+    let options = "RETENTION 0 ENCODING compressed CHUNK_SIZE 4096 DUPLICATE_POLICY sum IGNORE 0 0";
+    assert_eq!(fixture.propagated(""), [format!("TS.ALTER a {options} LABELS duplicate_policy last")]);
+}
+
+#[test]
+fn a_number_wins_over_nan_with_first_and_last() {
+    for policy in ["first", "last"] {
+        let create = format!("TS.CREATE a DUPLICATE_POLICY {policy}");
+        after(&[&create, "TS.MADD a 1 17 a 1 nan a 2 nan a 2 17"]).check("TS.RANGE a - +", "[[:1 +17] [:2 +17]]");
+    }
+}
+
+#[test]
+fn a_refresh_of_the_cluster_succeeds() {
+    after(&[]).check("timeseries.REFRESHCLUSTER", "+OK");
+}
+
+#[test]
 fn an_increment_does_not_wait_for_a_slow_clock() {
     let mut fixture = after(&["TS.ADD k 9000000000000 1"]);
     fixture.check("TS.INCRBY k 2", ":9000000000000");

@@ -107,7 +107,7 @@ fn a_user_gets_no_series_that_the_rights_forbid() {
     for mut connection in [nodes.connect(), nodes.cluster.nodes[1].connect()] {
         let replies =
             connection.pipeline(&requests("AUTH few x; TS.QUERYINDEX open=yes; TS.MGET FILTER kind=heat"));
-        assert!(replies[1] == "s1\ns2" && replies[2].contains("read permission"), "{replies:?}");
+        assert!(replies[1] == "s1\ns2" && replies[2].contains("NOPERM TSDB"), "{replies:?}");
     }
 }
 
