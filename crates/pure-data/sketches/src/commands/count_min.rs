@@ -1,7 +1,7 @@
 //! The commands `CMS.*`.
 
 use super::{bounded, depth_max, fraction, integer_in, pairs, read, store, store_merged, write_map};
-use crate::count_min::{COUNTER_BYTES, CountMin};
+use crate::count_min::{COUNTER_BYTES, CountMin, Overflow};
 use crate::pages::table_bytes;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -74,12 +74,14 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let count = bounded(arguments.take()?, 1..=u64::MAX, KEY_COUNT_ERRORS)? as usize;
     let names = arguments.take_many(count).map_err(|_| "CMS: wrong number of keys")?;
     let weights = parse_weights(arguments, count)?;
-    store_merged(context, key, &names, MISSING, |_, sources: &[&CountMin]| {
+    store_merged(context, key, &names, MISSING, |context, sources: &[&CountMin]| {
         if sources.iter().any(|source| source.dimensions() != dimensions) {
             return Err("CMS: width/depth is not equal".into());
         }
-        Ok(CountMin::sum(&Vec::from_iter(sources.iter().copied().zip(weights)))
-            .ok_or("CMS: MERGE overflow")?)
+        // A primary has checked the result. Redis allows larger weights, and before 7.4 also an overflow.
+        let overflow = if context.access.from_primary { Overflow::Wraps } else { Overflow::Fails };
+        let weighted = Vec::from_iter(sources.iter().copied().zip(weights));
+        Ok(CountMin::sum(&weighted, overflow).ok_or("CMS: MERGE overflow")?)
     })
 }
 

@@ -58,10 +58,12 @@ pub(crate) fn increase(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     }
     let found = context.find_module_for_write::<TopK>(key)?.ok_or(MISSING)?;
     let increment_of = |word| integer_in(word, 0..=INCREMENT_MAX).map(|increment| increment as u32);
-    if pairs(&arguments).any(|(_, word)| increment_of(word).is_none()) {
+    let valid = pairs(&arguments).take_while(|(_, word)| increment_of(word).is_some()).count();
+    // Redis adds the items before a bad increment, and passes the whole command on.
+    if valid < arguments.remaining() / 2 && !context.access.from_primary {
         return Err(BAD_INCREMENT);
     }
-    let items = pairs(&arguments).map(|(item, word)| (item, increment_of(word).unwrap_or(0)));
+    let items = pairs(&arguments).take(valid).map(|(item, word)| (item, increment_of(word).unwrap_or(0)));
     increase_all(context, found, key, items)
 }
 

@@ -17,6 +17,14 @@ pub(crate) const COUNTER_BYTES: usize = 4;
 /// The limit for the sum of a merge's weights, without their signs. So a sum of counters fits into 64 bits.
 const WEIGHTS_MAX: u128 = u32::MAX as u128;
 
+/// The treatment of a merge whose weights or sums are out of range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Overflow {
+    Fails,
+    /// Each counter gets the low 32 bits of its sum. So a sum that fits is exact with any weights.
+    Wraps,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct CountMin {
     width: u32,
@@ -65,17 +73,21 @@ impl CountMin {
         counters.map(u32::from_le_bytes).min().unwrap_or(0)
     }
 
-    /// The weighted sum of sketches with equal dimensions. Returns `None` if a counter is out of range.
-    pub fn sum(sources: &[(&Self, i64)]) -> Option<Self> {
+    /// The weighted sum of sketches with equal dimensions. Returns `None` if an overflow fails.
+    pub fn sum(sources: &[(&Self, i64)], overflow: Overflow) -> Option<Self> {
         if let [(only, 1)] = sources {
             return Some((*only).clone());
         }
-        if sources.iter().map(|(_, weight)| u128::from(weight.unsigned_abs())).sum::<u128>() > WEIGHTS_MAX {
+        let is_checked = overflow == Overflow::Fails;
+        let weights = sources.iter().map(|(_, weight)| u128::from(weight.unsigned_abs()));
+        if is_checked && weights.sum::<u128>() > WEIGHTS_MAX {
             return None;
         }
         let totals = sources.iter().map(|(source, weight)| i128::from(source.total) * i128::from(*weight));
         let (width, depth) = sources.first()?.0.dimensions();
-        let mut merged = Self { total: totals.sum::<i128>().try_into().ok()?, ..Self::new(width, depth) };
+        let total = totals.fold(0, i128::wrapping_add);
+        let total = if is_checked { total.try_into().ok()? } else { total as u64 };
+        let mut merged = Self { total, ..Self::new(width, depth) };
         let mut sums = [0; PAGE_BYTES / COUNTER_BYTES];
         let mut page = [[0; COUNTER_BYTES]; PAGE_BYTES / COUNTER_BYTES];
         for range in merged.counters.page_ranges() {
@@ -93,7 +105,9 @@ impl CountMin {
                     all_bits |= *sum;
                     *counter = (std::mem::take(sum) as u32).to_le_bytes();
                 }
-                u32::try_from(all_bits).ok()?;
+                if is_checked && all_bits > u64::from(u32::MAX) {
+                    return None;
+                }
                 merged.counters.write(range.start, &page.as_flattened()[..range.len()]);
             }
         }

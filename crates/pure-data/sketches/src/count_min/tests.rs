@@ -56,7 +56,7 @@ proptest! {
             sketches.push((sketch, weight));
         }
         let sources = Vec::from_iter(sketches.iter().map(|(sketch, weight)| (sketch, *weight)));
-        let merged = CountMin::sum(&sources);
+        let merged = CountMin::sum(&sources, super::Overflow::Fails);
         let fits = expected.iter().all(|sum| u32::try_from(*sum).is_ok());
         prop_assert_eq!(merged.as_ref().map(counters), fits.then_some(expected));
     }
@@ -89,4 +89,13 @@ fn replies_have_the_forms_of_redis() {
         ("CMS.INITBYPROB new 1e-300 0.5", "-CMS: invalid init arguments"),
         ("CMS.INITBYDIM new 1073741824 1", NO_ROOM),
     ]);
+}
+
+#[test]
+fn a_merge_from_redis_can_have_any_weights() {
+    let mut fixture = fixture(&["CMS.INITBYDIM k 10 2", "CMS.INCRBY k x 4"]);
+    fixture.access.from_primary = true;
+    fixture.check("CMS.MERGE k 2 k k WEIGHTS -5000000000 5000000002", "+OK");
+    fixture.check("CMS.QUERY k x", "[:8]");
+    fixture.check("CMS.INFO k", "[+width :10 +depth :2 +count :8]");
 }

@@ -140,3 +140,11 @@ fn the_count_of_a_listed_item_does_not_fall() {
     let mut fixture = fixture(&["TOPK.RESERVE k 3 1 1 1", "TOPK.INCRBY k a 9 b 7 a 1"]);
     fixture.check("TOPK.LIST k WITHCOUNT", "[\"a\" :9]");
 }
+
+#[test]
+fn increments_from_redis_count_up_to_the_first_bad_one() {
+    let mut fixture = fixture(&["TOPK.RESERVE k 5"]);
+    fixture.access.from_primary = true;
+    fixture.check("TOPK.INCRBY k a 12 b 250000 c 1", "[nil]");
+    fixture.check("TOPK.LIST k WITHCOUNT", "[\"a\" :12]");
+}
