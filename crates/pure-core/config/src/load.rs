@@ -318,6 +318,11 @@ impl Loader<'_> {
                 self.config.file.warnings.push(warning);
                 Ok(())
             }
+            (_, [_]) if load_module::VALKEY_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes())) => {
+                let warning = format!("{} has no effect. It belongs to a module of Valkey.", name.escape_ascii());
+                self.config.file.warnings.push(warning);
+                Ok(())
+            }
             _ => Err("Bad directive or wrong number of arguments".into()),
         }
     }
@@ -385,15 +390,21 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn load_module(&mut self, path: &[u8], arguments: &[Vec<u8>]) -> Result<(), String> {
-        load_module::check_path(path)?;
-        for pair in arguments.chunks(2) {
-            if let Some(row) = Config::directive(&load_module::directive_for(&pair[0])) {
-                self.assign(row, &pair[1..])?;
+    fn load_module(&mut self, path: &[u8], mut arguments: &[Vec<u8>]) -> Result<(), String> {
+        if let Some(warning) = load_module::check_path(path)? {
+            self.config.file.warnings.push(warning);
+            return Ok(());
+        }
+        while let Some(name) = arguments.split_off_first() {
+            if let Some(row) = Config::directive(&load_module::directive_for(name)) {
+                self.assign(row, arguments.split_off(..1).unwrap_or_default())?;
                 self.config.file.set_by_modules.insert(row.name);
-            } else {
-                let text = format!("The argument {} of loadmodule has no effect.", pair[0].escape_ascii());
-                self.config.file.warnings.push(text);
+                continue;
+            }
+            let text = format!("The argument {} of loadmodule has no effect.", name.escape_ascii());
+            self.config.file.warnings.push(text);
+            if load_module::has_value(name) {
+                arguments.split_off_first();
             }
         }
         Ok(())
