@@ -1,6 +1,6 @@
 //! Reads and checks the fields of a hash or a JSON document, before the index changes.
 
-use crate::definition::{Definition, Field, Kind, Source};
+use crate::definition::{Definition, Field, Kind, Source, json_path};
 use crate::errors::shown;
 use crate::fields::shape::Shape;
 use crate::fields::text::TextRules;
@@ -84,7 +84,7 @@ impl Schema {
         let address = |identifier: &String| Address {
             identifier: identifier.clone(),
             path: (definition.source == Source::Json)
-                .then(|| Path::parse(identifier.as_bytes()).ok())
+                .then(|| json_path(identifier.as_bytes()).ok())
                 .flatten(),
         };
         let special = [&definition.language_field, &definition.score_field, &definition.payload_field];
@@ -309,7 +309,9 @@ impl Values {
 /// Whether a node is an array of values of this field.
 fn is_list(field: &Field, node: Node) -> bool {
     let is_vector = || {
-        matches!(field.kind, Kind::Vector(_)) && node.children().any(|child| child.node.number().is_some())
+        // An empty array is a vector of the wrong length, and not a list without vectors.
+        matches!(field.kind, Kind::Vector(_))
+            && (node.count() == 0 || node.children().any(|child| child.node.number().is_some()))
     };
     node.kind() == shoal_json::Kind::Array && !is_vector()
 }

@@ -23,35 +23,37 @@ const STOP_WORDS: [&str; 33] = [
     "was", "will", "with",
 ];
 
-const LANGUAGES: &[(&str, Algorithm)] = &[
-    ("english", Algorithm::English),
-    ("arabic", Algorithm::Arabic),
-    ("armenian", Algorithm::Armenian),
-    ("basque", Algorithm::Basque),
-    ("catalan", Algorithm::Catalan),
-    ("danish", Algorithm::Danish),
-    ("dutch", Algorithm::DutchPorter),
-    ("finnish", Algorithm::Finnish),
-    ("french", Algorithm::French),
-    ("german", Algorithm::German),
-    ("greek", Algorithm::Greek),
-    ("hindi", Algorithm::Hindi),
-    ("hungarian", Algorithm::Hungarian),
-    ("indonesian", Algorithm::Indonesian),
-    ("irish", Algorithm::Irish),
-    ("italian", Algorithm::Italian),
-    ("lithuanian", Algorithm::Lithuanian),
-    ("nepali", Algorithm::Nepali),
-    ("norwegian", Algorithm::Norwegian),
-    ("portuguese", Algorithm::Portuguese),
-    ("romanian", Algorithm::Romanian),
-    ("russian", Algorithm::Russian),
-    ("serbian", Algorithm::Serbian),
-    ("spanish", Algorithm::Spanish),
-    ("swedish", Algorithm::Swedish),
-    ("tamil", Algorithm::Tamil),
-    ("turkish", Algorithm::Turkish),
-    ("yiddish", Algorithm::Yiddish),
+const LANGUAGES: &[(&str, Option<Algorithm>)] = &[
+    ("english", Some(Algorithm::English)),
+    ("arabic", Some(Algorithm::Arabic)),
+    ("armenian", Some(Algorithm::Armenian)),
+    ("basque", Some(Algorithm::Basque)),
+    ("catalan", Some(Algorithm::Catalan)),
+    ("danish", Some(Algorithm::Danish)),
+    ("dutch", Some(Algorithm::DutchPorter)),
+    ("finnish", Some(Algorithm::Finnish)),
+    ("french", Some(Algorithm::French)),
+    ("german", Some(Algorithm::German)),
+    ("greek", Some(Algorithm::Greek)),
+    ("hindi", Some(Algorithm::Hindi)),
+    ("hungarian", Some(Algorithm::Hungarian)),
+    ("indonesian", Some(Algorithm::Indonesian)),
+    ("irish", Some(Algorithm::Irish)),
+    ("italian", Some(Algorithm::Italian)),
+    ("lithuanian", Some(Algorithm::Lithuanian)),
+    ("malay", Some(Algorithm::Indonesian)),
+    ("nepali", Some(Algorithm::Nepali)),
+    ("norwegian", Some(Algorithm::Norwegian)),
+    ("portuguese", Some(Algorithm::Portuguese)),
+    ("romanian", Some(Algorithm::Romanian)),
+    ("russian", Some(Algorithm::Russian)),
+    ("serbian", Some(Algorithm::Serbian)),
+    ("spanish", Some(Algorithm::Spanish)),
+    ("swedish", Some(Algorithm::Swedish)),
+    ("tagalog", None),
+    ("tamil", Some(Algorithm::Tamil)),
+    ("turkish", Some(Algorithm::Turkish)),
+    ("yiddish", Some(Algorithm::Yiddish)),
 ];
 
 /// The default is English.
@@ -75,10 +77,10 @@ impl Language {
     }
 
     pub fn stem(self, word: &str) -> Cow<'_, str> {
-        if word.len() > NATURAL_MAX_BYTES {
-            return word.into();
+        match LANGUAGES[usize::from(self.0)].1 {
+            Some(algorithm) if word.len() <= NATURAL_MAX_BYTES => Stemmer::create(algorithm).stem(word),
+            _ => word.into(),
         }
-        Stemmer::create(LANGUAGES[usize::from(self.0)].1).stem(word)
     }
 
     /// The stem that finds this word of a document, unless it is the word itself.

@@ -2,7 +2,7 @@
 
 use crate::limits::Meter;
 use crate::value::{Fields, Value, is_large_integer};
-use shoal_index::definition::{Definition, Kind, Source};
+use shoal_index::definition::{Definition, Kind, Source, json_path};
 use shoal_json::{Content, Document, Node, Number, Path};
 use shoal_protocol::ErrorReply;
 use shoal_protocol::number::parse_f64;
@@ -55,7 +55,7 @@ impl Part {
                 is_numeric: field.is_some_and(|field| field.kind == Kind::Numeric),
             },
             Source::Json if field.is_none() && !name.starts_with(b"$") => Self::Nothing,
-            Source::Json => Path::parse(name).map_or(Self::Nothing, |path| Self::Json(path, format)),
+            Source::Json => json_path(name).map_or(Self::Nothing, |path| Self::Json(path, format)),
         }
     }
 

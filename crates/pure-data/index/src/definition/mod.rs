@@ -7,6 +7,8 @@ mod words;
 pub(crate) use vectors::EFFORT_MAX;
 
 use crate::storage::FieldMask;
+use shoal_json::Path;
+use shoal_protocol::ErrorReply;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Definition {
@@ -117,5 +119,18 @@ impl Kind {
             Self::Shape { .. } => "GEOSHAPE",
             Self::Vector(_) => "VECTOR",
         }
+    }
+}
+
+/// Parses the path of a field. As in Redis, `$name` means `$.name`.
+///
+/// # Errors
+/// The path is invalid.
+pub fn json_path(identifier: &[u8]) -> Result<Path, ErrorReply> {
+    match identifier {
+        [b'$', name @ ..] if name.first().is_some_and(|first| !b".[".contains(first)) => {
+            Path::parse(&[b"$.", name].concat())
+        }
+        _ => Path::parse(identifier),
     }
 }

@@ -1,10 +1,9 @@
 //! Reads the arguments of FT.CREATE and FT.ALTER.
 
-use super::{Definition, Field, Kind, Source, Vectors};
+use super::{Definition, Field, Kind, Source, Vectors, json_path};
 use crate::errors::{Parsed, bad_arguments, error, keyword, over_limit, shown};
 use crate::language::{Language, fold};
 use crate::storage::FieldMask;
-use shoal_json::Path;
 use shoal_protocol::ErrorReply;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -31,13 +30,19 @@ impl Definition {
     pub fn parse(words: &[&[u8]]) -> Result<Self, ErrorReply> {
         let mut words = Words(words);
         let mut definition = Self { score: 1.0, ..Self::default() };
+        let mut no_stem = false;
         while !words.accept("SCHEMA") {
-            definition.read_option(&mut words)?;
+            if words.accept("NOSTEM") {
+                no_stem = true;
+            } else {
+                definition.read_option(&mut words)?;
+            }
         }
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
         }
         definition.read_fields(words)?;
+        definition.simplify_stemming(no_stem);
         definition.max_text_fields |= definition.text_fields().count() > NARROW_TEXT_FIELDS_MAX;
         Ok(definition)
     }
@@ -55,6 +60,24 @@ impl Definition {
             ));
         }
         Ok(definition)
+    }
+
+    /// Expresses the index's NOSTEM and the languages without a stemmer of their own by other options.
+    /// So Shoal 0.3.0 can read the stored definition.
+    fn simplify_stemming(&mut self, mut has_no_stems: bool) {
+        match self.language.as_deref() {
+            Some("malay") => self.language = Some("indonesian".to_owned()),
+            Some("tagalog") => {
+                self.language = None;
+                has_no_stems |= self.language_field.is_none();
+            }
+            _ => {}
+        }
+        for field in &mut self.fields {
+            if let Kind::Text { no_stem, .. } = &mut field.kind {
+                *no_stem |= has_no_stems;
+            }
+        }
     }
 
     fn read_option(&mut self, words: &mut Words) -> Parsed<()> {
@@ -95,7 +118,12 @@ impl Definition {
             "NOHL" => self.no_highlights = true,
             "NOFIELDS" => self.no_fields = true,
             "NOFREQS" => self.no_frequencies = true,
-            "ASYNC" => {}
+            "ASYNC" | "NOSCOREIDX" => {}
+            // The other options are those of Valkey. Shoal always divides and stems words in its own way.
+            "NOSTOPWORDS" => self.stop_words = Some(Vec::new()),
+            "WITHOFFSETS" => self.no_offsets = false,
+            "MINSTEMSIZE" => _ = words.number(option, 1..=u32::MAX)?,
+            "PUNCTUATION" => _ = words.next(option)?,
             _ => return Err(error("ARG_UNRECOGNIZED", format!("Unknown argument `{}`", shown(word)))),
         }
         Ok(())
@@ -114,7 +142,7 @@ impl Definition {
             if self.field_named(name.as_bytes()).is_some() {
                 return Err(error("QUERY_BAD", format!("Duplicate field in schema - {name}")));
             }
-            if self.source == Source::Json && Path::parse(identifier.as_bytes()).is_err() {
+            if self.source == Source::Json && json_path(identifier.as_bytes()).is_err() {
                 return Err(bad_arguments(format!("Invalid JSONPath '{identifier}' in attribute '{name}'")));
             }
             self.fields.push(field);
@@ -200,6 +228,9 @@ impl Field {
                 self.has_suffix_trie = true;
             }
             _ if words.accept("INDEXMISSING") => self.indexes_missing = true,
+            // Only Valkey has these two. A field can have their names.
+            Kind::Text { .. } if has_value && words.accept("NOSUFFIXTRIE") => self.has_suffix_trie = false,
+            Kind::Vector(_) if has_value && words.accept("SORTABLE") => {}
             Kind::Vector(_) => return Ok(false),
             _ if words.accept("SORTABLE") => self.is_sortable = true,
             _ if self.is_sortable && words.accept("UNF") => self.is_unnormalised = true,

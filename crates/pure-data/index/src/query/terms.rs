@@ -99,13 +99,21 @@ impl<'a> Parser<'a> {
         let field = position.map(|at| &self.definition.fields[at]);
         let keeps_case =
             field.is_some_and(|field| matches!(field.kind, Kind::Tag { is_case_sensitive: true, .. }));
-        let mut tags = self.tag(keeps_case)?;
-        while self.input.accept("|") {
+        let mut tags = Vec::new();
+        // An empty parameter is a user's input, so it only matches nothing.
+        let mut has_empty_literal = false;
+        loop {
+            let is_parameter = self.input.peek() == Some(b'$');
+            let forms = self.tag(keeps_case)?;
+            has_empty_literal |= !is_parameter && forms.iter().any(|tag| tag.text.is_empty());
+            tags.extend(forms);
+            if !self.input.accept("|") {
+                break;
+            }
             self.count_clauses(1)?;
-            tags.extend(self.tag(keeps_case)?);
         }
         self.input.expect("}")?;
-        if field.is_some_and(|field| !field.indexes_empty) && tags.iter().any(|tag| tag.text.is_empty()) {
+        if field.is_some_and(|field| !field.indexes_empty) && has_empty_literal {
             return Err(NEEDS_INDEX_EMPTY);
         }
         Ok(position.map_or(Test::Nothing, |field| Test::Tags(field, tags)))
@@ -121,7 +129,7 @@ impl<'a> Parser<'a> {
         let mut forms = if let Some(text) = self.quotation()? {
             vec![unescape_tag(text)]
         } else if let Some(value) = self.input.text_parameter()? {
-            vec![value.to_vec(), unescape_tag(value)]
+            self.tag_of_parameters(value)?
         } else {
             vec![self.plain_tag()?]
         };
@@ -138,14 +146,30 @@ impl<'a> Parser<'a> {
         Ok(tags)
     }
 
+    /// Joins a parameter and the parameters and words that follow it. Returns both forms of the tag.
+    fn tag_of_parameters(&mut self, first: &[u8]) -> Parsed<Vec<Vec<u8>>> {
+        let mut raw = vec![first.to_vec()];
+        let mut unescaped = vec![unescape_tag(first)];
+        while self.input.rest().first().is_some_and(u8::is_ascii_whitespace) {
+            self.input.peek();
+            if let Some(value) = self.input.text_parameter()? {
+                raw.push(value.to_vec());
+                unescaped.push(unescape_tag(value));
+            } else if let word @ [_, ..] = self.input.take_while(is_in_tag) {
+                raw.push(unescape_tag(word));
+                unescaped.push(unescape_tag(word));
+            }
+        }
+        Ok(vec![raw.join(&b' '), unescaped.join(&b' ')])
+    }
+
     fn plain_tag(&mut self) -> Parsed<Vec<u8>> {
         // Dialect 1 has no parameters. A search for the name of one would silently find nothing.
         if self.input.has_parameters() && self.input.rest().starts_with(b"$") {
             return Err(self.input.syntax_error());
         }
         let mut words = Vec::new();
-        while let word @ [_, ..] =
-            self.input.take_while(|byte| !b"{}|*".contains(&byte) && !byte.is_ascii_whitespace())
+        while let word @ [_, ..] = self.input.take_while(is_in_tag)
         {
             words.push(unescape_tag(word));
             self.input.peek();
@@ -260,4 +284,9 @@ fn check_pattern(text: &[u8]) -> Parsed<()> {
         return Err(over_limit(format!("A pattern is longer than {PATTERN_MAX_BYTES} bytes")));
     }
     Ok(())
+}
+
+/// Whether a byte continues a word of a tag without quotes.
+fn is_in_tag(byte: u8) -> bool {
+    !b"{}|*".contains(&byte) && !byte.is_ascii_whitespace()
 }

@@ -76,6 +76,36 @@ fn definitions_are_checked() {
 }
 
 #[test]
+fn options_of_other_servers_become_stored_options() {
+    for (line, stored) in [
+        ("NOSCOREIDX MINSTEMSIZE 4 PUNCTUATION ., NOOFFSETS WITHOFFSETS SCHEMA t TEXT", "SCHEMA t TEXT"),
+        ("NOSTOPWORDS NOSTEM SCHEMA t TEXT NOSUFFIXTRIE n TAG", "STOPWORDS 0 SCHEMA t TEXT NOSTEM n TAG"),
+        ("LANGUAGE Malay SCHEMA t TEXT", "LANGUAGE indonesian SCHEMA t TEXT"),
+        ("LANGUAGE tagalog SCHEMA t TEXT", "SCHEMA t TEXT NOSTEM"),
+        (
+            "SCHEMA v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2 SORTABLE sortable TAG",
+            "SCHEMA v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2 sortable TAG",
+        ),
+    ] {
+        assert_eq!(Definition::parse(&words(line)).unwrap(), Definition::parse(&words(stored)).unwrap());
+    }
+}
+
+#[test]
+fn parameters_can_be_empty_tags_or_parts_of_one() {
+    check(&shop(), &options(""), "<- @a:{$p}\n1 <- @a:{$p | 1}\nINDEXEMPTY <- @a:{$p | \"\"}");
+    check(&shop(), &options("new"), "1 <- @a:{ $p york }\n<- @a:{$p $p}");
+    check(&index("SCHEMA a TAG", &["a=bora bora", "a=bora"]), &options("Bora"), "1 <- @a:{$p $p}\n2 <- @a:{$p }");
+}
+
+#[test]
+fn a_path_needs_no_dot_and_a_vector_needs_elements() {
+    let schema = "ON JSON SCHEMA $a AS a TAG $.v AS v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2";
+    let index = index(schema, &[r#"{"a":"x","v":[1]}"#, r#"{"a":"x","v":[]}"#]);
+    check(&index, &options(""), "1 <- @a:{x}");
+}
+
+#[test]
 fn the_dialects_have_their_syntax() {
     check(&shop(), &options("1"), QUERIES);
     check(
