@@ -56,6 +56,8 @@ struct Cursor {
     /// The question for the next portion.
     rest: Option<Question>,
     refills: u64,
+    /// The last read has returned COUNT rows.
+    was_full: bool,
     uses: Arc<()>,
     size_bytes: usize,
     /// The rows are not data, so they must cause no eviction.
@@ -238,6 +240,7 @@ impl Cursor {
             claim: None,
             rest: None,
             refills: 0,
+            was_full: false,
             uses: Arc::default(),
             total,
             shape: shape.clone(),
@@ -245,8 +248,9 @@ impl Cursor {
         }
     }
 
+    /// As in Redis, a cursor stays open after a full page. Clients close it then, or read an empty page.
     fn is_finished(&self) -> bool {
-        self.rows.len() == 0 && self.rest.is_none()
+        self.rows.len() == 0 && self.rest.is_none() && !self.was_full
     }
 
     /// Replies with the next rows. Returns true after the last one.
@@ -278,6 +282,7 @@ impl Cursor {
             rows.push(row);
         }
         self.size_bytes -= bytes;
+        self.was_full = rows.len() == self.opening.options.count;
         self.claim = self.claim.as_ref().map(|claim| claim.account().claim(self.size_bytes));
         rows
     }

@@ -22,9 +22,9 @@ pub enum Part {
         name: Vec<u8>,
         is_numeric: bool,
     },
-    /// All fields of a hash except its payload.
+    /// All fields of a hash except those with its payload, score and language.
     Hash {
-        payload: Option<String>,
+        hidden: Vec<String>,
     },
     Json(Path, Format),
     /// The list of all matches, with the elements of those that are arrays.
@@ -61,7 +61,10 @@ impl Part {
 
     pub fn whole(definition: &Definition, format: Format) -> Self {
         match definition.source {
-            Source::Hash => Self::Hash { payload: definition.payload_field.clone() },
+            Source::Hash => {
+                let special = [&definition.payload_field, &definition.score_field, &definition.language_field];
+                Self::Hash { hidden: special.into_iter().flatten().cloned().collect() }
+            }
             Source::Json => Self::named(b"$", definition, format),
         }
     }
@@ -87,8 +90,8 @@ impl Part {
                     |number| with_digits(number, element.to_vec()),
                 )
             }
-            (Self::Hash { payload }, StoredValue::Hash(hash)) => {
-                Value::Fields(read_hash(hash, payload.as_deref(), now_ms))
+            (Self::Hash { hidden }, StoredValue::Hash(hash)) => {
+                Value::Fields(read_hash(hash, hidden, now_ms))
             }
             (Self::Json(path, _) | Self::Elements { path, .. }, StoredValue::Module(module)) => {
                 let Some(document) = module.downcast::<Document>() else { return Ok(Value::Missing) };
@@ -109,12 +112,12 @@ impl Part {
     }
 }
 
-fn read_hash(hash: &Hash, payload: Option<&str>, now_ms: u64) -> Fields {
+fn read_hash(hash: &Hash, hidden: &[String], now_ms: u64) -> Fields {
     let live = hash.live(now_ms);
     let mut fields = Fields(Vec::with_capacity(live.len() * USUAL_FIELD_BYTES));
     for (name, value) in live.iter() {
         name.with_text(|name| {
-            if payload.map(str::as_bytes) != Some(name) {
+            if !hidden.iter().any(|own| own.as_bytes() == name) {
                 fields.push(name);
                 value.with_text(|value| fields.push(value));
             }

@@ -1,6 +1,6 @@
 //! The reply of FT.SPELLCHECK.
 
-use super::label;
+use super::{label, write_count};
 use crate::Dictionary;
 use crate::message::Terms;
 use crate::request::Spelling;
@@ -45,11 +45,18 @@ impl Dictionaries {
             !is_indexed && checked.contains(word)
         });
         if reply.is_resp3() {
-            reply.map(1);
+            reply.map(1 + usize::from(spelling.shows_counts));
+            if spelling.shows_counts {
+                write_count(terms.documents, label("total_docs", reply));
+            }
             label("results", reply).map(unknown.len());
         } else {
-            reply.array(unknown.len());
+            reply.array(unknown.len() + usize::from(spelling.shows_counts));
+            if spelling.shows_counts {
+                write_count(terms.documents, reply);
+            }
         }
+        let divisor = if spelling.shows_counts { 1 } else { terms.documents.max(1) };
         for (word, similar) in unknown {
             if !reply.is_resp3() {
                 reply.array(3);
@@ -59,7 +66,7 @@ impl Dictionaries {
             let suggestions = self.suggestions(word, spelling.distance, similar);
             reply.array(suggestions.len());
             for (term, documents) in suggestions {
-                write_suggestion(&term, documents as f64 / terms.documents.max(1) as f64, reply);
+                write_suggestion(&term, documents as f64 / divisor as f64, reply);
             }
         }
     }

@@ -38,10 +38,11 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let mut cursor = None;
     let mut adds_scores = false;
     let mut no_content = false;
+    let mut with_sort_keys = false;
     while !words.is_empty() {
         if words.keyword("WITHCURSOR") {
             cursor = Some(take_cursor(&mut words, options)?);
-        } else if !words.flag([("ADDSCORES", &mut adds_scores), ("NOCONTENT", &mut no_content)]) {
+        } else if !words.flag([("ADDSCORES", &mut adds_scores), ("NOCONTENT", &mut no_content), ("WITHSORTKEYS", &mut with_sort_keys)]) {
             clauses.take(&mut words, options)?;
         }
     }
@@ -55,14 +56,18 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
         layout.add_shown(SCORE_NAME, Origin::Score)?;
     }
     let mut steps = Vec::from_iter(query.nearest().map(|count| PipelineStep::Page(Page::lowest(0, count))));
-    steps.extend(clauses.compile(
-        &mut layout,
-        options,
-        Steps::new(false),
-        if cursor.is_some() { usize::MAX } else { DEFAULT_COUNT },
-    )?);
+    let own = clauses.compile(&mut layout, options, Steps::new(false))?;
+    let sort_key = match own.first_sort_key() {
+        _ if !with_sort_keys => None,
+        Some(key) => Some(key.slot),
+        None => Some(layout.add(Origin::Computed)?),
+    };
+    steps.extend(match cursor {
+        Some(_) => own.finish(usize::MAX, usize::MAX),
+        None => own.finish(DEFAULT_COUNT, options.header.settings.max_aggregate_results),
+    });
     let properties = (!no_content).then_some(layout.shown);
-    let shape = Shape { properties, is_expanded: options.is_expanded, ..Shape::default() };
+    let shape = Shape { properties, sort_key, is_expanded: options.is_expanded, ..Shape::default() };
     let mut listing = Listing::new(Selection { query, origins: layout.origins, steps }, shape);
     listing.cursor = cursor;
     Ok(listing)
@@ -101,8 +106,7 @@ impl<'a> Clauses<'a> {
         layout: &mut Layout<'_>,
         options: &Options<'_>,
         mut steps: Steps,
-        default_count: usize,
-    ) -> Result<Vec<PipelineStep>, ErrorReply> {
+    ) -> Result<Steps, ErrorReply> {
         let mut size_bytes = 0;
         let mut parse = |text, layout: &mut Layout<'_>| {
             let expression = Expression::parse(text, &options.query.parameters, layout)?;
@@ -126,7 +130,7 @@ impl<'a> Clauses<'a> {
             }
         }
         layout.add_whole()?;
-        Ok(steps.finish(default_count))
+        Ok(steps)
     }
 
     fn has_late_load(&self) -> bool {
@@ -140,7 +144,12 @@ impl<'a> Clauses<'a> {
         }
         let keys = words.list()?;
         let max = words.keyword("MAX").then(|| words.count()).transpose()?;
-        self.list.push(Clause::Sort { keys, max: max.filter(|count| *count > 0) });
+        let max = max.filter(|count| *count > 0);
+        if keys.is_empty() {
+            self.list.extend(max.map(|count| Clause::Limit { offset: 0, count }));
+        } else {
+            self.list.push(Clause::Sort { keys, max });
+        }
         Ok(())
     }
 }

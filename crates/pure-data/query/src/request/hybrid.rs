@@ -77,7 +77,9 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     {
         alias.map_or(Ok(()), |alias| layout.show(alias, slot))?;
     }
-    let steps = clauses.compile(&mut layout, options, Steps::new(true), DEFAULT_COUNT)?;
+    let steps = clauses.compile(&mut layout, options, Steps::new(true))?;
+    let rows_max = if cursor.is_some() { usize::MAX } else { options.header.settings.max_aggregate_results };
+    let steps = steps.finish(DEFAULT_COUNT, rows_max);
     let selection = |query, origin, page: Page| {
         let mut origins = layout.origins.clone();
         origins[page.keys[0].slot] = origin;

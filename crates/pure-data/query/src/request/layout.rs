@@ -207,6 +207,9 @@ impl Names for Layout<'_> {
             None
         } else if name == KEY_NAME || self.loads_all && self.definition.source == Source::Hash {
             Some(self.exact_origin(name))
+        } else if self.format == Format::Expanded && self.definition.field_named(name).is_some() {
+            // The reply needs the list of all matches, and a column has only the first one.
+            Some(self.exact_origin(name))
         } else {
             let path = || Some(self.part(name)).filter(|part| matches!(part, Part::Json(..)));
             self.sorting_origin(name).or_else(|| path().map(Origin::Stored))

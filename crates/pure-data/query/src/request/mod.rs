@@ -97,6 +97,8 @@ pub struct CursorOptions {
 pub struct Spelling {
     pub words: Vec<String>,
     pub distance: usize,
+    /// FULLSCOREINFO: the reply has numbers of documents, and not their shares.
+    pub shows_counts: bool,
     /// The names of dictionaries.
     pub included: BTreeSet<Vec<u8>>,
     pub excluded: BTreeSet<Vec<u8>>,
@@ -222,7 +224,7 @@ fn spelling(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Spelling,
                     .ok_or("bad format, exclude/include operation was not given")?;
                 spelling.excluded.insert(name.to_vec());
             }
-        } else {
+        } else if !words.flag([("FULLSCOREINFO", &mut spelling.shows_counts)]) {
             options.take(&mut words)?;
         }
     }

@@ -39,7 +39,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let query = options.parse_query(text)?;
     let mut layout = Layout::new(options);
     layout.add_distances(&query)?;
-    let page = search.page(&query, &mut layout)?;
+    let page = search.page(&query, &mut layout, options.header.settings.max_search_results)?;
     let shape = Shape { is_expanded: options.is_expanded, ..search.shape(&page, &mut layout)? };
     let steps = steps(page, &query, options.header.is_alone);
     if let Some(markup) = &mut search.markup {
@@ -69,6 +69,11 @@ impl<'a> Search<'a> {
                 returned.push((name, alias.unwrap_or(name)));
                 limits::check(returned.len(), PROPERTIES_MAX, "properties")?;
             }
+        } else if words.keyword("LOAD") {
+            // Only RETURN chooses the fields of a search.
+            if !words.keyword("*") {
+                words.list()?;
+            }
         } else if words.keyword("SORTBY") {
             if self.sorted.replace(without_at(words.word()?)).is_some() {
                 return Err("SEARCH_PARSE_ARGS Multiple SORTBY steps are not allowed".into());
@@ -94,8 +99,9 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn page(&self, query: &Query, layout: &mut Layout<'_>) -> Result<Page, ErrorReply> {
+    fn page(&self, query: &Query, layout: &mut Layout<'_>, rows_max: usize) -> Result<Page, ErrorReply> {
         let (offset, count) = self.limit.unwrap_or((0, DEFAULT_COUNT));
+        let count = count.min(rows_max.saturating_sub(offset));
         if count > 0 && (self.with_scores || self.sorted.is_none()) {
             layout.score = Some(layout.add(Origin::Score)?);
         }

@@ -8,6 +8,9 @@ use crate::limits::{self, PROPERTIES_MAX};
 use crate::pipeline::{Grouping, Page, PipelineStep, Reducer, SortKey};
 use shoal_protocol::Outcome;
 
+/// No reply has this many rows, so such a limit needs no step.
+const UNREACHABLE_ROWS: usize = 1 << 31;
+
 #[derive(Default)]
 pub struct Steps {
     list: Vec<PipelineStep>,
@@ -56,7 +59,9 @@ impl Steps {
         limits::check(keys.len(), PROPERTIES_MAX, "sort keys")?;
         self.order = Some(keys.clone());
         let Page { offset, count, .. } = joined.map_or(Page::ALL, |(_, page)| page);
-        self.page = Some((self.list.len(), Page { keys, offset, count: max.unwrap_or(count) }));
+        // `LIMIT 0 0` asks only for the total.
+        let count = if count == 0 { 0 } else { max.unwrap_or(count) };
+        self.page = Some((self.list.len(), Page { keys, offset, count }));
         self.has_limit |= max.is_some();
         Ok(())
     }
@@ -68,10 +73,19 @@ impl Steps {
         self.has_limit = true;
     }
 
+    pub fn first_sort_key(&self) -> Option<SortKey> {
+        self.order.as_ref()?.first().copied()
+    }
+
     /// A reply of SORTBY or FT.HYBRID has `default_count` rows, unless the command has given a limit.
-    pub fn finish(mut self, default_count: usize) -> Vec<PipelineStep> {
+    /// No reply reaches beyond the first `rows_max` rows.
+    pub fn finish(mut self, default_count: usize, rows_max: usize) -> Vec<PipelineStep> {
         if !self.has_limit && (self.is_hybrid || self.order.is_some()) {
             self.limit(0, default_count);
+        }
+        if rows_max < UNREACHABLE_ROWS {
+            let (_, page) = self.page.get_or_insert((self.list.len(), Page::ALL));
+            page.count = page.count.min(rows_max.saturating_sub(page.offset));
         }
         self.close_page();
         self.list

@@ -316,7 +316,8 @@ fn cursors() {
     let id = id_in(open());
     assert_fits(&read(id, None, b"other", 0), "-Cursor not found..");
     assert_eq!(read(id, None, b"index", 100), format!("[[:4 [__key c]] :{id}]"));
-    assert_eq!(read(id, Some(2), b"index", 200), "[[:4 [__key b] [__key a]] :0]");
+    assert_eq!(read(id, Some(2), b"index", 200), format!("[[:4 [__key b] [__key a]] :{id}]"));
+    assert_eq!(read(id, None, b"index", 200), "[[:4] :0]");
     assert!(world.cursors.delete(b"index", id).is_err());
     let ids: Vec<_> = (0..CURSORS_PER_INDEX_MAX).map(|_| id_in(open())).collect();
     assert_fits(&open(), "-..Too many cursors..");

@@ -109,3 +109,47 @@ fn the_types_can_change_their_thread() {
     fn check<T: Send + Sync + std::fmt::Debug>() {}
     check::<(Plan, Question, Answer, Task, Cursors, Filter)>();
 }
+
+#[test]
+fn rare_options_have_the_results_of_redis() {
+    let mut world = World::shop();
+    world.check(Kind::SpellCheck, "rad FULLSCOREINFO -> [:4 [TERM rad [[2 red]]]]");
+    world.check(Kind::Search, "dress NOCONTENT LOAD 1 @n -> [:1 c]");
+    world.check(
+        Kind::Aggregate,
+        "shoes WITHSORTKEYS SORTBY 2 @n DESC -> [:2 #10 [n 10] #8 [n 8]]
+        dress WITHSORTKEYS LOAD 1 n -> [:1 nil [n 3]]
+        * LIMIT 0 0 SORTBY 2 @n DESC MAX 2 -> [:4]",
+    );
+    (0..12).for_each(|number| world.write(&format!("HSET {number} t cap"), 0));
+    let rows = |line| world.run_on(Kind::Aggregate, line, true).matches("[t cap]").count();
+    assert_eq!([rows("cap LOAD 1 t SORTBY 0"), rows("cap LOAD 1 t SORTBY 0 MAX 2")], [12, 2]);
+}
+
+#[test]
+fn no_reply_exceeds_the_limits_of_results() {
+    let mut world = World::shop();
+    world.settings.max_search_results = 2;
+    world.settings.max_aggregate_results = 2;
+    world.check(
+        Kind::Search,
+        "* SORTBY n NOCONTENT -> [:4 c b]
+        * SORTBY n NOCONTENT LIMIT 1 2 -> [:4 b]
+        * SORTBY n WITHSCORES WITHSORTKEYS LIMIT 2 2 -> [:4]",
+    );
+    world.check(Kind::Aggregate, "* SORTBY 1 @n -> [:4 [n 3] [n 8]]\n* SORTBY 1 @n LIMIT 1 2 -> [:4 [n 8]]");
+    assert_eq!(world.run_on(Kind::Aggregate, "* LOAD 1 @__key", true), "[:4 [__key d] [__key c]]");
+}
+
+#[test]
+fn a_whole_document_lacks_its_score_and_language() {
+    let world = World::new("SCORE_FIELD s LANGUAGE_FIELD l SCHEMA t TEXT", &["HSET a t x s 0.5 l german"]);
+    world.check(Kind::Search, "* -> [:1 a [t x]]\n* RETURN 1 s -> [:1 a [s 0.5]]");
+}
+
+#[test]
+fn an_expanded_sort_field_is_a_list() {
+    let mut world = World::new("ON JSON SCHEMA $.n AS n NUMERIC", &[r#"JSON.SET a $ '{"n":4}'"#]);
+    world.is_resp3 = true;
+    world.check(Kind::Aggregate, "* FORMAT EXPAND LOAD * SORTBY 1 @n -> ..{n [:4] $ ..");
+}

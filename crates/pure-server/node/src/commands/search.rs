@@ -3,7 +3,7 @@
 use super::config;
 use crate::base::{Base, Hold};
 use crate::context::NodeContext;
-use shoal_config::OLD_SEARCH_NAMES;
+use shoal_config::{Config, OLD_SEARCH_NAMES};
 use shoal_coordinator::search::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, SlotSet, errors};
@@ -29,6 +29,33 @@ pub(super) fn config_get(context: &mut NodeContext<'_>, mut arguments: Arguments
     } else {
         reply.array(found.len());
         found.iter().for_each(|(name, value)| reply.bulks([name.as_bytes(), value]));
+    }
+    Ok(())
+}
+
+pub(super) fn config_help(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
+    let wanted = arguments.take_optional().unwrap_or(b"*");
+    arguments.finish()?;
+    let names = OLD_SEARCH_NAMES
+        .iter()
+        .filter(|(old, _)| wanted == b"*" || wanted.eq_ignore_ascii_case(old.as_bytes()));
+    let found = Vec::from_iter(names.filter_map(|(old, new)| {
+        let description = Config::directive(new.as_bytes())?.description.trim();
+        Some((old, description, context.node.config().value_of(new.as_bytes())?))
+    }));
+    let mut reply = context.reply();
+    if reply.is_resp3() {
+        reply.map(found.len());
+        for (name, description, value) in &found {
+            reply.field(name).map(2);
+            reply.field("Description").bulk(description.as_bytes());
+            reply.field("Value").bulk(value);
+        }
+    } else {
+        reply.array(found.len());
+        for (name, description, value) in &found {
+            reply.bulks([name.as_bytes(), b"Description", description.as_bytes(), b"Value", value]);
+        }
     }
     Ok(())
 }
