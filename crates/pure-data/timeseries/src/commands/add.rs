@@ -230,7 +230,7 @@ fn write(
     let settings = series.samples.settings();
     let policy = chosen.or(settings.policy).unwrap_or_else(|| Policy::of_directive(&context.options.series));
     // A replica has other directives. So it gets the policy as ON_DUPLICATE, which must then disable IGNORE.
-    let explicit = (chosen.is_some() || settings.policy.is_none()).then_some(policy);
+    let mut explicit = (chosen.is_some() || settings.policy.is_none()).then_some(policy);
     if policy == Policy::Last
         && settings.policy.map_or(chosen.is_none(), |own| own == Policy::Last)
         && let Some(last) = series.samples.last().filter(|last| settings.is_close(*last, sample))
@@ -243,7 +243,12 @@ fn write(
     }
     let old = series.samples.value_at(sample.time_ms);
     if let Some(old) = old {
-        sample.value = policy.resolve(old, sample.value)?;
+        let new = sample.value;
+        sample.value = policy.resolve(old, new)?;
+        // Shoal 0.3.0 does not prefer a number to `nan`, so a replica gets the policy that keeps the number.
+        if old.is_nan() != new.is_nan() {
+            explicit = Some(if old.is_nan() { Policy::Last } else { Policy::First });
+        }
     }
     if !series.rules.is_empty() && !context.access.from_primary {
         require_correctable(context, key, series, sample, old)?;

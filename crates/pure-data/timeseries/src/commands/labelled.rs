@@ -15,7 +15,6 @@ pub(crate) fn queryindex(context: &mut KeyContext<'_, '_>, arguments: Arguments<
 }
 
 /// Redis needs this command to learn the shards for these queries. Shoal always knows them.
-#[allow(clippy::unnecessary_wraps, reason = "all handlers have this type")]
 pub(crate) fn refresh_cluster(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
     context.reply.ok();
     Ok(())
