@@ -109,6 +109,7 @@ impl ValueLayout {
             _ => Self::from_byte(byte),
         };
         match layout {
+            Err(RdbProblem::UnknownType(_)) if let Some(problem) = missing_feature(byte, version) => Err(problem),
             Err(RdbProblem::UnknownType(..=TYPE_MAX)) if is_newer => {
                 Err(RdbProblem::NewerType { byte, version })
             }
@@ -207,6 +208,24 @@ impl ValueLayout {
                 | L::TimedHashListpack
         )
     }
+}
+
+/// Names the types and opcodes of newer servers that Shoal lacks.
+/// Source of the numbers: the page "Version Compatibility" of RedisShake.
+fn missing_feature(byte: u8, version: u16) -> Option<RdbProblem> {
+    use RdbProblem::{UnsupportedRecord, UnsupportedType};
+    let is_redis_8_12 = (VERSION_OF_REDIS_8_10 + 1..VALKEY_VERSION_MIN).contains(&version);
+    let is_valkey_9_2 = version > VALKEY_VERSION_MIN;
+    Some(match byte {
+        33 if is_redis_8_12 => UnsupportedType("compressed bitmap (Redis 8.12)"),
+        34 | 35 if is_redis_8_12 => UnsupportedType("set with expiring members (Redis 8.12)"),
+        36 if is_redis_8_12 => UnsupportedType("GCRA rate limiter (Redis 8.12)"),
+        241 if is_redis_8_12 => UnsupportedRecord("a key that BLESS protects from eviction (Redis 8.12)"),
+        23 if is_valkey_9_2 => UnsupportedType("path hash (Valkey 9.2)"),
+        242 if is_valkey_9_2 => UnsupportedRecord("the commands inside a forkless snapshot (Valkey 9.2)"),
+        243 if version >= VALKEY_VERSION_MIN => UnsupportedRecord("an unfinished import of slots (Valkey 9)"),
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

@@ -187,6 +187,8 @@ pub enum RdbProblem {
     },
     /// A value of a type that cannot be loaded.
     UnsupportedType(&'static str),
+    /// A record or a compression that cannot be loaded. It has no readable key.
+    UnsupportedRecord(&'static str),
     /// A value of a module that Shoal lacks.
     ModuleValue(ModuleId),
     /// A value of a built-in module, in an unknown encoding.
@@ -218,11 +220,16 @@ pub enum RdbProblem {
 }
 
 impl RdbProblem {
+    /// Whether the problem concerns the value of a key, which the error must name.
+    const fn needs_key(&self) -> bool {
+        self.is_unsupported() && !matches!(self, Self::UnsupportedRecord(_))
+    }
+
     /// Whether the data are valid, but need a feature that Shoal lacks.
     pub const fn is_unsupported(&self) -> bool {
         matches!(
             self,
-            Self::UnsupportedType(_) | Self::NewerType { .. } | Self::ModuleValue(_) | Self::ModuleVersion(_)
+            Self::UnsupportedType(_) | Self::UnsupportedRecord(_) | Self::NewerType { .. } | Self::ModuleValue(_) | Self::ModuleVersion(_)
         )
     }
 }
@@ -240,6 +247,7 @@ impl fmt::Display for RdbProblem {
                 "cannot load type {byte} of RDB version {version}, which is from a newer server"
             ),
             Self::UnsupportedType(name) => write!(formatter, "cannot load a value of type {name}"),
+            Self::UnsupportedRecord(name) => write!(formatter, "cannot load {name}"),
             Self::ModuleValue(id) => {
                 let name = id.name();
                 write!(formatter, "the value of an unknown module with type '{name}'")?;

@@ -252,7 +252,7 @@ impl RdbReader {
                 Ok(record) => record,
                 Err(Stop::Incomplete) => return Ok(None),
                 Err(Stop::Problem(problem)) => {
-                    let key = if problem.is_unsupported() { self.current_key() } else { None };
+                    let key = if problem.needs_key() { self.current_key() } else { None };
                     let error = RdbError { offset: self.offset(), problem, key };
                     self.failed = Some(error.clone());
                     return Err(error);
@@ -449,7 +449,7 @@ fn read_record(
         }
         other => {
             let layout = ValueLayout::of(other, context.version);
-            if layout.as_ref().is_err_and(RdbProblem::is_unsupported) {
+            if layout.as_ref().is_err_and(RdbProblem::needs_key) {
                 // The error names the key, so it waits for it.
                 read_string(cursor)?;
             }
