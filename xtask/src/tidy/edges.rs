@@ -101,6 +101,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "fastrand",
     "hashbrown",
     "itoa",
+    "lz4_flex",
     "md-5",
     "memchr",
     "mlua-sys",

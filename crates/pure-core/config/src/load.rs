@@ -318,8 +318,11 @@ impl Loader<'_> {
                 self.config.file.warnings.push(warning);
                 Ok(())
             }
-            (_, [_]) if load_module::VALKEY_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes())) => {
-                let warning = format!("{} has no effect. It belongs to a module of Valkey.", name.escape_ascii());
+            (_, [_])
+                if load_module::VALKEY_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes())) =>
+            {
+                let warning =
+                    format!("{} has no effect. It belongs to a module of Valkey.", name.escape_ascii());
                 self.config.file.warnings.push(warning);
                 Ok(())
             }

@@ -1,7 +1,12 @@
 //! Values of newer servers that Shoal lacks. The nearest value takes their place, and CONFIG GET shows it.
 
 /// A directive, its foreign word, and the substitute.
-const WORDS: [(&str, &str, &str); 4] = [("rdbcompression", "lz4", "yes"), ("rdbcompression", "lzf", "yes"), ("rdbcompression", "zstd", "yes"), ("repl-diskless-load", "flushdb", "disabled")];
+const WORDS: [(&str, &str, &str); 4] = [
+    ("rdbcompression", "lz4", "yes"),
+    ("rdbcompression", "lzf", "yes"),
+    ("rdbcompression", "zstd", "yes"),
+    ("repl-diskless-load", "flushdb", "disabled"),
+];
 /// Redis 8 can choose among these statistics of slots.
 const SLOT_STATISTICS: [&str; 3] = ["cpu", "net", "mem"];
 

@@ -173,8 +173,15 @@ mod tests {
             .collect();
         assert_eq!(rules, [("max", 60_000, 3_600_000, 0), ("twa", 172_800_000, 0, 30_000)]);
         assert_eq!(CompactionPolicy::parse(b"max:1M:1h:0;twa:2d:0:30s"), Some(policy));
-        for wrong in ["max:0:1h", "max:0m:1h", "max:1:1h", "most:1M:1h", "max:1M", "max:-1M:1h", &"max:1M:1h;".repeat(17)]
-        {
+        for wrong in [
+            "max:0:1h",
+            "max:0m:1h",
+            "max:1:1h",
+            "most:1M:1h",
+            "max:1M",
+            "max:-1M:1h",
+            &"max:1M:1h;".repeat(17),
+        ] {
             assert_eq!(CompactionPolicy::parse(wrong.as_bytes()), None, "{wrong}");
         }
     }

@@ -62,7 +62,8 @@ impl Part {
     pub fn whole(definition: &Definition, format: Format) -> Self {
         match definition.source {
             Source::Hash => {
-                let special = [&definition.payload_field, &definition.score_field, &definition.language_field];
+                let special =
+                    [&definition.payload_field, &definition.score_field, &definition.language_field];
                 Self::Hash { hidden: special.into_iter().flatten().cloned().collect() }
             }
             Source::Json => Self::named(b"$", definition, format),

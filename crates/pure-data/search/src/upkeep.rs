@@ -6,8 +6,8 @@ use crate::indexes::{Age, DatabaseIndexes, SLICE_NS};
 use crate::room::Room;
 use crate::running::Asker;
 use crate::shard::COMMAND;
-use shoal_formats::foreign_search::ForeignDefinition;
 use shoal_formats::catalogue::{Record, Stored};
+use shoal_formats::foreign_search::ForeignDefinition;
 use shoal_index::Budget;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors};
 use shoal_query::{Cursors, Kind, Question, Settings};
@@ -213,7 +213,9 @@ pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
         let Err(reason) = take_over(keys, definition, now) else { continue };
         warnings.push(match definition.name.escape_ascii().to_string().as_str() {
             "" => "The snapshot has unreadable search indexes or dictionaries. Create them again.".to_owned(),
-            name => format!("Create the search index '{name}' again. Its definition was not taken over: {reason}"),
+            name => {
+                format!("Create the search index '{name}' again. Its definition was not taken over: {reason}")
+            }
         });
     }
     warnings

@@ -5,8 +5,8 @@
 //! count.
 
 use shoal_formats::catalogue::{Kind, Name, RECORD_AUX, Record, Stored};
-use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter};
 use shoal_formats::foreign_search;
+use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter};
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -150,8 +150,10 @@ impl Catalogue {
     /// Removes the indexes with unknown definitions. Returns a warning for each.
     pub fn take_unknown(&mut self, database: u64) -> Vec<String> {
         let text = |record: &Record| match record.name.owner.is_empty() {
-            true => "The source has search indexes or dictionaries whose names cannot be read. Create them again."
-                .to_owned(),
+            true => {
+                "The source has search indexes or dictionaries whose names cannot be read. Create them again."
+                    .to_owned()
+            }
             false => {
                 loss_text(database, &title_of(&record.name), "its definition cannot be read from the source.")
             }

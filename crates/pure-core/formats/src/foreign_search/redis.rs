@@ -52,7 +52,11 @@ pub(super) fn read_dictionaries(mut fields: &[Field]) -> Vec<ForeignDefinition> 
             break;
         };
         if let [_, name, _, ..] = &words[..] {
-            dictionaries.push(ForeignDefinition { database: 0, name: name.clone(), commands: Some(vec![words]) });
+            dictionaries.push(ForeignDefinition {
+                database: 0,
+                name: name.clone(),
+                commands: Some(vec![words]),
+            });
         }
     }
     dictionaries

@@ -109,7 +109,9 @@ impl ValueLayout {
             _ => Self::from_byte(byte),
         };
         match layout {
-            Err(RdbProblem::UnknownType(_)) if let Some(problem) = missing_feature(byte, version) => Err(problem),
+            Err(RdbProblem::UnknownType(_)) if let Some(problem) = missing_feature(byte, version) => {
+                Err(problem)
+            }
             Err(RdbProblem::UnknownType(..=TYPE_MAX)) if is_newer => {
                 Err(RdbProblem::NewerType { byte, version })
             }

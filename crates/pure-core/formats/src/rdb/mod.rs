@@ -19,6 +19,7 @@
 
 mod array;
 mod checksum;
+mod compressed;
 mod copier;
 mod cursor;
 mod element;
@@ -87,9 +88,10 @@ pub(crate) fn is_readable(version: u16) -> bool {
 
 /// Whether a file that begins with these bytes is a snapshot. `None` if more bytes are needed.
 pub fn is_snapshot(start: &[u8]) -> Option<bool> {
+    let signatures = || SIGNATURES.into_iter().chain([compressed::SIGNATURE]);
     let is_short =
-        SIGNATURES.iter().any(|signature| signature.len() > start.len() && signature.starts_with(start));
-    if is_short { None } else { Some(SIGNATURES.iter().any(|signature| start.starts_with(signature))) }
+        signatures().any(|signature| signature.len() > start.len() && signature.starts_with(start));
+    if is_short { None } else { Some(signatures().any(|signature| start.starts_with(signature))) }
 }
 
 /// The version of a file or payload for a reader of version `newest`. The version is only as high as the data
@@ -210,6 +212,8 @@ pub enum RdbProblem {
     MalformedTemplate,
     /// Module data that violates the format.
     MalformedModuleData,
+    /// The LZ4 frame around the file is invalid, has a wrong checksum, or does not end with the file.
+    MalformedCompression,
     /// A wrong checksum at the end of the file.
     WrongChecksum {
         /// The checksum in the file.
@@ -229,7 +233,11 @@ impl RdbProblem {
     pub const fn is_unsupported(&self) -> bool {
         matches!(
             self,
-            Self::UnsupportedType(_) | Self::UnsupportedRecord(_) | Self::NewerType { .. } | Self::ModuleValue(_) | Self::ModuleVersion(_)
+            Self::UnsupportedType(_)
+                | Self::UnsupportedRecord(_)
+                | Self::NewerType { .. }
+                | Self::ModuleValue(_)
+                | Self::ModuleVersion(_)
         )
     }
 }
@@ -266,6 +274,7 @@ impl fmt::Display for RdbProblem {
             Self::MalformedArray => formatter.write_str("malformed array"),
             Self::MalformedTemplate => formatter.write_str("malformed or unknown hash template"),
             Self::MalformedModuleData => formatter.write_str("malformed module data"),
+            Self::MalformedCompression => formatter.write_str("damaged LZ4 data"),
             Self::WrongChecksum { stored, computed } => {
                 write!(
                     formatter,

@@ -46,8 +46,12 @@ enum Next {
     Skip,
     Section,
     /// The count includes this supplement.
-    Header { supplements: u64 },
-    Chunk { supplements: u64 },
+    Header {
+        supplements: u64,
+    },
+    Chunk {
+        supplements: u64,
+    },
 }
 
 impl ModuleAux {

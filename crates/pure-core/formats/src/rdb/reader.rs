@@ -3,6 +3,7 @@
 //! The reader keeps only the bytes of the incomplete record. A value of many parts is returned part by part.
 //! The returned strings are slices of the reader's buffer, so reading a file needs no allocation per key.
 
+use super::compressed::{self, Decompressor};
 use super::cursor::{Cursor, Stop};
 use super::element::{Element, ElementReader, Opening, skip_to_packed};
 use super::length::read_length;
@@ -113,24 +114,54 @@ enum State {
 /// A decoded record, before its strings are returned.
 #[derive(Clone, Copy, Debug)]
 enum Record {
-    Begin { version: u16 },
-    Aux { name: StringLocation, value: StringLocation },
+    Begin {
+        version: u16,
+    },
+    Aux {
+        name: StringLocation,
+        value: StringLocation,
+    },
     SelectDatabase(u64),
-    Resize { keys: u64, expiring: u64 },
-    SlotInfo { slot: u64, keys: u64, expiring: u64 },
+    Resize {
+        keys: u64,
+        expiring: u64,
+    },
+    SlotInfo {
+        slot: u64,
+        keys: u64,
+        expiring: u64,
+    },
     Function(StringLocation),
     OpenModuleAux(ModuleId),
     ModuleAuxField,
     CloseModuleAux,
     Note(EntryNotes),
-    Entry { key: StringLocation, layout: ValueLayout, value: StringLocation },
-    Open { key: StringLocation, layout: ValueLayout, opening: Opening },
-    Element { element: Element<StringLocation>, reader: ElementReader },
-    OpenWithTemplate { key: StringLocation, count: u64 },
+    Entry {
+        key: StringLocation,
+        layout: ValueLayout,
+        value: StringLocation,
+    },
+    Open {
+        key: StringLocation,
+        layout: ValueLayout,
+        opening: Opening,
+    },
+    Element {
+        element: Element<StringLocation>,
+        reader: ElementReader,
+    },
+    OpenWithTemplate {
+        key: StringLocation,
+        count: u64,
+    },
     Field(Element<StringLocation>),
     Close,
     EndOfRecords,
-    End { stored: u64 },
+    /// `stored` is 0 if the CRC-64 needs no check.
+    End {
+        stored: u64,
+        has_checksum: bool,
+    },
 }
 
 /// Reads a file from bytes as they arrive.
@@ -157,6 +188,8 @@ pub struct RdbReader {
     templates: Templates,
     /// The last record of module data.
     module_aux: ModuleAux,
+    /// The source of the buffer, if the whole file is compressed.
+    decompressor: Option<Box<Decompressor>>,
     failed: Option<RdbError>,
 }
 
@@ -179,6 +212,7 @@ impl RdbReader {
             stream_key: String::new(),
             templates: Templates::default(),
             module_aux: ModuleAux::new(ModuleId(0)),
+            decompressor: None,
             failed: None,
         }
     }
@@ -191,6 +225,14 @@ impl RdbReader {
 
     /// Takes more bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
+        self.drop_consumed();
+        match &mut self.decompressor {
+            Some(decompressor) => decompressor.feed(bytes),
+            None => self.buffer.extend_from_slice(bytes),
+        }
+    }
+
+    fn drop_consumed(&mut self) {
         if self.consumed > 0 {
             self.sum();
             self.offset += self.consumed as u64;
@@ -198,7 +240,6 @@ impl RdbReader {
             self.consumed = 0;
             self.summed = 0;
         }
-        self.buffer.extend_from_slice(bytes);
     }
 
     /// Adds the consumed bytes to the checksum. One call for many records is faster than one call per record.
@@ -209,9 +250,9 @@ impl RdbReader {
         self.summed = self.consumed;
     }
 
-    /// Bytes of the file that have been read.
+    /// Bytes of the file that have been read. In a compressed file, they include the whole present block.
     pub fn offset(&self) -> u64 {
-        self.offset + self.consumed as u64
+        self.decompressor.as_ref().map_or(self.offset + self.consumed as u64, |own| own.offset())
     }
 
     /// The version of the file. 0 before the header was read.
@@ -227,6 +268,9 @@ impl RdbReader {
     /// Removes and returns the bytes that were fed but not read.
     /// After the end of the file, they belong to other data.
     pub fn take_rest(&mut self) -> Vec<u8> {
+        if let Some(decompressor) = &mut self.decompressor {
+            return decompressor.take_rest();
+        }
         self.offset += self.consumed as u64;
         let rest = self.buffer.split_off(self.consumed);
         self.buffer = Vec::new();
@@ -250,13 +294,16 @@ impl RdbReader {
             }
             let record = match self.read() {
                 Ok(record) => record,
-                Err(Stop::Incomplete) => return Ok(None),
-                Err(Stop::Problem(problem)) => {
-                    let key = if problem.needs_key() { self.current_key() } else { None };
-                    let error = RdbError { offset: self.offset(), problem, key };
-                    self.failed = Some(error.clone());
-                    return Err(error);
-                }
+                Err(stop) => match self.decompress_after(stop) {
+                    Ok(()) => continue,
+                    Err(Stop::Incomplete) => return Ok(None),
+                    Err(Stop::Problem(problem)) => {
+                        let key = if problem.needs_key() { self.current_key() } else { None };
+                        let error = RdbError { offset: self.offset(), problem, key };
+                        self.failed = Some(error.clone());
+                        return Err(error);
+                    }
+                },
             };
             match record {
                 Record::Note(notes) => self.notes = notes,
@@ -281,10 +328,31 @@ impl RdbReader {
                 Record::Close | Record::CloseModuleAux => self.state = State::Records,
                 _ => {}
             }
-            if !matches!(record, Record::Note(_)) && !matches!(self.state, State::Checksum | State::ModuleAux) {
+            if !matches!(record, Record::Note(_)) && !matches!(self.state, State::Checksum | State::ModuleAux)
+            {
                 return Ok(Some(self.event(record)));
             }
         }
+    }
+
+    /// Continues a compressed file, or returns the reason to stop.
+    /// The buffer gets only one block at a time, because a small input can have much content.
+    #[cold]
+    fn decompress_after(&mut self, stop: Stop) -> Result<(), Stop> {
+        if self.decompressor.is_some() {
+            self.drop_consumed();
+        }
+        match (&mut self.decompressor, &stop) {
+            (Some(decompressor), Stop::Incomplete) => self.buffer.extend_from_slice(decompressor.advance()?),
+            (None, Stop::Problem(RdbProblem::WrongSignature))
+                if self.buffer.starts_with(compressed::SIGNATURE) =>
+            {
+                self.decompressor =
+                    Some(Box::new(Decompressor::new(std::mem::take(&mut self.buffer), self.check)));
+            }
+            _ => return Err(stop),
+        }
+        Ok(())
     }
 
     /// The key of the record that could not be read.
@@ -308,7 +376,7 @@ impl RdbReader {
         let mut cursor = Cursor::new(&self.buffer, self.consumed);
         let record = match self.state {
             State::Header => read_header(&mut cursor)?,
-            State::Checksum => Record::End { stored: u64::from_le_bytes(cursor.array()?) },
+            State::Checksum => read_end(&mut cursor, self.decompressor.as_deref())?,
             State::Elements(mut reader) => match reader.next(&mut cursor, &mut self.scratch)? {
                 Some(element) => Record::Element { element, reader },
                 None => Record::Close,
@@ -328,7 +396,7 @@ impl RdbReader {
             }
         };
         let end = cursor.position();
-        if let Record::End { stored } = record {
+        if let Record::End { stored, .. } = record {
             self.sum();
             let computed = self.checksum.value();
             if self.check && stored != 0 && stored != computed {
@@ -371,7 +439,7 @@ impl RdbReader {
             }
             Record::Element { element, .. } | Record::Field(element) => RdbEvent::Element(element.map(bytes)),
             Record::Close => RdbEvent::Close,
-            Record::End { stored } => RdbEvent::End { has_checksum: stored != 0 },
+            Record::End { has_checksum, .. } => RdbEvent::End { has_checksum },
             Record::Note(_) | Record::EndOfRecords => RdbEvent::End { has_checksum: false },
         }
     }
@@ -388,6 +456,16 @@ fn read_header(cursor: &mut Cursor<'_>) -> Result<Record, Stop> {
         return Err(RdbProblem::UnsupportedVersion(version).into());
     }
     Ok(Record::Begin { version })
+}
+
+fn read_end(cursor: &mut Cursor<'_>, decompressor: Option<&Decompressor>) -> Result<Record, Stop> {
+    let stored = u64::from_le_bytes(cursor.array()?);
+    match decompressor {
+        Some(_) if cursor.position() < cursor.bytes().len() => Err(RdbProblem::MalformedCompression.into()),
+        Some(frame) if !frame.is_done() => Err(Stop::Incomplete),
+        Some(frame) if frame.has_checksum() => Ok(Record::End { stored: 0, has_checksum: true }),
+        _ => Ok(Record::End { stored, has_checksum: stored != 0 }),
+    }
 }
 
 /// The reader state that affects the next record.

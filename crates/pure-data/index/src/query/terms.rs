@@ -169,8 +169,7 @@ impl<'a> Parser<'a> {
             return Err(self.input.syntax_error());
         }
         let mut words = Vec::new();
-        while let word @ [_, ..] = self.input.take_while(is_in_tag)
-        {
+        while let word @ [_, ..] = self.input.take_while(is_in_tag) {
             words.push(unescape_tag(word));
             self.input.peek();
         }

@@ -95,7 +95,11 @@ fn options_of_other_servers_become_stored_options() {
 fn parameters_can_be_empty_tags_or_parts_of_one() {
     check(&shop(), &options(""), "<- @a:{$p}\n1 <- @a:{$p | 1}\nINDEXEMPTY <- @a:{$p | \"\"}");
     check(&shop(), &options("new"), "1 <- @a:{ $p york }\n<- @a:{$p $p}");
-    check(&index("SCHEMA a TAG", &["a=bora bora", "a=bora"]), &options("Bora"), "1 <- @a:{$p $p}\n2 <- @a:{$p }");
+    check(
+        &index("SCHEMA a TAG", &["a=bora bora", "a=bora"]),
+        &options("Bora"),
+        "1 <- @a:{$p $p}\n2 <- @a:{$p }",
+    );
 }
 
 #[test]

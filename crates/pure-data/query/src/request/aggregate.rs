@@ -42,7 +42,11 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     while !words.is_empty() {
         if words.keyword("WITHCURSOR") {
             cursor = Some(take_cursor(&mut words, options)?);
-        } else if !words.flag([("ADDSCORES", &mut adds_scores), ("NOCONTENT", &mut no_content), ("WITHSORTKEYS", &mut with_sort_keys)]) {
+        } else if !words.flag([
+            ("ADDSCORES", &mut adds_scores),
+            ("NOCONTENT", &mut no_content),
+            ("WITHSORTKEYS", &mut with_sort_keys),
+        ]) {
             clauses.take(&mut words, options)?;
         }
     }

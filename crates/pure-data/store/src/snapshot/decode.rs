@@ -8,8 +8,8 @@ use crate::database::{HashedKey, Layout};
 use crate::entry::{Entry, NewValue};
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
-use shoal_formats::rdb::{EntryNotes, ModuleId, RdbEntry, RdbEvent, RdbReader};
 use shoal_formats::foreign_search::{self, ForeignDefinition};
+use shoal_formats::rdb::{EntryNotes, ModuleId, RdbEntry, RdbEvent, RdbReader};
 use std::fmt::Debug;
 
 /// Moves a decoder to a new thread. Returns the decoder if no thread starts.

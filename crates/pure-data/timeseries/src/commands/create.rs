@@ -120,7 +120,13 @@ fn insert(context: &mut KeyContext<'_, '_>, key: &[u8], series: Series, change: 
     context.store(None, key, Module::new(series).into(), None, change)
 }
 
-fn propagate(context: &mut KeyContext<'_, '_>, name: &[u8], key: &[u8], settings: &Settings, labels: &Labels) {
+fn propagate(
+    context: &mut KeyContext<'_, '_>,
+    name: &[u8],
+    key: &[u8],
+    settings: &Settings,
+    labels: &Labels,
+) {
     if !context.effects.skip_propagation {
         let options = options::text_of(settings);
         let mut words = vec![name, key];

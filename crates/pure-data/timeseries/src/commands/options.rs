@@ -15,7 +15,8 @@ use shoal_protocol::{Arguments, ErrorReply};
 use shoal_store::KeyContext;
 
 /// The options of [`settings`].
-const SETTINGS: [&str; 6] = ["RETENTION", "ENCODING", "UNCOMPRESSED", "CHUNK_SIZE", "DUPLICATE_POLICY", "IGNORE"];
+const SETTINGS: [&str; 6] =
+    ["RETENTION", "ENCODING", "UNCOMPRESSED", "CHUNK_SIZE", "DUPLICATE_POLICY", "IGNORE"];
 
 /// The spelling of an option after LABELS.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +44,11 @@ impl Spelling {
 
 /// The words after a keyword.
 #[inline]
-pub(super) fn after<'a>(mut arguments: Arguments<'a>, keyword: &str, spelling: Spelling) -> Option<Arguments<'a>> {
+pub(super) fn after<'a>(
+    mut arguments: Arguments<'a>,
+    keyword: &str,
+    spelling: Spelling,
+) -> Option<Arguments<'a>> {
     let mut needs_upper_case = false;
     loop {
         let word = arguments.take_optional()?;
@@ -74,7 +79,11 @@ pub(super) fn text_of(settings: &Settings) -> String {
 }
 
 /// Applies the options to some settings.
-pub(super) fn settings(arguments: Arguments<'_>, mut settings: Settings, spelling: Spelling) -> Result<Settings, ErrorReply> {
+pub(super) fn settings(
+    arguments: Arguments<'_>,
+    mut settings: Settings,
+    spelling: Spelling,
+) -> Result<Settings, ErrorReply> {
     if let Some(mut rest) = after(arguments, "RETENTION", spelling) {
         settings.retention_ms = rest.take_i64().ok().filter(|own| *own >= 0).ok_or(errors::BAD_RETENTION)?;
     }
@@ -102,7 +111,11 @@ pub(super) fn settings(arguments: Arguments<'_>, mut settings: Settings, spellin
 }
 
 #[inline]
-pub(super) fn policy(arguments: Arguments<'_>, keyword: &str, spelling: Spelling) -> Result<Option<Policy>, ErrorReply> {
+pub(super) fn policy(
+    arguments: Arguments<'_>,
+    keyword: &str,
+    spelling: Spelling,
+) -> Result<Option<Policy>, ErrorReply> {
     let Some(mut rest) = after(arguments, keyword, spelling) else { return Ok(None) };
     Policy::named(rest.take_optional().ok_or(errors::NO_POLICY)?).map(Some).ok_or(errors::UNKNOWN_POLICY)
 }

@@ -99,7 +99,8 @@ fn a_replica_takes_no_label_for_an_option() {
 fn a_number_wins_over_nan_with_first_and_last() {
     for policy in ["first", "last"] {
         let create = format!("TS.CREATE a DUPLICATE_POLICY {policy}");
-        after(&[&create, "TS.MADD a 1 17 a 1 nan a 2 nan a 2 17"]).check("TS.RANGE a - +", "[[:1 +17] [:2 +17]]");
+        after(&[&create, "TS.MADD a 1 17 a 1 nan a 2 nan a 2 17"])
+            .check("TS.RANGE a - +", "[[:1 +17] [:2 +17]]");
     }
 }
 

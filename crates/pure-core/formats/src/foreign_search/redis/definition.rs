@@ -212,8 +212,11 @@ impl<'a> Reader<'a> {
         let construction = self.number()?;
         let _reduced_dimension = self.number()?;
         let search = self.number()?;
-        let sizes =
-            [("GRAPH_MAX_DEGREE", degree), ("CONSTRUCTION_WINDOW_SIZE", construction), ("SEARCH_WINDOW_SIZE", search)];
+        let sizes = [
+            ("GRAPH_MAX_DEGREE", degree),
+            ("CONSTRUCTION_WINDOW_SIZE", construction),
+            ("SEARCH_WINDOW_SIZE", search),
+        ];
         let mut parameters = String::new();
         for (name, size) in sizes.into_iter().filter(|(_, size)| *size > 0) {
             parameters.push_str(&format!(" {name} {size}"));
@@ -254,7 +257,8 @@ impl<'a> Reader<'a> {
     }
 
     fn flags(&mut self, flags: u64) -> Option<()> {
-        let options = HAS_STOP_WORDS | MANY_TEXT_FIELDS | HAS_SYNONYMS | TEMPORARY | ASYNC | SKIPS_INITIAL_SCAN;
+        let options =
+            HAS_STOP_WORDS | MANY_TEXT_FIELDS | HAS_SYNONYMS | TEMPORARY | ASYNC | SKIPS_INITIAL_SCAN;
         let known = bits(&OMISSIONS) | options | DERIVED_FLAGS;
         OMISSIONS.iter().filter(|(bit, _)| flags & bit == 0).for_each(|(_, word)| self.put(word));
         if flags & MANY_TEXT_FIELDS != 0 {

@@ -146,7 +146,8 @@ fn the_options_of_redis_8_become_words() {
 #[test]
 fn dictionaries_become_commands() {
     let lines = |text| {
-        let commands = read_dictionaries(&fields(text)).into_iter().map(|own| own.commands.unwrap_or_default());
+        let commands =
+            read_dictionaries(&fields(text)).into_iter().map(|own| own.commands.unwrap_or_default());
         Vec::from_iter(commands.map(|own| String::from_utf8(own.concat().join(&b' ')).unwrap()))
     };
     assert!(lines("").is_empty() && lines("0").is_empty());

@@ -132,7 +132,10 @@ fn problems_are_named() {
             b"VALKEY081\x1e\x01k",
             "cannot load type 30 of RDB version 81, which is from a newer server at offset 9, in the key 'k'",
         ),
-        (b"VALKEY081\x17\x01k", "cannot load a value of type path hash (Valkey 9.2) at offset 9, in the key 'k'"),
+        (
+            b"VALKEY081\x17\x01k",
+            "cannot load a value of type path hash (Valkey 9.2) at offset 9, in the key 'k'",
+        ),
         (b"REDIS0017\xf1", "cannot load a key that BLESS protects from eviction (Redis 8.12) at offset 9"),
         (b"REDIS0017\xf0", "unknown type or opcode 240: damage, or a file of a newer server at offset 9"),
         (b"REDIS0081", "cannot read RDB version 81 at offset 0"),
