@@ -750,7 +750,7 @@ directives! {
     search_default_scorer: String = "BM25STD".into(), "search-default-scorer", Kind::Text(checks::scorer), [NEWER];
     /// Allows the newest features of search.
     search_enable_unstable_features: bool = false, "search-enable-unstable-features", Kind::Bool, [HIDDEN];
-    /// The most rows that `FT.AGGREGATE` returns without a cursor, and its highest `LIMIT`. -1 means no limit.
+    /// The most rows of `FT.AGGREGATE` without a cursor, and its highest `LIMIT`. -1 means no limit.
     search_max_aggregate_results: i64 = 1 << 31, "search-max-aggregate-results", integer(-1, LONG), [NEWER];
     /// The most terms of one shard that a prefix, a wildcard or a fuzzy word can match. Redis has 200.
     search_max_prefix_expansions: u64 = 100_000, "search-max-prefix-expansions", integer(1, LONG), [NEWER];

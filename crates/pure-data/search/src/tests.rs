@@ -475,9 +475,8 @@ fn definitions_of_other_servers_get_their_databases() {
     let mut fixture = fixture(Layout::Single, "SELECT 1; HSET k t x");
     let now = fixture.now();
     let warnings = upkeep::load(&mut (&mut fixture.keyspace).into(), &loaded, now);
-    assert!(
-        matches!(&warnings[..], [far, unknown] if far.contains("database 2") && unknown.contains("unreadable"))
-    );
+    assert_eq!(warnings.len(), 2);
+    assert!(warnings[0].contains("database 2") && warnings[1].contains("unreadable"));
     fixture.check("FT.SEARCH i @t:{x} NOCONTENT", r#"[:1 "k"]"#);
     run(&mut fixture, "SELECT 0");
     fixture.check("FT.DICTDUMP d", r#"["x"]"#);

@@ -340,3 +340,21 @@ fn is(word: &[u8], keyword: &str) -> bool {
 fn owned(words: &[&[u8]]) -> Words {
     words.iter().map(|word| word.to_vec()).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Catalogue, Definitions};
+    use shoal_formats::rdb::{ModuleId, RdbEvent};
+
+    #[test]
+    fn an_index_of_valkey_is_copied_or_causes_a_warning() {
+        let schema = b"\x0a\x01i\x18\x01\x40\x03\x32\x0a\x0a\x01n\x12\x01n\x1a\x02\x12\x00";
+        // The record announces two sections, and has one.
+        let data = &[&b"\x02\x01\x02\x02\x05\x15\x1a\x13"[..], schema].concat();
+        let mut definitions = Definitions::default();
+        definitions.see(&RdbEvent::ModuleAux { module_id: ModuleId::new("Vk-Search", 1), data });
+        let commands = Catalogue::default().commands_for(definitions.at(3));
+        assert_eq!(commands[0].1.join(&b' '), b"FT.CREATE i ON HASH PREFIX 0 SCHEMA n AS n NUMERIC");
+        assert_eq!(definitions.at(0).take_unknown(0).len(), 1);
+    }
+}

@@ -230,12 +230,11 @@ mod tests {
     fn a_section_becomes_a_command() {
         assert_eq!(
             lines(2, &[b"\x08\x02\x22\x00", &section(b"")]),
-            [
-                "3 FT.CREATE shop ON JSON PREFIX 1 a: SCORE 0.5 STOPWORDS 1 the SCHEMA $.g AS g VECTOR HNSW 12 \
+            ["3 FT.CREATE shop ON JSON PREFIX 1 a: SCORE 0.5 STOPWORDS 1 the SCHEMA \
+              $.g AS g VECTOR HNSW 12 \
               TYPE FLOAT32 DIM 3 DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200 EF_RUNTIME 10 \
               $.f AS f VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 $.n AS n NUMERIC \
-              $.k AS k TAG SEPARATOR ; CASESENSITIVE $.t AS t TEXT NOSTEM WITHSUFFIXTRIE"
-            ]
+              $.k AS k TAG SEPARATOR ; CASESENSITIVE $.t AS t TEXT NOSTEM WITHSUFFIXTRIE"]
         );
     }
 

@@ -26,7 +26,8 @@ use shoal_state_machine::Monotonic;
 
 /// The text is that of Redis.
 pub const FORBIDDEN_SERIES: ErrorReply = ErrorReply::new(
-    "NOPERM TSDB: current user doesn't have read permission to one or more keys that match the specified filter",
+    "NOPERM TSDB: current user doesn't have read permission to one or more keys that match the \
+    specified filter",
 );
 const SHARD_MISSING: ErrorReply = ErrorReply::new(
     "CLUSTERDOWN A shard has not answered the query. Its primary has failed, or refuses the login of this node",

@@ -284,3 +284,12 @@ fn a_waiting_client_loses_a_right_at_once() {
     fixture.check("ACL SETUSER default resetkeys", "+OK");
     assert_eq!(fixture.received(worker), ["-NOPERM No permissions to access a key"]);
 }
+
+#[test]
+fn a_query_by_labels_that_finds_a_forbidden_series_gets_noperm() {
+    let mut fixture = Fixture::new();
+    for line in ["TS.CREATE other LABELS k v", "ACL SETUSER tenant on nopass ~own +@all", "AUTH tenant x"] {
+        fixture.check(line, "+OK");
+    }
+    assert!(fixture.run("TS.MGET FILTER k=v").starts_with("-NOPERM TSDB"));
+}

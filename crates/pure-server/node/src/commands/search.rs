@@ -139,3 +139,17 @@ fn with_keys(
     coverage.write(reply);
     context.node.base.with_keys(context.now, database, reply, access, |keys| answer(keys, coverage.slots))
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Fixture;
+
+    #[test]
+    fn the_help_has_the_description_and_the_value_of_a_directive() {
+        let mut fixture = Fixture::new();
+        let reply = fixture.run("FT.CONFIG HELP minprefix");
+        assert!(reply.starts_with(r#"[["MINPREFIX", "Description", "The "#), "{reply}");
+        assert!(reply.ends_with(r#", "Value", "2"]]"#), "{reply}");
+        fixture.check("FT.CONFIG HELP unknown", "[]");
+    }
+}

@@ -56,9 +56,9 @@ const OPTIONS: [(u64, &str); 8] = [
 const PLAIN_TAG_FLAGS: [u64; 2] = [0, 6];
 const CASE_SENSITIVE: u64 = 1;
 /// In the order of their codes. The first one is the default.
-const LANGUAGES: &str = "english arabic basque catalan chinese danish dutch finnish french german greek hindi \
-    hungarian italian indonesian irish lithuanian nepali norwegian portuguese romanian russian spanish \
-    swedish tamil turkish armenian serbian yiddish tagalog malay";
+const LANGUAGES: &str = "english arabic basque catalan chinese danish dutch finnish french german greek \
+    hindi hungarian italian indonesian irish lithuanian nepali norwegian portuguese romanian russian \
+    spanish swedish tamil turkish armenian serbian yiddish tagalog malay";
 
 const FLAT: u64 = 0;
 const HNSW: u64 = 1;

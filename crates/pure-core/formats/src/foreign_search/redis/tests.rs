@@ -119,12 +119,14 @@ fn the_options_of_redis_8_become_words() {
         (
             27,
             "16 0 -1 4 2 1 0 4 4 2 0 16 200 10 0.5 0",
-            "VECTOR HNSW 14 TYPE INT8 DIM 4 DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200 EF_RUNTIME 10 EPSILON 0.5",
+            "VECTOR HNSW 14 TYPE INT8 DIM 4 DISTANCE_METRIC COSINE \
+             M 16 EF_CONSTRUCTION 200 EF_RUNTIME 10 EPSILON 0.5",
         ),
         (
             27,
             "16 0 -1 8 2 3 10240 3 4 0 0 8 32 200 0 0 0.0",
-            "VECTOR SVS-VAMANA 10 TYPE FLOAT16 DIM 4 DISTANCE_METRIC L2 GRAPH_MAX_DEGREE 32 CONSTRUCTION_WINDOW_SIZE 200",
+            "VECTOR SVS-VAMANA 10 TYPE FLOAT16 DIM 4 DISTANCE_METRIC L2 \
+             GRAPH_MAX_DEGREE 32 CONSTRUCTION_WINDOW_SIZE 200",
         ),
     ] {
         let own = index(83 | 7 << 16, attribute, 0, -1000);
