@@ -19,6 +19,7 @@
 
 mod array;
 mod checksum;
+mod compressed;
 mod copier;
 mod cursor;
 mod element;
@@ -27,6 +28,7 @@ mod fuzz;
 mod layout;
 pub mod length;
 mod module;
+pub(crate) mod module_aux;
 mod place;
 mod reader;
 pub mod string;
@@ -40,7 +42,7 @@ pub use copier::{RdbCopier, common_version};
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
 pub use layout::ValueLayout;
-pub use module::{ModuleField, ModuleId, aux_fields};
+pub use module::{ModuleField, ModuleId};
 pub use reader::{RdbEntry, RdbEvent, RdbOpen, RdbReader};
 pub use string::RdbString;
 pub use value_reader::{ValueEvent, ValueReader};
@@ -48,6 +50,7 @@ pub use writer::{EntryNotes, RdbWriter};
 
 pub(crate) use cursor::Cursor;
 pub(crate) use element::write_element;
+pub(crate) use module::aux_fields;
 pub(crate) use place::StringLocation;
 
 use shoal_protocol::Features;
@@ -85,9 +88,10 @@ pub(crate) fn is_readable(version: u16) -> bool {
 
 /// Whether a file that begins with these bytes is a snapshot. `None` if more bytes are needed.
 pub fn is_snapshot(start: &[u8]) -> Option<bool> {
+    let signatures = || SIGNATURES.into_iter().chain([compressed::SIGNATURE]);
     let is_short =
-        SIGNATURES.iter().any(|signature| signature.len() > start.len() && signature.starts_with(start));
-    if is_short { None } else { Some(SIGNATURES.iter().any(|signature| start.starts_with(signature))) }
+        signatures().any(|signature| signature.len() > start.len() && signature.starts_with(start));
+    if is_short { None } else { Some(signatures().any(|signature| start.starts_with(signature))) }
 }
 
 /// The version of a file or payload for a reader of version `newest`. The version is only as high as the data
@@ -185,6 +189,8 @@ pub enum RdbProblem {
     },
     /// A value of a type that cannot be loaded.
     UnsupportedType(&'static str),
+    /// A record or a compression that cannot be loaded. It has no readable key.
+    UnsupportedRecord(&'static str),
     /// A value of a module that Shoal lacks.
     ModuleValue(ModuleId),
     /// A value of a built-in module, in an unknown encoding.
@@ -206,6 +212,8 @@ pub enum RdbProblem {
     MalformedTemplate,
     /// Module data that violates the format.
     MalformedModuleData,
+    /// The LZ4 frame around the file is invalid, has a wrong checksum, or does not end with the file.
+    MalformedCompression,
     /// A wrong checksum at the end of the file.
     WrongChecksum {
         /// The checksum in the file.
@@ -216,11 +224,20 @@ pub enum RdbProblem {
 }
 
 impl RdbProblem {
+    /// Whether the problem concerns the value of a key, which the error must name.
+    const fn needs_key(&self) -> bool {
+        self.is_unsupported() && !matches!(self, Self::UnsupportedRecord(_))
+    }
+
     /// Whether the data are valid, but need a feature that Shoal lacks.
     pub const fn is_unsupported(&self) -> bool {
         matches!(
             self,
-            Self::UnsupportedType(_) | Self::NewerType { .. } | Self::ModuleValue(_) | Self::ModuleVersion(_)
+            Self::UnsupportedType(_)
+                | Self::UnsupportedRecord(_)
+                | Self::NewerType { .. }
+                | Self::ModuleValue(_)
+                | Self::ModuleVersion(_)
         )
     }
 }
@@ -238,6 +255,7 @@ impl fmt::Display for RdbProblem {
                 "cannot load type {byte} of RDB version {version}, which is from a newer server"
             ),
             Self::UnsupportedType(name) => write!(formatter, "cannot load a value of type {name}"),
+            Self::UnsupportedRecord(name) => write!(formatter, "cannot load {name}"),
             Self::ModuleValue(id) => {
                 let name = id.name();
                 write!(formatter, "the value of an unknown module with type '{name}'")?;
@@ -256,6 +274,7 @@ impl fmt::Display for RdbProblem {
             Self::MalformedArray => formatter.write_str("malformed array"),
             Self::MalformedTemplate => formatter.write_str("malformed or unknown hash template"),
             Self::MalformedModuleData => formatter.write_str("malformed module data"),
+            Self::MalformedCompression => formatter.write_str("damaged LZ4 data"),
             Self::WrongChecksum { stored, computed } => {
                 write!(
                     formatter,

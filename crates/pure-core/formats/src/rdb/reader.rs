@@ -3,10 +3,12 @@
 //! The reader keeps only the bytes of the incomplete record. A value of many parts is returned part by part.
 //! The returned strings are slices of the reader's buffer, so reading a file needs no allocation per key.
 
+use super::compressed::{self, Decompressor};
 use super::cursor::{Cursor, Stop};
 use super::element::{Element, ElementReader, Opening, skip_to_packed};
 use super::length::read_length;
-use super::module::{ModuleId, read_aux};
+use super::module::ModuleId;
+use super::module_aux::ModuleAux;
 use super::string::read_string;
 use super::template::{self, Templates};
 use super::value_reader::value_of;
@@ -42,7 +44,7 @@ pub enum RdbEvent<'a> {
     },
     /// A function library's code.
     Function(&'a [u8]),
-    /// Module data outside the keys. [`super::aux_fields`] decodes `data`.
+    /// Module data outside the keys. `data` has only the fields that [`crate::foreign_search::read`] needs.
     ModuleAux { module_id: ModuleId, data: &'a [u8] },
     /// A key with its whole value.
     Entry(RdbEntry<'a>),
@@ -103,6 +105,8 @@ enum State {
     Elements(ElementReader),
     /// The fields of a hash with a template.
     Fields,
+    /// The fields of module data outside the keys.
+    ModuleAux,
     Checksum,
     Done,
 }
@@ -110,22 +114,54 @@ enum State {
 /// A decoded record, before its strings are returned.
 #[derive(Clone, Copy, Debug)]
 enum Record {
-    Begin { version: u16 },
-    Aux { name: StringLocation, value: StringLocation },
+    Begin {
+        version: u16,
+    },
+    Aux {
+        name: StringLocation,
+        value: StringLocation,
+    },
     SelectDatabase(u64),
-    Resize { keys: u64, expiring: u64 },
-    SlotInfo { slot: u64, keys: u64, expiring: u64 },
+    Resize {
+        keys: u64,
+        expiring: u64,
+    },
+    SlotInfo {
+        slot: u64,
+        keys: u64,
+        expiring: u64,
+    },
     Function(StringLocation),
-    ModuleAux { module_id: ModuleId, data: StringLocation },
+    OpenModuleAux(ModuleId),
+    ModuleAuxField,
+    CloseModuleAux,
     Note(EntryNotes),
-    Entry { key: StringLocation, layout: ValueLayout, value: StringLocation },
-    Open { key: StringLocation, layout: ValueLayout, opening: Opening },
-    Element { element: Element<StringLocation>, reader: ElementReader },
-    OpenWithTemplate { key: StringLocation, count: u64 },
+    Entry {
+        key: StringLocation,
+        layout: ValueLayout,
+        value: StringLocation,
+    },
+    Open {
+        key: StringLocation,
+        layout: ValueLayout,
+        opening: Opening,
+    },
+    Element {
+        element: Element<StringLocation>,
+        reader: ElementReader,
+    },
+    OpenWithTemplate {
+        key: StringLocation,
+        count: u64,
+    },
     Field(Element<StringLocation>),
     Close,
     EndOfRecords,
-    End { stored: u64 },
+    /// `stored` is 0 if the CRC-64 needs no check.
+    End {
+        stored: u64,
+        has_checksum: bool,
+    },
 }
 
 /// Reads a file from bytes as they arrive.
@@ -150,6 +186,10 @@ pub struct RdbReader {
     /// The key of the last stream, for errors.
     stream_key: String,
     templates: Templates,
+    /// The last record of module data.
+    module_aux: ModuleAux,
+    /// The source of the buffer, if the whole file is compressed.
+    decompressor: Option<Box<Decompressor>>,
     failed: Option<RdbError>,
 }
 
@@ -171,6 +211,8 @@ impl RdbReader {
             scratch: [Vec::new(), Vec::new()],
             stream_key: String::new(),
             templates: Templates::default(),
+            module_aux: ModuleAux::new(ModuleId(0)),
+            decompressor: None,
             failed: None,
         }
     }
@@ -183,6 +225,14 @@ impl RdbReader {
 
     /// Takes more bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
+        self.drop_consumed();
+        match &mut self.decompressor {
+            Some(decompressor) => decompressor.feed(bytes),
+            None => self.buffer.extend_from_slice(bytes),
+        }
+    }
+
+    fn drop_consumed(&mut self) {
         if self.consumed > 0 {
             self.sum();
             self.offset += self.consumed as u64;
@@ -190,7 +240,6 @@ impl RdbReader {
             self.consumed = 0;
             self.summed = 0;
         }
-        self.buffer.extend_from_slice(bytes);
     }
 
     /// Adds the consumed bytes to the checksum. One call for many records is faster than one call per record.
@@ -201,9 +250,9 @@ impl RdbReader {
         self.summed = self.consumed;
     }
 
-    /// Bytes of the file that have been read.
+    /// Bytes of the file that have been read. In a compressed file, they include the whole present block.
     pub fn offset(&self) -> u64 {
-        self.offset + self.consumed as u64
+        self.decompressor.as_ref().map_or(self.offset + self.consumed as u64, |own| own.offset())
     }
 
     /// The version of the file. 0 before the header was read.
@@ -219,6 +268,9 @@ impl RdbReader {
     /// Removes and returns the bytes that were fed but not read.
     /// After the end of the file, they belong to other data.
     pub fn take_rest(&mut self) -> Vec<u8> {
+        if let Some(decompressor) = &mut self.decompressor {
+            return decompressor.take_rest();
+        }
         self.offset += self.consumed as u64;
         let rest = self.buffer.split_off(self.consumed);
         self.buffer = Vec::new();
@@ -242,13 +294,16 @@ impl RdbReader {
             }
             let record = match self.read() {
                 Ok(record) => record,
-                Err(Stop::Incomplete) => return Ok(None),
-                Err(Stop::Problem(problem)) => {
-                    let key = if problem.is_unsupported() { self.current_key() } else { None };
-                    let error = RdbError { offset: self.offset(), problem, key };
-                    self.failed = Some(error.clone());
-                    return Err(error);
-                }
+                Err(stop) => match self.decompress_after(stop) {
+                    Ok(()) => continue,
+                    Err(Stop::Incomplete) => return Ok(None),
+                    Err(Stop::Problem(problem)) => {
+                        let key = if problem.needs_key() { self.current_key() } else { None };
+                        let error = RdbError { offset: self.offset(), problem, key };
+                        self.failed = Some(error.clone());
+                        return Err(error);
+                    }
+                },
             };
             match record {
                 Record::Note(notes) => self.notes = notes,
@@ -266,13 +321,38 @@ impl RdbReader {
                 }
                 Record::Element { reader, .. } => self.state = State::Elements(reader),
                 Record::OpenWithTemplate { .. } => self.state = State::Fields,
-                Record::Close => self.state = State::Records,
+                Record::OpenModuleAux(id) => {
+                    self.module_aux = ModuleAux::new(id);
+                    self.state = State::ModuleAux;
+                }
+                Record::Close | Record::CloseModuleAux => self.state = State::Records,
                 _ => {}
             }
-            if !matches!(record, Record::Note(_)) && self.state != State::Checksum {
+            if !matches!(record, Record::Note(_)) && !matches!(self.state, State::Checksum | State::ModuleAux)
+            {
                 return Ok(Some(self.event(record)));
             }
         }
+    }
+
+    /// Continues a compressed file, or returns the reason to stop.
+    /// The buffer gets only one block at a time, because a small input can have much content.
+    #[cold]
+    fn decompress_after(&mut self, stop: Stop) -> Result<(), Stop> {
+        if self.decompressor.is_some() {
+            self.drop_consumed();
+        }
+        match (&mut self.decompressor, &stop) {
+            (Some(decompressor), Stop::Incomplete) => self.buffer.extend_from_slice(decompressor.advance()?),
+            (None, Stop::Problem(RdbProblem::WrongSignature))
+                if self.buffer.starts_with(compressed::SIGNATURE) =>
+            {
+                self.decompressor =
+                    Some(Box::new(Decompressor::new(std::mem::take(&mut self.buffer), self.check)));
+            }
+            _ => return Err(stop),
+        }
+        Ok(())
     }
 
     /// The key of the record that could not be read.
@@ -296,7 +376,7 @@ impl RdbReader {
         let mut cursor = Cursor::new(&self.buffer, self.consumed);
         let record = match self.state {
             State::Header => read_header(&mut cursor)?,
-            State::Checksum => Record::End { stored: u64::from_le_bytes(cursor.array()?) },
+            State::Checksum => read_end(&mut cursor, self.decompressor.as_deref())?,
             State::Elements(mut reader) => match reader.next(&mut cursor, &mut self.scratch)? {
                 Some(element) => Record::Element { element, reader },
                 None => Record::Close,
@@ -305,6 +385,10 @@ impl RdbReader {
                 .templates
                 .next_field(&mut cursor, &mut self.scratch)?
                 .map_or(Record::Close, Record::Field),
+            State::ModuleAux => match self.module_aux.next_field(&mut cursor, &mut self.scratch)? {
+                true => Record::ModuleAuxField,
+                false => Record::CloseModuleAux,
+            },
             State::Records | State::Done => {
                 let context =
                     Context { notes: self.notes, version: self.version, reads_foreign: self.reads_foreign };
@@ -312,7 +396,7 @@ impl RdbReader {
             }
         };
         let end = cursor.position();
-        if let Record::End { stored } = record {
+        if let Record::End { stored, .. } = record {
             self.sum();
             let computed = self.checksum.value();
             if self.check && stored != 0 && stored != computed {
@@ -340,7 +424,9 @@ impl RdbReader {
             Record::Resize { keys, expiring } => RdbEvent::Resize { keys, expiring },
             Record::SlotInfo { slot, keys, expiring } => RdbEvent::SlotInfo { slot, keys, expiring },
             Record::Function(code) => RdbEvent::Function(bytes(code)),
-            Record::ModuleAux { module_id, data } => RdbEvent::ModuleAux { module_id, data: bytes(data) },
+            Record::OpenModuleAux(_) | Record::ModuleAuxField | Record::CloseModuleAux => {
+                RdbEvent::ModuleAux { module_id: self.module_aux.id, data: &self.module_aux.kept }
+            }
             Record::Entry { key, layout, value } => {
                 let value = value_of(layout, value, bytes(value));
                 RdbEvent::Entry(RdbEntry { key: bytes(key), value, notes })
@@ -353,7 +439,7 @@ impl RdbReader {
             }
             Record::Element { element, .. } | Record::Field(element) => RdbEvent::Element(element.map(bytes)),
             Record::Close => RdbEvent::Close,
-            Record::End { stored } => RdbEvent::End { has_checksum: stored != 0 },
+            Record::End { has_checksum, .. } => RdbEvent::End { has_checksum },
             Record::Note(_) | Record::EndOfRecords => RdbEvent::End { has_checksum: false },
         }
     }
@@ -370,6 +456,16 @@ fn read_header(cursor: &mut Cursor<'_>) -> Result<Record, Stop> {
         return Err(RdbProblem::UnsupportedVersion(version).into());
     }
     Ok(Record::Begin { version })
+}
+
+fn read_end(cursor: &mut Cursor<'_>, decompressor: Option<&Decompressor>) -> Result<Record, Stop> {
+    let stored = u64::from_le_bytes(cursor.array()?);
+    match decompressor {
+        Some(_) if cursor.position() < cursor.bytes().len() => Err(RdbProblem::MalformedCompression.into()),
+        Some(frame) if !frame.is_done() => Err(Stop::Incomplete),
+        Some(frame) if frame.has_checksum() => Ok(Record::End { stored: 0, has_checksum: true }),
+        _ => Ok(Record::End { stored, has_checksum: stored != 0 }),
+    }
 }
 
 /// The reader state that affects the next record.
@@ -411,9 +507,7 @@ fn read_record(
         opcode::FREQUENCY => Record::Note(EntryNotes { frequency: Some(cursor.byte()?), ..notes }),
         opcode::FUNCTION2 => Record::Function(StringLocation::of_text(cursor, scratch, 0)?),
         opcode::FUNCTION_PREVIEW => read_preview_function(cursor, scratch)?,
-        opcode::MODULE_AUX => {
-            read_aux(cursor).map(|(module_id, data)| Record::ModuleAux { module_id, data })?
-        }
+        opcode::MODULE_AUX => Record::OpenModuleAux(ModuleAux::read_head(cursor)?),
         opcode::END => Record::EndOfRecords,
         opcode::HASH_TEMPLATE if template::exist_in(context.version) => {
             templates.define(cursor, scratch).map(|()| Record::Note(notes))?
@@ -433,7 +527,7 @@ fn read_record(
         }
         other => {
             let layout = ValueLayout::of(other, context.version);
-            if layout.as_ref().is_err_and(RdbProblem::is_unsupported) {
+            if layout.as_ref().is_err_and(RdbProblem::needs_key) {
                 // The error names the key, so it waits for it.
                 read_string(cursor)?;
             }

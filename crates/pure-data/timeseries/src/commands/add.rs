@@ -2,6 +2,7 @@
 
 use super::create::create_for_sample;
 use super::numbers::{NOW, parse_sample, parse_time};
+use super::options::Spelling;
 use super::{Lookup, change, edit, options, partners, require_for_write};
 use crate::rule::{Rule, Update};
 use crate::samples::Samples;
@@ -74,7 +75,9 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     let time = arguments.take()?;
     let value = arguments.take()?;
     let sample = parse_sample(context, time, value)?;
-    let chosen = options::policy(arguments, "ON_DUPLICATE")?;
+    let chosen = Spelling::read(context, |spelling| options::policy(arguments, "ON_DUPLICATE", spelling))?;
+    // A replica could take a label for ON_DUPLICATE and its policy.
+    let may_have_labels = arguments.remaining() > 2;
     let existing = context.find_for_write(key);
     let found = match existing {
         Some(found) => found,
@@ -83,7 +86,7 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     prepare(context, found, key, sample)?;
     let written = write(context, found, key, sample, chosen, "ts.add")?;
     if let Written::Stored(policy) = written
-        && (existing.is_none() || time == NOW || policy != chosen)
+        && (existing.is_none() || time == NOW || policy != chosen || may_have_labels)
     {
         propagate_add(context, key, sample.time_ms, value, policy);
     }
@@ -149,7 +152,7 @@ fn increment(
     let key = arguments.take()?;
     let amount = arguments.take()?;
     let step = sign * parse_f64(amount).ok_or(errors::BAD_INCREMENT)?;
-    let chosen = options::after(arguments, "TIMESTAMP");
+    let chosen = Spelling::read(context, |spelling| Ok(options::after(arguments, "TIMESTAMP", spelling)))?;
     let time = chosen.map_or(Some(NOW), |rest| rest.peek()).ok_or(errors::BAD_TIME)?;
     let time_ms = parse_time(context, time)?;
     let found = match context.find_module_for_write::<Series>(key)? {
@@ -227,7 +230,7 @@ fn write(
     let settings = series.samples.settings();
     let policy = chosen.or(settings.policy).unwrap_or_else(|| Policy::of_directive(&context.options.series));
     // A replica has other directives. So it gets the policy as ON_DUPLICATE, which must then disable IGNORE.
-    let explicit = (chosen.is_some() || settings.policy.is_none()).then_some(policy);
+    let mut explicit = (chosen.is_some() || settings.policy.is_none()).then_some(policy);
     if policy == Policy::Last
         && settings.policy.map_or(chosen.is_none(), |own| own == Policy::Last)
         && let Some(last) = series.samples.last().filter(|last| settings.is_close(*last, sample))
@@ -240,7 +243,12 @@ fn write(
     }
     let old = series.samples.value_at(sample.time_ms);
     if let Some(old) = old {
-        sample.value = policy.resolve(old, sample.value)?;
+        let new = sample.value;
+        sample.value = policy.resolve(old, new)?;
+        // Shoal 0.3.0 does not prefer a number to `nan`, so a replica gets the policy that keeps the number.
+        if old.is_nan() != new.is_nan() {
+            explicit = Some(if old.is_nan() { Policy::Last } else { Policy::First });
+        }
     }
     if !series.rules.is_empty() && !context.access.from_primary {
         require_correctable(context, key, series, sample, old)?;
