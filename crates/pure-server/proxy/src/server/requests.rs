@@ -66,6 +66,7 @@ impl ProxyServer {
         }
     }
 
+    #[inline(never)]
     fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
         let client = &mut self.clients[call.client.0 as usize].scripts;
         if call.id() == Some(CommandId::Evalsha)

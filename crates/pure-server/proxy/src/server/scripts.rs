@@ -47,7 +47,7 @@ impl ClientScripts {
 
 impl KnownScripts {
     /// Notes an accepted request.
-    #[inline]
+    #[inline(always)]
     pub fn observe(&mut self, client: &mut ClientScripts, command: CommandId, request: &Request<'_>) {
         match command {
             CommandId::Eval => {
