@@ -51,6 +51,11 @@ fn bash_completes_programs_and_their_options() {
     assert_eq!(complete("sta"), "status\n");
     assert_eq!(complete("up --detach --dur"), "--durable\n");
     assert_eq!(complete("cli --askp"), "--askpass\n");
+    assert_eq!(complete("copy sw"), "switch\n");
+    assert_eq!(complete("backup ver"), "verify\n");
+    assert_eq!(complete("copy switch --re"), "--reverse\n");
+    assert_eq!(complete("compare --source-t"), "--source-tls\n");
+    assert_eq!(complete("copy --cac"), "--cacert --cacertdir\n");
     assert!(shoal("completions zsh").starts_with("#compdef shoal\n"));
     assert!(shoal("completions fish").contains("from up' -l durable\n"));
     assert!(shoal("completions csh").starts_with("Usage: "));
