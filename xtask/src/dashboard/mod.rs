@@ -71,6 +71,8 @@ const OF_SOURCE: &[Truth] = &[
     nothing("Members behind"),
     nothing("Members in step"),
     nothing("Nodes by state of durability"),
+    // The panel shows only the name of a series, so it needs one for "no goal" too.
+    number("State of the goal", 0),
     nothing("Age of the backup"),
     nothing("State of the copy"),
 ];
