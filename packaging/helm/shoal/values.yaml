@@ -67,6 +67,9 @@ backup:
   existingClaim: ""
   keep: 7d
   snapshotEvery: 6h
+  # As for `copy`.
+  spoolSize: ""
+  spoolStorageClass: ""
   resources:
     requests:
       cpu: 50m
@@ -84,6 +87,11 @@ copy:
   existingClaim: ""
   # Further arguments, such as [--source-tls, --source-cacert, /source/ca.crt].
   options: []
+  # A volume of this size, such as 50Gi, holds the snapshots and the waiting changes. It is deleted with the pod.
+  # Empty uses the disk of the machine, where the kubelet evicts the pod if too little room is left.
+  spoolSize: ""
+  # The class of that volume. Empty means the default class of the cluster.
+  spoolStorageClass: ""
   resources:
     requests:
       cpu: 250m

@@ -112,6 +112,11 @@ const RENDERED: &[(&str, &[&str])] = &[
             "!SHOAL_SOURCE_AUTH",
         ],
     ),
+    (
+        "copy.source=east:6379,copy.spoolSize=50Gi,copy.spoolStorageClass=fast",
+        &["ephemeral:", "storageClassName: \"fast\"", "requests: {storage: \"50Gi\"}"],
+    ),
+    ("backup.target=s3://b/p,backup.spoolSize=9Gi", &["requests: {storage: \"9Gi\"}"]),
     ("podSecurityContext.runAsUser=null", &["runAsNonRoot: true", "!runAsUser"]),
     (
         "nodeSelector.disk=ssd,tolerations[0].key=k,image.pullSecrets[0]=p,podLabels.own=x,spread.zones=DoNotSchedule",
@@ -132,6 +137,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("backup.target=/backup", "needs backup.existingClaim"),
     ("dashboard.labels.grafana_dashboard=1", "grafana_dashboard"),
     ("backup.keep=week", "keep"),
+    ("copy.spoolSize=8GB", "spoolSize"),
     ("copy.source=/source/pool.yml", "needs copy.existingFilesSecret"),
     ("resources.limits=null", "needs resources.limits.memory"),
     ("tls.requireClientCertificates=true", "needs tls.existingSecret"),

@@ -66,6 +66,24 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{- /* The volume for the snapshots of a copy or a backup. The argument has the values of that pod. */ -}}
+{{- define "shoal.spool" -}}
+- name: spool
+  {{- if .spoolSize }}
+  ephemeral:
+    volumeClaimTemplate:
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .spoolStorageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .spoolSize }}}
+  {{- else }}
+  emptyDir: {}
+  {{- end }}
+{{- end }}
+
 {{- define "shoal.config" -}}
 {{- /* A large number from a file of values is a floating-point number. */ -}}
 {{- $maxmemory := .Values.maxmemory -}}

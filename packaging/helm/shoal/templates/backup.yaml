@@ -72,8 +72,7 @@ spec:
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
       volumes:
-        - name: spool
-          emptyDir: {}
+        {{- include "shoal.spool" $backup | nindent 8 }}
         {{- with $backup.existingClaim }}
         - name: backup
           persistentVolumeClaim: {claimName: {{ quote . }}}

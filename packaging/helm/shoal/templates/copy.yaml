@@ -56,8 +56,7 @@ spec:
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
       volumes:
-        - name: spool
-          emptyDir: {}
+        {{- include "shoal.spool" $copy | nindent 8 }}
         {{- with $copy.existingFilesSecret }}
         - name: source
           secret: {secretName: {{ quote . }}}
