@@ -115,6 +115,7 @@ fn words_of(difference: Option<Difference>) -> (&'static str, &'static str) {
         Some(Difference::Value) => ("value", "has another value"),
         Some(Difference::Expiry) => ("expiry", "has another expiry time"),
         Some(Difference::Rules) => ("rules", "has other compaction rules"),
+        Some(Difference::OpenBucket) => ("open-bucket", "has a compaction rule with another open bucket"),
         Some(Difference::ExpiryOfFields) => ("expiry-of-fields", "has fields with other expiry times"),
         Some(Difference::Groups) => ("groups", "has other groups, or another last ID"),
         Some(Difference::Code) => ("code", "is not the same on all primaries"),

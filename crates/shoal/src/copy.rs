@@ -52,7 +52,7 @@ fn command() -> Command {
             )
             .arg(
                 flag("force")
-                    .help("Also switches if only some keys are copied, or if a library cannot be loaded"),
+                    .help("Also switches if only some keys are copied, or despite a loss that it has named"),
             );
     let open = order("open", "Opens a standby whose source is lost")
         .arg(flag("force").help("Also opens an incomplete copy, or one whose source still works"));

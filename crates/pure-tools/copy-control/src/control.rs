@@ -10,12 +10,15 @@
 //! So a new process loses nothing by starting there.
 
 use crate::judge::{Basis, Held, Permit, Primary, Ruling, judge};
+use shoal_protocol::ErrorCode;
 use shoal_state_machine::Backoff;
 
 /// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy.
 /// It ends after a calm time.
 const PAUSES: Backoff = Backoff::new(1000, 300_000);
 const CALM_MS: u64 = 600_000;
+/// The number of requests for snapshots in a row that must get no reply, before that counts as a refusal.
+const UNANSWERED_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
@@ -89,6 +92,8 @@ pub struct Control {
     /// The stored position cannot be continued.
     is_lost: bool,
     pause: Option<Pause>,
+    /// The number of requests for snapshots in a row that have got no reply.
+    unanswered: u32,
 }
 
 #[derive(Debug, Default)]
@@ -135,6 +140,7 @@ impl Control {
                 self.after_look(now_ms, admission, &primaries)
             }
             (Phase::Beginning(admission, _), Observation::Done) => {
+                self.unanswered = 0;
                 (Phase::Awaiting(admission.held), Action::AwaitSnapshots)
             }
             (Phase::Beginning(_, ruling), Observation::Refused) => carry_out(ruling, Way::Scan),
@@ -158,6 +164,21 @@ impl Control {
     /// A source that has offered PSYNC must not lose it through a mistake in its users.
     pub fn accepts_refusal(&self) -> bool {
         matches!(&self.phase, Phase::Beginning(admission, _) if !admission.can_resume)
+    }
+
+    /// Takes a failure of REPLCONF or PSYNC, and returns whether it is a refusal. `reply` is `None` if the
+    /// connection has ended instead. Each managed service refuses in its own words, and some proxies only
+    /// close the connection. So each error counts, unless it is known to pass.
+    pub fn see_failed_handshake(&mut self, reply: Option<ErrorCode>) -> bool {
+        let Some(code) = reply else {
+            self.unanswered = self.unanswered.saturating_add(1);
+            return self.unanswered >= UNANSWERED_MAX;
+        };
+        self.unanswered = 0;
+        // The table of errors leaves these to their callers. A later attempt can succeed after each of them.
+        let can_pass =
+            matches!(code, ErrorCode::NoMasterLink | ErrorCode::TooManyClients | ErrorCode::InProgress);
+        !can_pass && !code.is_temporary()
     }
 
     fn after_admission(&self, admission: Admission) -> (Phase, Action) {
@@ -274,6 +295,22 @@ mod tests {
             |result| actions(Settings::default(), [admitted(false), seen(unknown()), Refused, result]);
         assert_eq!(refused(Done), "Look BeginSnapshots SetAside Scan");
         assert_eq!(refused(Failed), "Look BeginSnapshots SetAside Admit");
+    }
+
+    #[test]
+    fn each_lasting_failure_of_the_handshake_is_a_refusal() {
+        let mut control = Control::default();
+        for (text, is_refusal) in [
+            ("ERR Command disallowed", true),
+            ("ERR command psync not support for your account", true),
+            ("FORBIDDEN by the service", true),
+            ("LOADING Redis is loading the dataset in memory", false),
+            ("NOMASTERLINK Can't SYNC while failing over", false),
+            ("ERR max number of clients reached", false),
+        ] {
+            assert_eq!(control.see_failed_handshake(Some(ErrorCode::of(text))), is_refusal, "{text}");
+        }
+        assert_eq!([(); 3].map(|()| control.see_failed_handshake(None)), [false, false, true]);
     }
 
     #[test]

@@ -4,12 +4,18 @@
 //! The machines take observations and return actions.
 //! `shoal-copy` carries these out with sockets, and the simulator does so with whole nodes.
 
+mod closing;
 mod control;
+mod counters;
+mod coverage;
 mod judge;
 mod retries;
 mod switch;
 
+pub use closing::{has_let_script_write, lets_scripts_write};
 pub use control::{Action, Admission, Control, Observation, Settings};
+pub use counters::{Counters, Finding, Heard};
+pub use coverage::{Coverage, Gap};
 pub use judge::{Held, Origin, Permit, Primary, Ruling, judge};
 pub use retries::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 pub use switch::{Switch, SwitchPlan, SwitchStep};

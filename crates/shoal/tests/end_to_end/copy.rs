@@ -2,6 +2,7 @@
 
 mod changes;
 mod closed_source;
+mod evidence;
 mod faults_of_both_sides;
 mod gate;
 mod histories;
@@ -9,6 +10,7 @@ mod load;
 mod modules;
 mod moves;
 mod restarts;
+mod service;
 mod standby;
 
 use crate::support::lines::{Forwarded, call, requests};

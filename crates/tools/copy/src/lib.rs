@@ -4,7 +4,7 @@
 //! | modules | concern |
 //! |---|---|
 //! | `live`, `compare` | `shoal copy` and `shoal compare` |
-//! | `choice`, `scan`, `questions` | the chosen keys, their list, and their values |
+//! | `choice`, `databases`, `scan`, `questions`, `rules` | the chosen keys, their list, and their values |
 //! | `topology` | the parts of a side, and the part that has a key |
 //! | `pool` | the file of a proxy as such parts |
 //! | `side`, `links` | the present primaries of a side, and requests that follow failovers and moving slots |
@@ -14,6 +14,7 @@
 
 mod choice;
 pub mod compare;
+mod databases;
 mod links;
 pub mod live;
 mod pool;

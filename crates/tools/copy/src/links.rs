@@ -21,6 +21,7 @@ pub(crate) struct Link {
     pub run_id: String,
     /// Whether the server has PEXPIRETIME, which came with Redis 7.
     pub has_expiry_times: bool,
+    pub is_shoal: bool,
     /// `DESTINATION CLAIM` has succeeded on it.
     pub is_claimed: bool,
     database: u64,
@@ -56,6 +57,13 @@ impl Links {
     }
 }
 
+/// The numbers of `redis_version` in an INFO. A missing one is 0.
+pub(crate) fn version_in(info: &str) -> Option<[u32; 3]> {
+    let mut numbers =
+        info_field(info, "redis_version")?.trim().split('.').map_while(|part| part.parse().ok());
+    Some([numbers.next()?, numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)])
+}
+
 impl Link {
     /// The server's `rdb-version-compat`, if it has that directive.
     pub fn compatibility(&mut self) -> Outcome<Option<u16>> {
@@ -69,10 +77,10 @@ impl Link {
         // Older servers refuse this. Reads then count as uses of their keys.
         client.call(&["CLIENT", "NO-TOUCH", "ON"])?;
         let info = client.text(&["INFO", "server"])?;
-        let major =
-            info_field(&info, "redis_version").and_then(|version| version.split('.').next()?.parse().ok());
         let run_id = info_field(&info, "run_id").unwrap_or_default().trim().to_owned();
-        Ok(Self { client, run_id, has_expiry_times: major >= Some(7_u32), is_claimed: false, database: 0 })
+        let has_expiry_times = version_in(&info) >= Some([7, 0, 0]);
+        let is_shoal = info_field(&info, "shoal_version").is_some();
+        Ok(Self { client, run_id, has_expiry_times, is_shoal, is_claimed: false, database: 0 })
     }
 
     /// Returns false if the server has no such database.

@@ -2,10 +2,10 @@
 //! done.
 
 use crate::choice::Choice;
+use crate::databases;
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_protocol::SlotRanges;
-use shoal_protocol::info::database_sizes;
 use shoal_protocol::value::Value;
 use shoal_source::{ErrorKind, Outcome};
 use std::collections::VecDeque;
@@ -102,9 +102,10 @@ impl Scan {
         let visible = side.topology.databases;
         let is_wanted =
             |number: &u64| visible.at_clients(*number).is_some_and(|number| self.choice.has_database(number));
-        let (run_id, info) =
-            side.at(&shard, |link| Ok((link.run_id.clone(), link.client.text(&["INFO", "keyspace"])?)))?;
-        let databases = database_sizes(&info).map(|(number, _)| number).filter(is_wanted).collect();
+        let chosen = visible.chosen_at_servers(&self.choice.databases);
+        let (run_id, used) =
+            side.at(&shard, |link| Ok((link.run_id.clone(), databases::used(link, &chosen)?)))?;
+        let databases = used.into_iter().filter(is_wanted).collect();
         Ok(ShardCursor { shard, run_id, databases, cursor: "0".to_owned() })
     }
 

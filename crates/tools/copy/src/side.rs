@@ -31,8 +31,18 @@ pub(crate) trait Question {
         Ok(())
     }
 
-    /// The commands for a key, which is their only argument.
+    /// The commands for a key, which is their first argument.
     fn commands(&self) -> &'static [&'static str];
+
+    /// The word after the key.
+    fn option(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Whether a refusal gives the default answer, instead of an error.
+    fn is_optional(&self) -> bool {
+        false
+    }
 
     /// Takes the replies to these commands. None of them is an error.
     fn answer(&mut self, replies: &[shoal_protocol::value::Value]) -> Self::Answer;
@@ -284,7 +294,8 @@ fn exchange<Q: Question>(
         open.iter().flat_map(|key| question.commands().iter().map(move |command| (key, command)))
     {
         key.asked.iter().for_each(|_| link.client.queue(&["ASKING"]));
-        link.client.queue(&Vec::from_iter(command.split(' ').map(str::as_bytes).chain([keys[key.index]])));
+        let words = command.split(' ').map(str::as_bytes).chain([keys[key.index]]);
+        link.client.queue(&Vec::from_iter(words.chain(question.option().map(|word| word.as_bytes()))));
     }
     let host = if let Address::Tcp { host, .. } = address { host.as_str() } else { "" };
     let mut further = Vec::new();
@@ -308,6 +319,7 @@ fn exchange<Q: Question>(
             None if ErrorCode::of(text.as_bytes()).prospect() == Prospect::Later => {
                 passing = Some(text.into_owned());
             }
+            None if question.is_optional() => answers[key.index] = Some(Q::Answer::default()),
             None => {
                 let kind = if Error::of_reply(&text).kind == ErrorKind::Access {
                     ErrorKind::Access

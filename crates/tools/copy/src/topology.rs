@@ -131,6 +131,14 @@ impl Databases {
         }
     }
 
+    /// The numbers that the servers have for the chosen databases. An empty list means all databases.
+    pub fn chosen_at_servers(self, chosen: &[u64]) -> Vec<u64> {
+        match self {
+            Self::Only(number) => vec![number],
+            Self::All | Self::Below(_) => chosen.to_vec(),
+        }
+    }
+
     /// The reverse of [`Self::at_servers`].
     pub fn at_clients(self, database: u64) -> Option<u64> {
         match self {

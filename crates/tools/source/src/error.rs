@@ -4,6 +4,11 @@ use shoal_client::{ClientError, io_error_text};
 use shoal_protocol::ErrorCode;
 use std::{fmt, io};
 
+/// The words of rustls for a certificate that is trusted, but names another host.
+const WRONG_NAME: &str = "not valid for name";
+const NAME_HINT: &str = "If all nodes have a certificate for one host name, give that name with --sni. \
+    In a copy or a comparison, use --source-sni or --destination-sni.";
+
 pub type Outcome<T = ()> = Result<T, Error>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +40,8 @@ pub enum ErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     pub kind: ErrorKind,
+    /// The code of the server's reply, if the error is one.
+    pub code: Option<ErrorCode>,
     text: String,
 }
 
@@ -48,7 +55,7 @@ macro_rules! fail {
 
 impl ErrorKind {
     pub fn error(self, text: impl Into<String>) -> Error {
-        Error { kind: self, text: text.into() }
+        Error { kind: self, code: None, text: text.into() }
     }
 }
 
@@ -79,7 +86,8 @@ impl Error {
 
     /// The error reply of a server.
     pub fn of_reply(text: &str) -> Self {
-        match ErrorCode::of(text) {
+        let code = ErrorCode::of(text);
+        let error = match code {
             ErrorCode::NoAuth => {
                 ErrorKind::Access.error(format!("{text} --help shows how to give the password."))
             }
@@ -90,7 +98,8 @@ impl Error {
             }
             ErrorCode::Busy | ErrorCode::Loading => ErrorKind::Busy.error(text),
             _ => ErrorKind::Server.error(text),
-        }
+        };
+        Self { code: Some(code), ..error }
     }
 }
 
@@ -109,11 +118,18 @@ impl From<ClientError> for Error {
             _ if error.is_timeout() => return ErrorKind::Server.error("it does not answer in time"),
             ClientError::Tls(_) => ErrorKind::Access,
             // A handshake of TLS fails with this kind.
-            ClientError::Io(error) if error.kind() == io::ErrorKind::InvalidData => ErrorKind::Access,
+            ClientError::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+                return ErrorKind::Access.error(with_name_hint(error.to_string()));
+            }
             _ => ErrorKind::Server,
         };
         kind.error(error.to_string())
     }
+}
+
+/// The nodes of a managed cluster announce IP addresses, while their certificate has only a host name.
+fn with_name_hint(text: String) -> String {
+    if text.contains(WRONG_NAME) { format!("{text}\n{NAME_HINT}") } else { text }
 }
 
 impl From<shoal_manager::Error> for Error {
@@ -132,5 +148,27 @@ impl From<shoal_manager::Error> for Error {
 impl From<Error> for shoal_manager::Error {
     fn from(error: Error) -> Self {
         error.text.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_keeps_its_code_in_other_words() {
+        let error = Error::of_reply("ERR Command disallowed").reworded(|text| format!("it replies {text}"));
+        assert_eq!(error.code, Some(ErrorCode::General));
+        assert_eq!(Error::from(ClientError::Closed).code, None);
+    }
+
+    #[test]
+    fn a_certificate_for_another_name_gets_a_hint() {
+        let has_hint = |text: &str| {
+            let cause = io::Error::new(io::ErrorKind::InvalidData, text);
+            Error::from(ClientError::Io(cause)).to_string().contains("--source-sni")
+        };
+        assert!(has_hint("invalid peer certificate: certificate not valid for name \"10.0.0.1\""));
+        assert!(!has_hint("invalid peer certificate: UnknownIssuer"));
     }
 }

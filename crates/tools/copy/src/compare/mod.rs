@@ -17,7 +17,7 @@ use crate::choice::{Choice, Key};
 use crate::links::Link;
 use crate::questions::MemoryUsage;
 use crate::questions::{Dumps, Existence};
-use crate::rules;
+use crate::rules::{self, Rule, Rules};
 use crate::scan::{Page, Scan};
 use crate::side::Side;
 use crate::topology::Topology;
@@ -28,7 +28,7 @@ use shoal_manager::{Operator, Progress, now_ms};
 use shoal_protocol::info::{numbered_fields, property};
 use shoal_source::{ErrorKind, Outcome};
 use shoal_state_machine::Backoff;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 use suspect::{Suspect, Verdict};
@@ -69,6 +69,8 @@ pub enum Difference {
     Groups,
     /// The compaction rules of a series.
     Rules,
+    /// The aggregate that a compaction rule of a series has not written yet.
+    OpenBucket,
     /// The code of a library, on at least one primary.
     Code,
     /// A search index with its synonyms, an alias or a dictionary.
@@ -172,6 +174,9 @@ pub(crate) fn everything(
 /// Describes a server whose DUMP omits the expiry of fields.
 pub(crate) fn hidden_expiry(side: &mut Side) -> Outcome<Option<String>> {
     let hides = |link: &mut Link| {
+        if !link.is_shoal {
+            return Ok(false);
+        }
         let info = link.client.text(&["INFO", "keyspace"])?;
         let has_such_fields = numbered_fields(&info, "db")
             .any(|(_, list)| property(list, ',', "subexpiry").is_some_and(|count| count.trim() != "0"));
@@ -201,6 +206,11 @@ pub(crate) fn without_large(side: &mut Side, keys: &[Key]) -> Outcome<Vec<Key>> 
 
 /// Reads these keys once, and returns those that differ. The keys of a database should be together.
 pub(crate) fn differing(sides: &mut [Side; 2], keys: &[Key]) -> Outcome<Vec<Key>> {
+    Ok(differences(sides, keys)?.into_iter().map(|(key, _)| key).collect())
+}
+
+/// Like [`differing`], with the first difference of each key.
+pub(crate) fn differences(sides: &mut [Side; 2], keys: &[Key]) -> Outcome<Vec<(Key, Difference)>> {
     let mut found = Vec::new();
     // The clocks of the sides decide when a key disappears, and they are never exactly equal.
     let is_ending = |pair: &[Option<Version>; 2]| match pair {
@@ -214,35 +224,48 @@ pub(crate) fn differing(sides: &mut [Side; 2], keys: &[Key]) -> Outcome<Vec<Key>
         let versions = together.iter().zip(read(sides, together[0].0, &names)?);
         found.extend(
             versions
-                .filter(|(_, pair)| difference(*pair, 0).is_some() && !is_ending(pair))
-                .map(|(key, _)| key.clone()),
+                .filter(|(_, pair)| !is_ending(pair))
+                .filter_map(|(key, pair)| difference(pair, 0).map(|found| (key.clone(), found))),
         );
     }
     Ok(found)
 }
 
-fn read(
-    [source, destination]: &mut [Side; 2],
-    database: u64,
-    keys: &[&[u8]],
-) -> Outcome<Vec<[Option<Version>; 2]>> {
+fn read(sides: &mut [Side; 2], database: u64, keys: &[&[u8]]) -> Outcome<Vec<[Option<Version>; 2]>> {
     let versions = Versions::new();
     let question = &mut Dumps::new(|dump| versions.of(dump));
-    let mut ask = |side: &mut Side| -> Outcome<Vec<Option<Version>>> {
+    let mut pairs = vec![[None::<Version>; 2]; keys.len()];
+    // The rules of the series of each side, by the index of the key.
+    let mut found = [BTreeMap::<usize, Rules>::new(), BTreeMap::new()];
+    for (own, side) in sides.iter_mut().enumerate() {
         let mut answers = side.ask(question, database, keys)?;
-        let series = keys
-            .iter()
-            .zip(&mut answers)
-            .filter_map(|(key, version)| Some((*key, version.as_mut().filter(|version| version.is_series)?)));
-        let (names, series): (Vec<_>, Vec<_>) = series.unzip();
-        for (version, rules) in series.into_iter().zip(rules::read(side, database, &names)?) {
-            rules.own.iter().flatten().for_each(|word| version.details.mix(word));
+        let is_series = |index: &usize| answers[*index].is_some_and(|version| version.is_series);
+        let series = Vec::from_iter((0..keys.len()).filter(is_series));
+        let names = Vec::from_iter(series.iter().map(|index| keys[*index]));
+        let mut all = rules::read(side, database, &names)?;
+        rules::read_open_buckets(side, database, names.into_iter().zip(&mut all).collect())?;
+        for (index, rules) in series.into_iter().zip(all) {
+            if let Some(version) = &mut answers[index] {
+                rules.own.iter().flat_map(Rule::words).for_each(|word| version.details.mix(&word));
+            }
+            found[own].insert(index, rules);
         }
-        Ok(answers)
-    };
-    let source = ask(source)?;
-    let destination = ask(destination)?;
-    Ok(source.into_iter().zip(destination).map(<[_; 2]>::from).collect())
+        pairs.iter_mut().zip(answers).for_each(|(pair, version)| pair[own] = version);
+    }
+    for (index, source) in &found[0] {
+        let Some(destination) = found[1].get(index) else { continue };
+        let differs =
+            source.own.iter().zip(&destination.own).any(|(one, other)| one.open.differs_from(other.open));
+        if differs && difference(pairs[*index], u64::MAX).is_none() {
+            for (version, rules) in pairs[*index].iter_mut().flatten().zip([source, destination]) {
+                rules
+                    .own
+                    .iter()
+                    .for_each(|rule| version.open_buckets.mix(format!("{:?}", rule.open).as_bytes()));
+            }
+        }
+    }
+    Ok(pairs)
 }
 
 /// Fails if both sides have a server in common, because a comparison of data with themselves would always

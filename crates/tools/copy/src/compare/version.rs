@@ -22,6 +22,9 @@ pub(super) struct Version {
     pub value: Digest,
     /// The expiries of a hash's fields, the last ID and the groups of a stream, or the rules of a series.
     pub details: Digest,
+    /// The open buckets of a series' rules. It is set only if the other side has the same series with other
+    /// buckets, because a digest cannot allow for rounding.
+    pub open_buckets: Digest,
     /// The time in milliseconds since 1970, and its greatest error.
     pub expiry: Option<(u64, u64)>,
 }
@@ -54,6 +57,7 @@ pub(super) fn difference(
         (one.value == other.value, Difference::Value),
         (one.details == other.details, details),
         (has_same_expiry, Difference::Expiry),
+        (one.open_buckets == other.open_buckets, Difference::OpenBucket),
     ];
     checks.into_iter().find(|(is_equal, _)| !is_equal).map(|(_, difference)| difference)
 }
@@ -80,6 +84,7 @@ impl Versions {
             is_series: is_series(payload),
             value: content_digest(value),
             details: details_of(value),
+            open_buckets: Digest::default(),
             expiry,
         }
     }

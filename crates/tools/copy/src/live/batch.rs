@@ -46,6 +46,8 @@ pub(super) struct Batch {
     has_flush: bool,
     /// With this batch, the destination has all keys, and all writes up to this uptime of the process.
     pub reached_ms: Option<u64>,
+    /// The same for the writes that have sent an event. That suffices for a switch, which compares all keys.
+    pub drained_ms: Option<u64>,
     /// A transaction across the source's shards is prepared, and can still change keys.
     pub has_open_spans: bool,
 }
@@ -61,6 +63,17 @@ pub(super) trait Supply {
 
     /// While `_is_hurried` is true, the supply polls the source more often.
     fn hurry(&mut self, _is_hurried: bool) {}
+
+    /// Asks the source now. The result grows whenever the source has taken writes that no batch will have in
+    /// time, because they have sent no event.
+    fn unseen_writes(&mut self, _position: &mut Position) -> Flow<u64> {
+        Ok(0)
+    }
+
+    /// A sentence about a primary for which [`Supply::unseen_writes`] shows nothing.
+    fn blindness(&self) -> Option<String> {
+        None
+    }
 
     /// The reason why the supply does not advance.
     fn trouble(&self) -> Option<String> {

@@ -16,7 +16,7 @@
 use super::admission::{Facts, Start, admit, loss_text};
 use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
-use super::feed::{Feed, Snapshots};
+use super::feed::{Feed, Obstacle, Snapshots};
 use super::follower::Follower;
 use super::look::{self, SourceState};
 use super::mail::Inbox;
@@ -41,6 +41,8 @@ use std::time::Duration;
 const LOOK_MS: u64 = 1000;
 const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
     changes without an event are missed. So a switch compares all keys, and pauses the writes for that long.";
+const UNSEEN: &str = "The source has taken writes without an event during the copy, so these can be missing. Stop the \
+    writers, and check the result with `shoal compare`.";
 
 /// A copy in one direction.
 pub(super) struct Driver<'a> {
@@ -289,14 +291,15 @@ impl<'a> Driver<'a> {
                 self.product.snapshots = Some(snapshots);
                 Ok(Observation::Done)
             }
-            Err(error)
-                if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access)
-                    && self.control.accepts_refusal() =>
-            {
+            Err(Obstacle { error, is_of_handshake }) => {
+                let is_refusal = matches!(error.kind, ErrorKind::Refused | ErrorKind::Access)
+                    || is_of_handshake && self.control.see_failed_handshake(error.code);
+                if !is_refusal || !self.control.accepts_refusal() {
+                    return Err(error.into());
+                }
                 warn(&self.writer.operator, &error.to_string());
                 Ok(Observation::Refused)
             }
-            Err(error) => Err(error.into()),
         }
     }
 
@@ -330,6 +333,11 @@ impl<'a> Driver<'a> {
         if let Some(end) = apply_batches(&mut follower, &self.filter, &mut self.inbox, self.options.follows)?
         {
             return Ok(end);
+        }
+        if follower.unseen_writes()? > 0 {
+            warn(&follower.writer.operator, UNSEEN);
+        } else if let Some(text) = follower.supply.blindness() {
+            warn(&follower.writer.operator, &format!("{text} Writes during the copy can be missing."));
         }
         drop(follower);
         self.writer.open_after_scans()?;

@@ -4,13 +4,15 @@
 use super::destination::{self, CLOSED_MIN_REPLICAS, MIN_REPLICAS, run, status_of};
 use super::position::MinReplicas;
 use crate::choice::STATE_KEY;
-use crate::links::Link;
+use crate::links::{Link, version_in};
 use crate::side::{Shard, Side};
 use crate::topology::Topology;
 use shoal_client::Address;
+use shoal_copy_control::{has_let_script_write, lets_scripts_write};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::info::{info_field, property};
+use shoal_protocol::slot::key_slot;
 use shoal_source::probe::replicas_in;
 use shoal_source::{ErrorKind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +26,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 const REPLICAS_MAX: usize = 10_000;
 /// Redis ignores `min-replicas-to-write` while this directive is 0.
 const MAX_LAG: &str = "min-slaves-max-lag";
+const TRIAL_SCRIPT: &str = "return redis.pcall('DEL', KEYS[1])";
+/// The number of names among which each slot has one, almost certainly.
+const TRIAL_NAMES_MAX: u32 = 1 << 20;
 
 pub(super) struct Fence {
     side: Side,
@@ -37,6 +42,17 @@ pub(super) struct Fence {
     record: CopyRecord,
     /// The replicas that could not be changed.
     missed: BTreeSet<String>,
+}
+
+/// The warning about a primary that a switch cannot close for scripts. `info` has the section `Server`.
+pub(super) fn script_warning(address: &Address, info: &str) -> Option<String> {
+    (info_field(info, "shoal_version").is_none() && lets_scripts_write(version_in(info))).then(|| {
+        format!(
+            "A switch may be unable to close {address} for scripts, because Redis before 6.0.17, and from 6.2.0 to \
+             6.2.6, lets them ignore min-replicas-to-write. Their later writes would be lost without an error. Stop \
+             the clients that use EVAL before the switch, or upgrade Redis."
+        )
+    })
 }
 
 impl Fence {
@@ -102,6 +118,17 @@ impl Fence {
         Ok(found)
     }
 
+    /// The [`script_warning`] of the first primary that has one.
+    pub fn script_warning(&mut self) -> Outcome<Option<String>> {
+        for shard in &self.others {
+            let info = self.side.at(shard, |link| Ok(link.client.text(&["INFO", "server"])?))?;
+            if let Some(text) = script_warning(&shard.address, &info) {
+                return Ok(Some(text));
+            }
+        }
+        Ok(None)
+    }
+
     pub fn uses_directive(&self) -> bool {
         !self.others.is_empty()
     }
@@ -154,6 +181,26 @@ impl Fence {
             );
         }
         Ok(())
+    }
+
+    /// Lets each closed Redis delete a key that does not exist, directly and in a script. The pause must have
+    /// ended. Returns a primary at which scripts can still write.
+    ///
+    /// # Errors
+    /// A primary has accepted the directive, but still takes other writes.
+    pub fn try_writes(&mut self) -> Outcome<Option<Address>> {
+        let mut found = None;
+        for shard in &self.others {
+            let mut names =
+                (0..TRIAL_NAMES_MAX).map(|number| format!("shoal-copy:trial:{}:{number}", self.token));
+            let is_own =
+                |name: &String| shard.slots.iter().all(|slots| slots.contains(key_slot(name.as_bytes())));
+            let Some(key) = names.find(is_own) else { continue };
+            if self.side.at(shard, |link| try_writes(link, &key))? {
+                found = Some(shard.address.clone());
+            }
+        }
+        Ok(found)
     }
 
     pub fn reopen(&mut self, min_replicas: &MinReplicas) -> Outcome {
@@ -252,6 +299,21 @@ impl Fence {
 
 fn effective_min_replicas(link: &mut Link) -> Outcome<u64> {
     if number(link, MAX_LAG)? == 0 { Ok(0) } else { number(link, MIN_REPLICAS) }
+}
+
+/// Returns whether scripts can write.
+fn try_writes(link: &mut Link, key: &str) -> Outcome<bool> {
+    let client = &mut link.client;
+    client.queue(&["DEL", key]);
+    client.queue(&["EVAL", TRIAL_SCRIPT, "1", key]);
+    client.queue(&["INFO", "server"]);
+    let [plain, script, info] = [client.receive()?, client.receive()?, client.receive()?];
+    if !plain.is_error() {
+        return Err(ErrorKind::Refused.error(
+            "it still takes writes despite min-replicas-to-write. Stop the writers yourself, and add --writers-stopped.",
+        ));
+    }
+    Ok(has_let_script_write(version_in(&info.as_text().unwrap_or_default()), script.error_code()))
 }
 
 fn unblock(link: &mut Link) -> Outcome {

@@ -1,7 +1,8 @@
 //! Brings the batches of a supply to the destination, and shows the progress.
 
 use super::batch::{DestinationCommand, Flow, Supply};
-use super::notices::{Troubles, seconds_text, tell};
+use super::increments;
+use super::notices::{Troubles, seconds_text, tell, warn};
 use super::writer::Writer;
 use crate::choice::Key;
 use shoal_copy_control::Fault;
@@ -26,7 +27,11 @@ pub(super) struct Follower<'a> {
     pub supply: Box<dyn Supply>,
     /// The destination has all writes up to this uptime.
     reached_ms: Option<u64>,
+    /// See [`Batch::drained_ms`](super::batch::Batch::drained_ms).
+    drained_ms: Option<u64>,
     has_open_spans: bool,
+    /// The user knows that samples arrive without their time.
+    has_warned: bool,
     /// The number of steps so far that no expiry can have caused.
     pub writes: u64,
     /// Only a switch collects them.
@@ -44,6 +49,8 @@ pub(super) struct Changed {
     bytes: usize,
     /// Some keys are missing here.
     pub is_incomplete: bool,
+    /// A change had another result than at the source, because it lacked its time.
+    pub is_inexact: bool,
 }
 
 impl<'a> Follower<'a> {
@@ -55,7 +62,9 @@ impl<'a> Follower<'a> {
             writer,
             supply,
             reached_ms,
+            drained_ms: None,
             has_open_spans,
+            has_warned: false,
             writes,
             changed,
             written_at: now,
@@ -64,9 +73,15 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Whether the destination has all writes that the source had begun at this uptime.
+    /// Whether the destination has all writes that the source had begun at this uptime. With SCAN, only
+    /// the writes with an event count.
     pub fn has_reached(&self, uptime_ms: u64) -> bool {
-        self.reached_ms.is_some_and(|reached_ms| reached_ms > uptime_ms)
+        self.reached_ms.is_some() && self.reached_ms.max(self.drained_ms) > Some(uptime_ms)
+    }
+
+    /// See [`Supply::unseen_writes`].
+    pub fn unseen_writes(&mut self) -> Flow<u64> {
+        self.supply.unseen_writes(&mut self.writer.position)
     }
 
     /// Whether a closed source cannot change further.
@@ -87,6 +102,7 @@ impl<'a> Follower<'a> {
         }
         let is_first = self.reached_ms.is_none() && reached_ms.is_some();
         self.reached_ms = reached_ms;
+        self.drained_ms = self.drained_ms.max(batch.drained_ms);
         self.has_open_spans = batch.has_open_spans;
         self.count(&batch.steps);
         self.show_progress(is_first);
@@ -106,7 +122,14 @@ impl<'a> Follower<'a> {
         };
         self.writes += steps.iter().filter(is_write).count() as u64;
         self.progress.1 += steps.len() as u64;
+        let inexact = steps.iter().find(|step| increments::lacks_time(step));
+        if let Some(step) = inexact
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            warn(&self.writer.operator, &increments::warning(step));
+        }
         if let Some(changed) = &mut self.changed {
+            changed.is_inexact |= inexact.is_some();
             steps.iter().flat_map(DestinationCommand::keys).for_each(|key| changed.add(key));
         }
     }

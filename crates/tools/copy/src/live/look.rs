@@ -2,6 +2,7 @@
 
 use super::feed::LEASE_S;
 use super::position::{Position, Process, Size, StreamPosition};
+use crate::databases::shows_keys;
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_copy_control::Primary;
@@ -55,7 +56,8 @@ impl SourceState {
     fn add(&mut self, shard: &Shard, link: &mut Link) -> Outcome {
         let info = link.client.text(&["INFO"])?;
         let process = Process::of(&info, &shard.address);
-        let keys = keys_in(&info);
+        // The judge accepts the loss of an empty shard, so an unknown number must not count as 0.
+        let keys = if shows_keys(&info) { keys_in(&info) } else { 1 };
         self.primaries.push(Primary {
             part: shard.part,
             slots: shard.slots.clone().unwrap_or_else(SlotRanges::all),

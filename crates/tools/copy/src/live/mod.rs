@@ -5,6 +5,8 @@
 //!                           └─▶ follower ◀── batches ── feed and merge, or scanning
 //!                                 ├─▶ writer ─▶ destination
 //!                                 └─▶ switch ─▶ verification, fence
+//!
+//!  scanning, verification ─▶ fetching ─▶ series
 //! ```
 
 mod admission;
@@ -14,8 +16,10 @@ mod destination;
 mod driver;
 mod feed;
 mod fence;
+mod fetching;
 mod first;
 mod follower;
+mod increments;
 mod libraries;
 mod look;
 mod mail;
@@ -26,6 +30,8 @@ mod plan;
 mod position;
 mod returning;
 mod scanning;
+mod scratch;
+mod series;
 mod switch;
 mod verification;
 mod way_back;

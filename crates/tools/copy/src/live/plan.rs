@@ -2,32 +2,62 @@
 
 use super::CopyOptions;
 use super::admission::Start;
+use super::fence::script_warning;
+use super::increments;
 use super::notices::seconds_text;
 use super::way_back;
 use super::writer::Writer;
+use crate::choice::Choice;
 use crate::compare::CLOCKS_APART_MS;
+use crate::databases;
 use crate::links::Link;
 use crate::side::{Shard, Side};
+use crate::topology::Databases;
 use shoal_manager::Operator;
-use shoal_protocol::info::{database_sizes, info_count, info_field};
+use shoal_protocol::info::{info_count, info_field};
 use shoal_source::probe::keys_in;
 use shoal_source::{ErrorKind, Outcome, count_text, size_text, time};
+use std::collections::BTreeSet;
 
 /// A smaller backlog of Redis holds the writes of only a few seconds.
 const BACKLOG_MIN_BYTES: u64 = 64 << 20;
 
 pub(super) fn key_count(side: &mut Side) -> Outcome<u64> {
-    Ok(infos(side)?.iter().map(|(_, info)| keys_in(info)).fold(0, u64::saturating_add))
+    let mut count = 0_u64;
+    for shard in side.serving() {
+        count = count.saturating_add(side.at(&shard, databases::key_count)?);
+    }
+    Ok(count)
 }
 
 /// Whether the servers of a pool have keys in a database that the pool does not use.
 pub(super) fn has_unreachable_keys(side: &mut Side) -> Outcome<bool> {
-    let databases = side.topology.databases;
-    let infos = infos(side)?;
-    Ok(infos
-        .iter()
-        .flat_map(|(_, info)| database_sizes(info))
-        .any(|(number, _)| databases.at_clients(number).is_none()))
+    let visible = side.topology.databases;
+    if visible == Databases::All {
+        return Ok(false);
+    }
+    Ok(used_databases(side, &[])?.into_iter().any(|number| visible.at_clients(number).is_none()))
+}
+
+/// The highest chosen database that is known to have keys, with the number that clients use for it.
+fn last_database(source: &mut Side, choice: &Choice) -> Outcome<u64> {
+    let visible = source.topology.databases;
+    let used = match used_databases(source, &visible.chosen_at_servers(&choice.databases)) {
+        // A snapshot needs no list of databases, and a scan fails without one.
+        Err(error) if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access) => BTreeSet::new(),
+        used => used?,
+    };
+    let numbers = used.into_iter().filter_map(|number| visible.at_clients(number));
+    Ok(numbers.filter(|number| choice.has_database(*number)).max().unwrap_or(0))
+}
+
+/// See [`databases::used`].
+fn used_databases(side: &mut Side, chosen: &[u64]) -> Outcome<BTreeSet<u64>> {
+    let mut numbers = BTreeSet::new();
+    for shard in side.serving() {
+        numbers.extend(side.at(&shard, |link| databases::used(link, chosen))?);
+    }
+    Ok(numbers)
 }
 
 /// The last sentences of the plan.
@@ -61,9 +91,7 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
     {
         operator.print(&format!("{title} {name}:"));
         for (shard, info) in primaries {
-            let keys = count_text(keys_in(info), "key");
-            let memory = size_text(info_count(info, "used_memory"));
-            operator.print(&format!("  {}  {}, {keys}, {memory}", shard.address, software(info)));
+            operator.print(&format!("  {}  {}", shard.address, description(info)));
         }
     }
     if let Some(text) = source.unserved_warning() {
@@ -76,11 +104,7 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
         let numbers = Vec::from_iter(choice.databases.iter().map(u64::to_string));
         operator.print(&format!("Only the keys of database {} are copied.", numbers.join(" and ")));
     }
-    let used = sides[0].iter().flat_map(|(_, info)| database_sizes(info));
-    let chosen = used.filter_map(|(number, _)| source.topology.databases.at_clients(number));
-    writer
-        .destination
-        .require_database(chosen.filter(|number| choice.has_database(*number)).max().unwrap_or(0))?;
+    writer.destination.require_database(last_database(source, choice)?)?;
     let [needed_bytes, limit_bytes] =
         [(&sides[0], "used_memory_dataset"), (&sides[1], "maxmemory")].map(|(primaries, field)| {
             primaries.iter().map(|(_, info)| info_count(info, field)).fold(0, u64::saturating_add)
@@ -91,6 +115,7 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
         operator.warn(&format!("The keys take {needed}, and may not fit into the maxmemory of {limit}. A destination evicts nothing."));
     }
     warn_about_settings(&sides[0], options, &operator);
+    warn_about_losses(source, &sides[0], options, &operator)?;
     let lead_ms = |side: &mut Side| {
         let shard = side.serving().into_iter().next()?;
         side.at(&shard, Link::clock_ms).ok().map(|clock_ms| time::lead_ms(clock_ms, time::now_ms()))
@@ -112,6 +137,31 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
         need.iter().for_each(|text| operator.print(text));
     }
     operator.print(&action(start, options));
+    Ok(())
+}
+
+/// Names what a copy of this source can lose.
+fn warn_about_losses(
+    source: &mut Side,
+    primaries: &[(Shard, String)],
+    options: &CopyOptions,
+    operator: &Operator,
+) -> Outcome {
+    if options.follows
+        && let Some(text) = primaries.iter().find_map(|(shard, info)| script_warning(&shard.address, info))
+    {
+        operator.warn(&text);
+    }
+    if options.scans {
+        return Ok(());
+    }
+    for (shard, _) in primaries.iter().filter(|(_, info)| increments::may_omit_times(info)) {
+        let calls = source.at(shard, |link| Ok(link.client.call(&["INFO", "commandstats"])?))?;
+        if let Some(text) = increments::plan_warning(&shard.address, &calls.as_text().unwrap_or_default()) {
+            operator.warn(&text);
+            break;
+        }
+    }
     Ok(())
 }
 
@@ -144,6 +194,16 @@ fn infos(side: &mut Side) -> Outcome<Vec<(Shard, String)>> {
     shards
         .map(|shard| side.at(&shard, |link| Ok(link.client.text(&["INFO"])?)).map(|info| (shard, info)))
         .collect()
+}
+
+fn description(info: &str) -> String {
+    let keys = match databases::shows_keys(info) {
+        true => count_text(keys_in(info), "key"),
+        false => "an unknown number of keys".to_owned(),
+    };
+    let memory = info_field(info, "used_memory").map(|_| size_text(info_count(info, "used_memory")));
+    let parts = [software(info), keys, memory.unwrap_or_default()];
+    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(", ")
 }
 
 fn software(info: &str) -> String {

@@ -10,9 +10,10 @@ use super::position::Position;
 use super::verification::{Following, Stop, Switching, Verification, Verified};
 use super::writer::Writer;
 use super::{End, definitions, libraries, plan, reach, way_back};
-use crate::compare::hidden_expiry;
+use crate::compare::{Difference, hidden_expiry};
 use crate::side::Side;
 use crate::topology::Topology;
+use shoal_client::Address;
 use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
 use shoal_formats::destination::CopyState;
 use shoal_protocol::quoting::quote;
@@ -30,6 +31,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(3);
 const RENEWAL_TIME: Duration = Duration::from_secs(2);
 /// A request that does not change for this time belongs to a command that was interrupted.
 const REQUEST_SILENCE: Duration = Duration::from_secs(3);
+const STILL_WRITTEN: &str = "Clients still write to the source.";
 
 struct Switcher<'a, 'b> {
     follower: &'a mut Follower<'b>,
@@ -41,6 +43,8 @@ struct Switcher<'a, 'b> {
     fence: Option<Fence>,
     /// The time of the last extension of the pause.
     paused_at: Option<Instant>,
+    /// A closed primary at which scripts can still write.
+    open_for_scripts: Option<Address>,
 }
 
 /// The results that one step keeps for a later step.
@@ -54,6 +58,8 @@ struct Product {
     paused_ms: u64,
     /// The number of writes after the first drain.
     writes: u64,
+    /// The same for [`Follower::unseen_writes`], if the source stays open.
+    unseen_writes: u64,
     /// The steps of the batch that opens the destination.
     libraries: Vec<DestinationCommand>,
 }
@@ -72,6 +78,7 @@ pub(super) fn run(follower: &mut Follower<'_>, filter: &Filter, request: Request
         answer,
         fence: None,
         paused_at: None,
+        open_for_scripts: None,
     };
     let mut product = Product {
         verification: Verification::new(&filter.choice),
@@ -79,6 +86,7 @@ pub(super) fn run(follower: &mut Follower<'_>, filter: &Filter, request: Request
         fence: None,
         paused_ms: 0,
         writes: 0,
+        unseen_writes: 0,
         libraries: Vec::new(),
     };
     let prepared = switcher.prepare(&mut switch, &mut product);
@@ -159,6 +167,9 @@ impl Switcher<'_, '_> {
             SwitchStep::Drain => {
                 self.writer().retry_time = Some(DRAIN_LIMIT);
                 self.drain()?;
+                if self.fence.is_none() {
+                    product.unseen_writes = self.follower.unseen_writes()?;
+                }
                 product.writes = self.follower.writes;
             }
             SwitchStep::Verify => {
@@ -170,13 +181,7 @@ impl Switcher<'_, '_> {
             }
             SwitchStep::Close => self.close()?,
             SwitchStep::LastDrain => self.drain()?,
-            SwitchStep::Confirm => {
-                match &mut self.fence {
-                    Some(fence) => fence.check()?,
-                    None => self.require_rest(product.writes)?,
-                }
-                self.require_same_pool()?;
-            }
+            SwitchStep::Confirm => self.confirm(product)?,
             SwitchStep::Reverse => product.back.take().map_or(Ok(()), |back| self.reverse(back))?,
             SwitchStep::Open | SwitchStep::Reopen | SwitchStep::Forget => unreachable!("these end a switch"),
         }
@@ -203,7 +208,11 @@ impl Switcher<'_, '_> {
             return Err(refusal(&text));
         }
         if !options.has_stopped_writers {
-            Fence::survey(topology)?.require_open()?;
+            let mut fence = Fence::survey(topology)?;
+            fence.require_open()?;
+            fence.script_warning()?.iter().for_each(|text| self.say(&format!("Warning: {text}")));
+        } else if let Some(text) = self.follower.supply.blindness() {
+            self.say(&format!("Warning: {text} So the switch cannot check that the writers have stopped."));
         }
         if let Some(fault) = self.writer().position.fault.clone() {
             self.say(&format!("A change has failed at the destination, so keys are copied again: {fault}."));
@@ -270,6 +279,28 @@ impl Switcher<'_, '_> {
         Ok(())
     }
 
+    /// Checks that the source takes no further writes.
+    fn confirm(&mut self, product: &Product) -> Switching {
+        if let Some(fence) = &mut self.fence {
+            fence.check()?;
+            self.open_for_scripts = fence.try_writes()?;
+        } else if self.follower.unseen_writes()? == product.unseen_writes {
+            self.require_rest(product.writes)?;
+        } else {
+            return Err(refusal(STILL_WRITTEN));
+        }
+        if let Some(address) = &self.open_for_scripts
+            && self.follower.writes != product.writes
+            && !self.request.0.options.is_forced
+        {
+            return Err(refusal(&format!(
+                "Scripts still write to {address} while it is closed, and their later writes would be lost. Stop the \
+                 clients that use EVAL, or add --force."
+            )));
+        }
+        self.require_same_pool()
+    }
+
     /// Copies the keys again that differ.
     fn repair(&mut self, verification: &mut Verification, verified: Verified, writes: u64) -> Switching {
         let Verified { compared, has_skipped, different } = verified;
@@ -280,12 +311,20 @@ impl Switcher<'_, '_> {
         };
         self.say(&format!("Compared {} in the pause.{rest}", count_text(compared, "key")));
         let Some((_, example)) = different.first().cloned() else { return Ok(()) };
-        let repairs = verification.repairs(self, different.clone())?;
+        let is_to_shoal = !self.writer().destination.is_foreign();
+        let repairs = verification.repairs(self, different.clone(), is_to_shoal)?;
+        if let Some(doubt) = repairs.doubts.iter().find(|doubt| doubt.is_loss)
+            && !self.request.0.options.is_forced
+        {
+            return Err(refusal(&format!("{}\n--force switches without these samples.", doubt.text)));
+        }
         self.drain()?;
         self.require_rest(writes)?;
-        self.writer().write(&repairs, CopyState::Following, None)?;
+        self.writer().write(&repairs.steps, CopyState::Following, None)?;
         let count = count_text(different.len() as u64, "key");
-        if let Some((_, key)) = verification.differing(self, different)?.first() {
+        let rest = verification.differences(self, different)?;
+        if let Some(((_, key), _)) = rest.iter().find(|(_, difference)| *difference != Difference::OpenBucket)
+        {
             let fault =
                 self.writer().position.fault.as_ref().map(|fault| format!(" The last failure was {fault}."));
             return Err(refusal(&format!(
@@ -295,6 +334,13 @@ impl Switcher<'_, '_> {
             )));
         }
         self.say(&format!("Copied {count} again because of a difference, such as {}.", quote(&example)));
+        if let Some(((_, key), _)) = rest.first() {
+            self.say(&format!(
+                "Warning: the open buckets of {}, such as {}, still differ. So will their next aggregates.",
+                count_text(rest.len() as u64, "key"),
+                quote(key)
+            ));
+        }
         Ok(())
     }
 
@@ -379,6 +425,11 @@ impl Switcher<'_, '_> {
             }
             (false, false) => format!("{source} refuses writes."),
         });
+        if let Some(address) = self.open_for_scripts.take() {
+            self.say(&format!(
+                "Warning: scripts can still write to {address}, and these writes are lost. Shut that server down now."
+            ));
+        }
         [fence.unblock(), fence.save()].concat().iter().for_each(|text| self.say(text));
         self.end(Ok(()));
         Ok(if options.reverses { End::Reversed } else { End::Done })
@@ -437,11 +488,7 @@ impl Switcher<'_, '_> {
     }
 
     fn require_rest(&self, writes: u64) -> Switching {
-        if self.follower.writes == writes {
-            Ok(())
-        } else {
-            Err(refusal("Clients still write to the source."))
-        }
+        if self.follower.writes == writes { Ok(()) } else { Err(refusal(STILL_WRITTEN)) }
     }
 
     fn say(&mut self, line: &str) {

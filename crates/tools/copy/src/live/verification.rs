@@ -1,10 +1,10 @@
 //! The comparisons of a switch. Each runs in another thread, while the copy follows.
 
-use super::batch::{DestinationCommand, Halt};
+use super::batch::Halt;
+use super::fetching::{Fetched, fetch};
 use super::follower::Changed;
-use super::scanning::fetch;
 use crate::choice::{Choice, Key};
-use crate::compare::{self, CompareOptions, Finding, differing, without_large};
+use crate::compare::{self, CompareOptions, Difference, Finding, differences, differing, without_large};
 use crate::side::Side;
 use shoal_manager::Operator;
 use shoal_source::{Error, ErrorKind, Outcome, spawn};
@@ -51,6 +51,8 @@ pub(super) struct Verification {
     unsettled: BTreeSet<Key>,
     /// Further keys have changed.
     has_unknown: bool,
+    /// See [`Changed::is_inexact`].
+    is_inexact: bool,
 }
 
 /// The result of a comparison of all keys.
@@ -89,6 +91,7 @@ impl Verification {
             found: None,
             unsettled: BTreeSet::new(),
             has_unknown: false,
+            is_inexact: false,
         }
     }
 
@@ -120,6 +123,7 @@ impl Verification {
     /// Without `is_exact`, any changed key can differ.
     pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
         self.take_changed(copy);
+        let is_exact = is_exact && !self.is_inexact;
         let mut found = self.found.take();
         if !is_exact && self.has_unknown {
             found = None;
@@ -149,24 +153,40 @@ impl Verification {
         })
     }
 
-    /// The steps that give these keys the values of the source.
+    /// The steps that give these keys the values of the source. In Shoal, an equal series keeps its value
+    /// when its aggregates are replaced, because its open buckets may be more exact than new ones.
     pub fn repairs(
         &mut self,
         copy: &mut dyn Following,
         keys: Vec<Key>,
-    ) -> Switching<Vec<DestinationCommand>> {
+        is_to_shoal: bool,
+    ) -> Switching<Fetched> {
         let choice = self.choice.clone();
-        self.beside(copy, move |[source, _]| fetch(source, &choice, &keys))
+        self.beside(copy, move |sides| {
+            let mut fetched = fetch(&mut sides[0], &choice, &keys)?;
+            if is_to_shoal {
+                let different = BTreeSet::from_iter(differing(sides, &fetched.added_sources)?);
+                let equal = fetched.added_sources.iter().filter(|key| !different.contains(*key));
+                let equal = equal.cloned().collect();
+                fetched.leave_out(&equal);
+            }
+            Ok(fetched)
+        })
     }
 
-    pub fn differing(&mut self, copy: &mut dyn Following, keys: Vec<Key>) -> Switching<Vec<Key>> {
-        self.beside(copy, move |sides| differing(sides, &keys))
+    pub fn differences(
+        &mut self,
+        copy: &mut dyn Following,
+        keys: Vec<Key>,
+    ) -> Switching<Vec<(Key, Difference)>> {
+        self.beside(copy, move |sides| differences(sides, &keys))
     }
 
     fn take_changed(&mut self, copy: &mut dyn Following) {
         let mut changed = copy.take_changed();
         self.unsettled.append(&mut changed.keys);
         self.has_unknown |= changed.is_incomplete;
+        self.is_inexact |= changed.is_inexact;
     }
 
     /// Does work in another thread, while the copy follows.

@@ -4,10 +4,10 @@
 //! Each lock is followed by a question for the record. Each step of the commit is followed by WAIT.
 //! So a failover to a replica that keeps up loses no part of a batch, also without `durability`.
 
-use super::scratch::EmptyKeys;
 use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of};
 use crate::links::Link;
 use crate::live::batch::DestinationCommand;
+use crate::live::scratch::EmptyKeys;
 use crate::side::{Shard, Side};
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::command::{Categories, Properties};

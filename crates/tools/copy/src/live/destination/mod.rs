@@ -8,7 +8,6 @@
 
 mod cluster;
 mod foreign;
-mod scratch;
 mod server;
 mod splitting;
 
@@ -117,6 +116,8 @@ pub(super) enum Note {
 pub(super) fn status_of(link: &mut Link) -> Outcome<Option<Status>> {
     match link.client.call(&["DESTINATION", "STATUS"])? {
         Value::Error(text) if ErrorCode::of(&text) == ErrorCode::UnknownCommand => Ok(None),
+        // Managed services refuse unknown commands in their own words.
+        Value::Error(text) if !link.is_shoal && ErrorCode::of(&text).is_general() => Ok(None),
         reply => Status::parse(&reply).map(Some),
     }
 }

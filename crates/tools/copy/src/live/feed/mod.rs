@@ -13,7 +13,7 @@ mod spool;
 mod watcher;
 
 pub(super) use recorder::LEASE_S;
-pub(super) use snapshots::Snapshots;
+pub(super) use snapshots::{Obstacle, Snapshots};
 #[cfg(test)]
 pub(super) use watcher::RETRY_RULES;
 

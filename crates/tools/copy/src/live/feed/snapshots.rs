@@ -14,7 +14,7 @@ use shoal_replication::ReplicationId;
 use shoal_source::head::open_records;
 use shoal_source::probe::Probe;
 use shoal_source::tap::Received;
-use shoal_source::{ErrorKind, Outcome};
+use shoal_source::{Error, ErrorKind, Outcome};
 use shoal_spanning::Record;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -38,18 +38,40 @@ pub(in crate::live) struct Snapshot {
     result: OnceCell<Outcome<Received>>,
 }
 
+/// The reason why the snapshots have not begun.
+pub(in crate::live) struct Obstacle {
+    pub error: Error,
+    /// The primary has answered other questions, but REPLCONF or PSYNC has failed.
+    pub is_of_handshake: bool,
+}
+
+impl From<Error> for Obstacle {
+    fn from(error: Error) -> Self {
+        Self { error, is_of_handshake: false }
+    }
+}
+
 impl Snapshots {
     /// Returns when all primaries have begun their snapshots.
     ///
     /// # Errors
     /// A primary cannot be read, or slots are moving.
-    pub fn begin(filter: &Filter, source: &Side, directory: &Path, is_checked: bool) -> Outcome<Self> {
+    pub fn begin(
+        filter: &Filter,
+        source: &Side,
+        directory: &Path,
+        is_checked: bool,
+    ) -> Result<Self, Obstacle> {
         let shards = source.serving();
         let access = |shard: &Shard| &filter.topology.parts[shard.part].access;
         let read = |shard: &Shard| {
             let mut probe = Probe::open(access(shard), &shard.address, shard.slots.is_some())?;
             let is_moving = probe.moves_whole_slots()?;
             let reading = Reading::of(probe.read()?, &shard.address);
+            if reading.entry.replication_id.is_empty() {
+                let text = format!("The INFO of {} shows no replication stream.", shard.address);
+                return Err(ErrorKind::Refused.error(text));
+            }
             if let Some(reason) = reading.obstacle {
                 return Err(ErrorKind::Server.error(format!("Cannot read {}: {reason}.", shard.address)));
             }
@@ -70,7 +92,7 @@ impl Snapshots {
         let mut files = Vec::new();
         let mut recorders = Vec::new();
         for shard in &shards {
-            let path = new_path().map_err(shoal_source::Error::of_spool)?;
+            let path = new_path().map_err(Error::of_spool)?;
             let (place, size, download, result) = Default::default();
             files.push(Snapshot { path: path.clone(), place, size, has_past: false, download, result });
             let request = StreamRequest::Snapshot { path, is_parsed: is_checked };
@@ -78,7 +100,7 @@ impl Snapshots {
         }
         let mut streams = Vec::new();
         for ((shard, file), recorder) in shards.iter().zip(&mut files).zip(&mut recorders) {
-            let start = recorder.await_start()?;
+            let start = recorder.await_start().map_err(|error| Obstacle { error, is_of_handshake: true })?;
             let place = StreamPosition::of_shard(shard, start.is_marked);
             file.place = place.at(start.replication_id.unwrap_or_default(), start.origin.unwrap_or(0));
             let stream = SourceStream::new(&file.place, directory);

@@ -1,4 +1,5 @@
-//! The keys on which the plans of commands across slots compute their results.
+//! Keys in the memory of the copy. The plans of commands across slots compute their results on them, and
+//! series get their rules there.
 
 use shoal_formats::rdb::VALKEY_VERSION_MIN;
 use shoal_protocol::{Arguments, Command, OutputBuffer, Reply, errors, keys};
