@@ -2,6 +2,7 @@
 
 use shoal_protocol::ErrorCode;
 use shoal_protocol::value::DecodeError;
+use shoal_tls::Refusal;
 use std::fmt;
 use std::io;
 
@@ -60,6 +61,11 @@ impl ClientError {
     /// Whether the time limit for a reply has passed. The reply can still arrive.
     pub fn is_timeout(&self) -> bool {
         matches!(self, Self::Io(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut))
+    }
+
+    /// Whether the server's certificate is trusted, but names another host.
+    pub fn is_wrong_name(&self) -> bool {
+        matches!(self, Self::Io(error) if Refusal::of(error) == Some(Refusal::WrongName))
     }
 
     /// Whether the peer has closed the connection, so that a new connection may help.

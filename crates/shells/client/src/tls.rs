@@ -4,7 +4,7 @@
 //! So the rest of the program uses a plain socket, also from two threads at once.
 
 use rustix::event::{PollFd, PollFlags, poll};
-use shoal_tls::{Tls, TlsStream};
+use shoal_tls::{Refusal, Tls, TlsStream};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
@@ -83,11 +83,10 @@ pub(crate) fn relay(mut stream: TlsStream<TcpStream>, failure: Failure) -> io::R
 }
 
 fn explain(error: &io::Error) -> String {
-    let text = error.to_string();
-    if text.ends_with("CertificateRequired") {
+    if Refusal::of(error) == Some(Refusal::CertificateRequired) {
         "The server needs a client certificate. Give one with --cert and --key".to_owned()
     } else {
-        format!("The TLS connection has failed: {text}")
+        format!("The TLS connection has failed: {error}")
     }
 }
 

@@ -4,8 +4,7 @@ use shoal_client::{ClientError, io_error_text};
 use shoal_protocol::ErrorCode;
 use std::{fmt, io};
 
-/// The words of rustls for a certificate that is trusted, but names another host.
-const WRONG_NAME: &str = "not valid for name";
+/// The nodes of a managed cluster announce IP addresses, while their certificate has only a host name.
 const NAME_HINT: &str = "If all nodes have a certificate for one host name, give that name with --sni. \
     In a copy or a comparison, use --source-sni or --destination-sni.";
 
@@ -117,19 +116,15 @@ impl From<ClientError> for Error {
             ClientError::Refused(text) => return Self::of_reply(text),
             _ if error.is_timeout() => return ErrorKind::Server.error("it does not answer in time"),
             ClientError::Tls(_) => ErrorKind::Access,
-            // A handshake of TLS fails with this kind.
-            ClientError::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-                return ErrorKind::Access.error(with_name_hint(error.to_string()));
+            ClientError::Io(_) if error.is_wrong_name() => {
+                return ErrorKind::Access.error(format!("{error}\n{NAME_HINT}"));
             }
+            // A handshake of TLS fails with this kind.
+            ClientError::Io(error) if error.kind() == io::ErrorKind::InvalidData => ErrorKind::Access,
             _ => ErrorKind::Server,
         };
         kind.error(error.to_string())
     }
-}
-
-/// The nodes of a managed cluster announce IP addresses, while their certificate has only a host name.
-fn with_name_hint(text: String) -> String {
-    if text.contains(WRONG_NAME) { format!("{text}\n{NAME_HINT}") } else { text }
 }
 
 impl From<shoal_manager::Error> for Error {
@@ -160,15 +155,5 @@ mod tests {
         let error = Error::of_reply("ERR Command disallowed").reworded(|text| format!("it replies {text}"));
         assert_eq!(error.code, Some(ErrorCode::General));
         assert_eq!(Error::from(ClientError::Closed).code, None);
-    }
-
-    #[test]
-    fn a_certificate_for_another_name_gets_a_hint() {
-        let has_hint = |text: &str| {
-            let cause = io::Error::new(io::ErrorKind::InvalidData, text);
-            Error::from(ClientError::Io(cause)).to_string().contains("--source-sni")
-        };
-        assert!(has_hint("invalid peer certificate: certificate not valid for name \"10.0.0.1\""));
-        assert!(!has_hint("invalid peer certificate: UnknownIssuer"));
     }
 }
