@@ -121,7 +121,7 @@ pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, s
     let mut databases = BTreeSet::<u64>::new();
     for (index, file) in files.iter_mut().enumerate() {
         let moved = scratch.join(format!("{index}.moved"));
-        let mut head = head::read(file)?;
+        let mut head = head::read_with_definitions(file)?;
         head.definitions.0.retain(|_, catalogue| !catalogue.titles().is_empty());
         databases.extend(head.definitions.0.keys().copied());
         copy::keys_into(
@@ -169,7 +169,7 @@ pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: 
 
 /// Copies the selected keys of a snapshot into a new file.
 pub(super) fn select(operator: &Operator, snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
-    let head = head::read(snapshot)?;
+    let head = head::read_with_definitions(snapshot)?;
     let output = copy::to_file(path, head.version, &[], &selection.definitions(head.definitions))?;
     copy::keys_into(operator, snapshot, output, |database, key| {
         selection.has(database, key).then_some(database)
@@ -198,7 +198,7 @@ impl Shard<'_> {
         let Self { timeline, used, cut, .. } = self;
         let changed = path.with_extension("changed");
         let arrived = path.with_extension("arrived");
-        let head = head::read(&timeline.snapshot)?;
+        let head = head::read_with_definitions(&timeline.snapshot)?;
         let version = head.version;
         let mut replay = Replay::new(operator, timeline, head, used, self.clock_ms)?;
         replay.run(timeline, cut.offsets[self.index], &cut.committed)?;
