@@ -76,7 +76,8 @@ fn options(help: &str) -> Options {
 fn listed_options(help: &str) -> Options {
     let lines = help.lines().map(str::trim_start);
     let lists = lines.filter(|line| line.starts_with('-')).map(|line| {
-        // `-h, --help   this help`: the explanation begins after two spaces. That of TLS lists further options.
+        // `-h, --help   this help`: the explanation begins after two spaces.
+        // That of TLS lists further options.
         if line.starts_with("--tls ") { line } else { line.split("  ").next().unwrap_or_default() }
     });
     let is_option = |word: &&str| word.starts_with('-') && !word.ends_with('-') && word.chars().all(is_part);
