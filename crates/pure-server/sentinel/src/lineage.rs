@@ -48,7 +48,7 @@ impl Lineage {
         ids_of(report).any(|id| self.ids.contains(id)) || report.dataset.ids().any(has_prefix)
     }
 
-    /// Whether a master with keys certainly has another dataset than the group's master, although both are
+    /// Whether a server with keys certainly has another dataset than the group's master, although both are
     /// known. A Sentinel learns the IDs of a stranger if it meets one before its master has a backlog.
     pub fn has_two_datasets(&self, rival: &Report, master: &Report) -> bool {
         let is_comparable = self.is_conclusive(false)
@@ -57,7 +57,6 @@ impl Lineage {
             && rival.membership.shard.is_none();
         let prefixes = prefix_of(rival).zip(prefix_of(master));
         is_comparable
-            && rival.role == Some(Role::Master)
             && rival.dataset.has_keys
             && prefixes.is_some_and(|(one, other)| one != other)
             && !rival.dataset.is_related_to(&master.dataset)

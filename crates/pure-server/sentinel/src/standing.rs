@@ -81,6 +81,7 @@ impl Group {
                 && !master.report.dataset.has_backlog
                 && self.is_followed_by(common, report);
         let is_rival = *member != Instance::Master
+            && report.role == Some(Role::Master)
             && master.standing == Standing::Own
             && self.lineage.has_two_datasets(report, &master.report);
         let is_known = self.lineage.knows(report) && !is_rival;
@@ -247,6 +248,12 @@ impl Group {
                 Standing::Unknown | Standing::Own => false,
                 Standing::Unproven if !self.lineage.knows(&master.report) => {
                     self.has_far_more_keys(common, server)
+                }
+                Standing::Unproven if self.lineage.has_two_datasets(report, &master.report) => {
+                    shoal_state_machine::record_situation("a Sentinel knows the IDs of two datasets", || {
+                        true
+                    });
+                    false
                 }
                 // An append-only file has the confirmed writes, even if it ends before the last PING to the
                 // replicas.
