@@ -124,7 +124,7 @@ fn read_hash(hash: &Hash, hidden: &[String], now_ms: u64) -> Fields {
             }
         });
     }
-    if hash.table().is_none() {
+    if !hash.is_unordered() {
         return fields;
     }
     // The order of a table differs between nodes.

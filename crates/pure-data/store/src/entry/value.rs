@@ -102,7 +102,7 @@ impl Value<'_> {
             Self::String(Text::Bytes(bytes)) => prefetch_item(bytes.as_ptr()),
             Self::List(List::Packed(listpack))
             | Self::Set(Set::Packed(listpack))
-            | Self::Hash(Hash::Packed(listpack))
+            | Self::Hash(Hash::Packed(listpack) | Hash::Wide(listpack))
             | Self::SortedSet(SortedSet::Packed(listpack)) => prefetch_item(listpack.address()),
             Self::Hash(Hash::Table(fields)) => prefetch_item(std::ptr::from_ref(&**fields).cast()),
             Self::Set(Set::Integers(intset)) => prefetch_item(intset.address()),

@@ -1,6 +1,9 @@
 //! Hashes. A small hash is a listpack of alternating fields and values, a larger one is a table.
 //! The directives `hash-max-…` set the limits.
 //!
+//! A small hash with long fields or values is *wide*. Redis makes a table of it, so it has the encoding and the
+//! stored form of a table. But it stays a listpack, which needs a third less memory.
+//!
 //! A table never becomes a listpack again. When the first field gets an expiry, the hash gets a separate list
 //! of expiries (`timed`) and keeps it. Source of the rules: Redis 7.2, and Redis 7.4 for expiries.
 
@@ -14,6 +17,7 @@ use crate::digest::Digest;
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
 use crate::sample;
+use crate::table::Statistics;
 use shoal_formats::listpack::{At, Element, Listpack};
 use shoal_state_machine::Rng;
 pub(crate) use table::Fields;
@@ -22,11 +26,17 @@ use timed::Timed;
 /// The bytes that a digest includes for a field with an expiry.
 const FIELD_EXPIRES: &[u8] = b"!!hexpire!!";
 
+/// The limits of a wide hash. A look-up passes all earlier fields, and a change moves all later bytes.
+const WIDE_FIELDS_MAX: usize = 32;
+const WIDE_MAX_BYTES: usize = 4096;
+
 /// Fields with values.
 #[derive(Clone, Debug)]
 pub enum Hash {
     /// A few fields. Each field is followed by its value.
     Packed(Listpack),
+    /// Like `Packed`, but it has had a word above `hash-max-listpack-value`.
+    Wide(Listpack),
     Table(Box<Fields>),
     /// Fields with a separate list of expiries.
     Timed(Box<Timed>),
@@ -66,13 +76,19 @@ impl Hash {
         let Self::Packed(listpack) = self.fields_mut() else { return };
         let count = words.len();
         let mut bytes = 0usize;
-        let mut too_long = count / 2 > settings.limits.hash_max_listpack_entries;
+        let mut has_long_word = false;
         for word in words {
             bytes = bytes.saturating_add(word.len());
-            too_long |= word.len() > settings.limits.hash_max_listpack_value_bytes;
+            has_long_word |= word.len() > settings.limits.hash_max_listpack_value_bytes;
         }
-        if too_long || !listpack.fits(count, bytes) {
+        let is_too_large = has_long_word && (count / 2 > WIDE_FIELDS_MAX || bytes > WIDE_MAX_BYTES);
+        if is_too_large
+            || count / 2 > settings.limits.hash_max_listpack_entries
+            || !listpack.fits(count, bytes)
+        {
             self.fields_mut().become_table(settings);
+        } else if has_long_word {
+            self.fields_mut().become_wide(settings);
         }
     }
 
@@ -85,7 +101,7 @@ impl Hash {
     pub fn expiry_ms(&self, name: &[u8]) -> Option<u64> {
         match self {
             Self::Timed(timed) => timed.expiry_ms(name),
-            Self::Packed(_) | Self::Table(_) => None,
+            Self::Packed(_) | Self::Wide(_) | Self::Table(_) => None,
         }
     }
 
@@ -93,7 +109,7 @@ impl Hash {
     pub fn first_expiry_ms(&self) -> Option<u64> {
         match self {
             Self::Timed(timed) => timed.first_expiry_ms(),
-            Self::Packed(_) | Self::Table(_) => None,
+            Self::Packed(_) | Self::Wide(_) | Self::Table(_) => None,
         }
     }
 
@@ -101,7 +117,7 @@ impl Hash {
     pub fn expiring_len(&self) -> usize {
         match self {
             Self::Timed(timed) => timed.expiring_len(),
-            Self::Packed(_) | Self::Table(_) => 0,
+            Self::Packed(_) | Self::Wide(_) | Self::Table(_) => 0,
         }
     }
 
@@ -129,7 +145,7 @@ impl Hash {
     ) -> usize {
         match self {
             Self::Timed(timed) => timed.remove_due(now_ms, limit, settings, visit),
-            Self::Packed(_) | Self::Table(_) => 0,
+            Self::Packed(_) | Self::Wide(_) | Self::Table(_) => 0,
         }
     }
 
@@ -137,14 +153,14 @@ impl Hash {
     fn fields(&self) -> &Self {
         match self {
             Self::Timed(timed) => &timed.fields,
-            Self::Packed(_) | Self::Table(_) => self,
+            Self::Packed(_) | Self::Wide(_) | Self::Table(_) => self,
         }
     }
 
     fn fields_mut(&mut self) -> &mut Self {
         match self {
             Self::Timed(timed) => &mut timed.fields,
-            Self::Packed(_) | Self::Table(_) => self,
+            Self::Packed(_) | Self::Wide(_) | Self::Table(_) => self,
         }
     }
 
@@ -158,7 +174,7 @@ impl Hash {
     pub fn value(&self, name: &[u8]) -> Option<Element<'_>> {
         match self {
             Self::Timed(timed) => timed.fields.value(name),
-            Self::Packed(listpack) => {
+            Self::Packed(listpack) | Self::Wide(listpack) => {
                 let at = listpack.find(listpack.first(), name, 1)?;
                 listpack.next(at).map(|at| listpack.get(at))
             }
@@ -170,7 +186,9 @@ impl Hash {
     pub fn contains(&self, name: &[u8]) -> bool {
         match self {
             Self::Timed(timed) => timed.fields.contains(name),
-            Self::Packed(listpack) => listpack.find(listpack.first(), name, 1).is_some(),
+            Self::Packed(listpack) | Self::Wide(listpack) => {
+                listpack.find(listpack.first(), name, 1).is_some()
+            }
             Self::Table(fields) => fields.value(name).is_some(),
         }
     }
@@ -188,26 +206,30 @@ impl Hash {
         let limits = settings.limits;
         if let Self::Packed(listpack) = self {
             let max_bytes = limits.hash_max_listpack_value_bytes;
-            let too_long = name.len() > max_bytes || value.len() > max_bytes;
-            if too_long || !listpack.fits(2, name.len() + value.len()) {
+            if !listpack.fits(2, name.len() + value.len()) {
                 self.become_table(settings);
+            } else if name.len() > max_bytes || value.len() > max_bytes {
+                self.become_wide(settings);
             }
+        }
+        if matches!(self, Self::Wide(_)) && name.len() + value.len() > WIDE_MAX_BYTES {
+            self.become_table(settings);
         }
         match self {
             Self::Timed(timed) => timed.fields.set_and_keep_expiry(name, value, settings),
             Self::Table(fields) => fields.set(name, value),
-            Self::Packed(listpack) => {
+            Self::Packed(listpack) | Self::Wide(listpack) => {
                 let found = listpack.find(listpack.first(), name, 1);
                 if let Some(at) = found.and_then(|at| listpack.next(at)) {
                     listpack.replace(at, value);
-                    return false;
+                } else {
+                    listpack.push(name);
+                    listpack.push(value);
                 }
-                listpack.push(name);
-                listpack.push(value);
-                if self.len() > limits.hash_max_listpack_entries {
+                if self.is_too_wide() || found.is_none() && self.len() > limits.hash_max_listpack_entries {
                     self.become_table(settings);
                 }
-                true
+                found.is_none()
             }
         }
     }
@@ -219,7 +241,7 @@ impl Hash {
                 timed.set_expiry(name, None, settings);
                 timed.fields.remove(name, settings)
             }
-            Self::Packed(listpack) => match listpack.find(listpack.first(), name, 1) {
+            Self::Packed(listpack) | Self::Wide(listpack) => match listpack.find(listpack.first(), name, 1) {
                 Some(at) => listpack.remove(at, 2) > 0,
                 None => false,
             },
@@ -231,7 +253,7 @@ impl Hash {
     pub fn iter(&self) -> Box<dyn Iterator<Item = (Element<'_>, Element<'_>)> + '_> {
         match self {
             Self::Timed(timed) => timed.fields.iter(),
-            Self::Packed(listpack) => {
+            Self::Packed(listpack) | Self::Wide(listpack) => {
                 let mut elements = listpack.iter();
                 Box::new(std::iter::from_fn(move || Some((elements.next()?, elements.next()?))))
             }
@@ -273,7 +295,7 @@ impl Hash {
     pub fn random(&self, rng: &mut Rng) -> Option<(Element<'_>, Element<'_>)> {
         match self {
             Self::Timed(timed) => timed.fields.random(rng),
-            Self::Packed(listpack) => {
+            Self::Packed(listpack) | Self::Wide(listpack) => {
                 let at = listpack.seek(2 * rng.index(self.len()) as i64)?;
                 pair_at(listpack, at)
             }
@@ -287,12 +309,14 @@ impl Hash {
     pub fn draw(&self, count: u64, rng: &mut Rng, mut visit: impl FnMut(Element<'_>, Element<'_>) -> bool) {
         let fields = self.fields();
         let places: Vec<At> = match fields {
-            Self::Packed(listpack) if count > 1 => listpack.places().step_by(2).collect(),
+            Self::Packed(listpack) | Self::Wide(listpack) if count > 1 => {
+                listpack.places().step_by(2).collect()
+            }
             _ => Vec::new(),
         };
         for _ in 0..count {
             let pair = match (fields, rng.choose(&places)) {
-                (Self::Packed(listpack), Some(at)) => pair_at(listpack, *at),
+                (Self::Packed(listpack) | Self::Wide(listpack), Some(at)) => pair_at(listpack, *at),
                 _ => fields.random(rng),
             };
             if !pair.is_some_and(|(name, value)| visit(name, value)) {
@@ -318,16 +342,47 @@ impl Hash {
     pub fn table(&self) -> Option<&Fields> {
         match self.fields() {
             Self::Table(fields) => Some(fields),
+            Self::Packed(_) | Self::Wide(_) | Self::Timed(_) => None,
+        }
+    }
+
+    /// The statistics of the table. A wide hash gives those of the table that it would have.
+    pub fn table_statistics(&self, hasher: Hasher) -> Option<Statistics> {
+        match self.fields() {
+            Self::Table(fields) => Some(fields.table().statistics(false)),
+            Self::Wide(_) => Some(self.to_table(hasher).table().statistics(false)),
             Self::Packed(_) | Self::Timed(_) => None,
         }
     }
 
+    /// Whether Redis would have a table, whose fields have no order.
+    pub fn is_unordered(&self) -> bool {
+        !matches!(self.fields(), Self::Packed(_))
+    }
+
+    fn is_too_wide(&self) -> bool {
+        matches!(self, Self::Wide(listpack) if self.len() > WIDE_FIELDS_MAX || listpack.byte_len() > WIDE_MAX_BYTES)
+    }
+
+    fn become_wide(&mut self, settings: Settings<'_>) {
+        if let Self::Packed(listpack) = self {
+            *self = Self::Wide(std::mem::take(listpack));
+        }
+        if self.is_too_wide() {
+            self.become_table(settings);
+        }
+    }
+
     fn become_table(&mut self, settings: Settings<'_>) {
-        let mut fields = Fields::with_capacity(self.len(), settings.hasher);
+        *self = Self::Table(Box::new(self.to_table(settings.hasher)));
+    }
+
+    fn to_table(&self, hasher: Hasher) -> Fields {
+        let mut fields = Fields::with_capacity(self.len(), hasher);
         for (name, value) in self.iter() {
             name.with_text(|name| value.with_text(|value| fields.set(name, value)));
         }
-        *self = Self::Table(Box::new(fields));
+        fields
     }
 }
 
@@ -340,7 +395,7 @@ impl Collection for Hash {
 
     fn len(&self) -> usize {
         match self {
-            Self::Packed(listpack) => listpack.len() / 2,
+            Self::Packed(listpack) | Self::Wide(listpack) => listpack.len() / 2,
             Self::Table(fields) => fields.len(),
             Self::Timed(timed) => timed.fields.len(),
         }
@@ -349,15 +404,14 @@ impl Collection for Hash {
     fn encoding(&self) -> &'static str {
         match self {
             Self::Packed(_) => "listpack",
-            Self::Table(_) => "hashtable",
-            Self::Timed(timed) if timed.fields.table().is_none() => "listpackex",
-            Self::Timed(_) => "hashtable",
+            Self::Timed(_) if !self.is_unordered() => "listpackex",
+            Self::Wide(_) | Self::Table(_) | Self::Timed(_) => "hashtable",
         }
     }
 
     fn size_bytes(&self, samples: usize) -> usize {
         match self {
-            Self::Packed(listpack) => listpack.size_bytes(),
+            Self::Packed(listpack) | Self::Wide(listpack) => listpack.size_bytes(),
             Self::Table(fields) => fields.size_bytes(samples),
             Self::Timed(timed) => timed.size_bytes(samples),
         }
@@ -365,7 +419,7 @@ impl Collection for Hash {
 
     fn measure(&self, at: &mut usize) -> (usize, bool) {
         match self {
-            Self::Packed(listpack) => (listpack.size_bytes(), false),
+            Self::Packed(listpack) | Self::Wide(listpack) => (listpack.size_bytes(), false),
             Self::Table(fields) => fields.measure(at),
             Self::Timed(timed) => timed.measure(at),
         }
@@ -385,7 +439,7 @@ impl Collection for Hash {
 
     fn free_effort(&self) -> usize {
         match self {
-            Self::Packed(_) => 1,
+            Self::Packed(_) | Self::Wide(_) => 1,
             Self::Table(fields) => fields.len(),
             Self::Timed(timed) => timed.free_effort(),
         }
@@ -393,7 +447,7 @@ impl Collection for Hash {
 
     fn move_blocks(&mut self, part: usize, at: u64, mover: &mut Mover<'_>) -> Next {
         match self {
-            Self::Packed(listpack) => {
+            Self::Packed(listpack) | Self::Wide(listpack) => {
                 mover.flat(listpack, Listpack::as_bytes);
                 Next::End
             }

@@ -249,3 +249,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_few_long_values_need_no_table() {
+    let limits = EncodingLimits::default();
+    let long = "x".repeat(150);
+    let mut hash = hash_of(&[("user", "17"), ("token", &long), ("theme", "dark")], settings(&limits));
+    assert_eq!((hash.encoding(), hash.size_bytes(0)), ("hashtable", 224));
+    assert!(hash.remove(b"token", settings(&limits)));
+    assert_eq!(hash.encoding(), "hashtable");
+    for (count, bytes) in [(WIDE_FIELDS_MAX, 1), (2, WIDE_MAX_BYTES / 2), (1, WIDE_MAX_BYTES)] {
+        let mut grown = hash.clone();
+        for number in 0..count {
+            grown.set(number.to_string().as_bytes(), &vec![b'x'; bytes], settings(&limits));
+        }
+        assert!(grown.table().is_some() && grown.len() == count + 2, "{count} values of {bytes} bytes");
+        assert_eq!(grown.value(b"user").unwrap().to_vec(), b"17");
+    }
+}
