@@ -30,7 +30,8 @@ const LAYERS: &[Layer] = &[
     pure("acl", &["protocol"]),
     pure("config", &["acl"]),
     pure("formats", &["protocol"]),
-    pure("store", &["state-machine", "formats"]),
+    pure("compression", &[]),
+    pure("store", &["state-machine", "formats", "compression"]),
     pure("hnsw", &["store"]),
     pure("json", &["store"]),
     pure("sketches", &["store"]),
@@ -120,6 +121,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "triomphe",
     "unicode-normalization",
     "xxhash-rust",
+    "zstd",
 ];
 
 /// The folders in `crates`, the lowest first. A crate uses none from a higher folder.

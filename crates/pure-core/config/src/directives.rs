@@ -425,6 +425,11 @@ directives! {
     /// modified keys. Only Shoal has [`allkeys-adaptive`](memory.md#eviction). `OBJECT`, `RESTORE` and
     /// snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
+    /// Whether strings and small hashes are compressed in memory while they are not used. Only Shoal has this
+    /// directive.
+    value_compression: bool = false, "value-compression", Kind::Bool, [NEWER];
+    /// Whether `value-compression` takes each value at once, even without a gain, for tests.
+    value_compression_eager: bool = false, "value-compression-eager", Kind::Bool, [HIDDEN NEWER];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
     maxmemory_samples: u32 = 5, "maxmemory-samples", integer(1, INT), [];
     /// The number of servers that divide a percentage of `maxmemory` among them.

@@ -284,6 +284,10 @@ impl LiveIndex {
 
     /// Returns the work in nanoseconds.
     pub fn update(&mut self, entry: &Entry, now: Now, stamp: u64) -> usize {
+        entry.with_plain(|plain| self.update_plain(plain, now, stamp))
+    }
+
+    fn update_plain(&mut self, entry: &Entry, now: Now, stamp: u64) -> usize {
         self.set_due(
             entry.key(),
             self.filter.as_ref().and_then(|_| next_field_expiry_ms(entry, now.unix_ms())),

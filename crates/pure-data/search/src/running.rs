@@ -349,7 +349,7 @@ impl Documents for Values<'_> {
         if !self.1.is_some_and(|moment| moment.read(key, visit))
             && let Some(found) = self.0.find(key)
         {
-            visit(&self.0.entry(found));
+            self.0.entry(found).with_plain(visit);
         }
     }
 }

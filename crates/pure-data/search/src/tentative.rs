@@ -122,7 +122,7 @@ impl Documents for Values<'_> {
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(&Entry)) {
         let keys = if self.0.names.contains(key) { self.0.copies } else { self.1 };
         if let Some(found) = keys.find(key) {
-            visit(&keys.entry(found));
+            keys.entry(found).with_plain(visit);
         }
     }
 }

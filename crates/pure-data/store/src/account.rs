@@ -190,7 +190,7 @@ impl Account {
 
     fn watch(&self, contents: Garbage, own_bytes: usize) -> (Arc<Kept>, Watch) {
         let least_bytes = match &contents {
-            Garbage::Entry(entry) if entry.text().is_some() => entry.size_bytes(0),
+            Garbage::Entry(entry) if entry.is_string() => entry.size_bytes(0),
             _ => contents.cost() * ALLOCATION_MIN_BYTES,
         };
         let kept = Arc::new(Kept { contents, claim: Arc::new(self.claim(own_bytes)) });

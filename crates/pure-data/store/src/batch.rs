@@ -20,10 +20,13 @@ pub struct Record<'a> {
     pub access: u32,
 }
 
-impl<'a> From<&'a Entry> for Record<'a> {
+impl Record<'_> {
+    /// Passes the record of an entry to `visit`. A compressed value stays closed.
     #[inline]
-    fn from(entry: &'a Entry) -> Self {
-        Self { key: entry.key(), value: entry.value(), expiry_ms: entry.expiry_ms(), access: entry.access() }
+    pub(crate) fn visit(entry: &Entry, visit: impl FnOnce(Record<'_>)) {
+        let expiry_ms = entry.expiry_ms();
+        let access = entry.access();
+        entry.with_plain(|plain| visit(Record { key: entry.key(), value: plain.value(), expiry_ms, access }));
     }
 }
 
@@ -51,10 +54,12 @@ pub struct Batch {
     /// The keys and short strings, one after another.
     bytes: Vec<u8>,
     saved: Vec<Saved>,
+    /// The thread that writes the snapshot decompresses these copies.
+    compressed: Vec<Entry>,
     /// Large values, and the tables of emptied slots with the first hash that the walk has not passed.
     kept: Vec<(Arc<Kept>, u64)>,
     weight: u64,
-    /// The memory of the copied collections.
+    /// The memory of the copied collections and entries.
     copied_bytes: usize,
     /// This field is dropped last.
     claim: Claim,
@@ -66,6 +71,7 @@ impl Batch {
             database,
             bytes: Vec::new(),
             saved: Vec::new(),
+            compressed: Vec::new(),
             kept: Vec::new(),
             weight: 0,
             copied_bytes: 0,
@@ -90,6 +96,9 @@ impl Batch {
     /// Adds a key. With `is_changing`, the key is about to get another value.
     #[inline]
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
+        if let Some(compressed) = entry.compressed() {
+            return self.copy_compressed(entry, compressed.image.shape.plain_bytes);
+        }
         // Samples can miss a large element. A collection that seems small has few, so all are measured.
         let value_bytes = entry.string_length().unwrap_or_else(|| match entry.size_bytes(SAMPLES) {
             ..FROZEN_MIN_BYTES if entry.free_effort() > SAMPLES => entry.size_bytes(0),
@@ -121,6 +130,20 @@ impl Batch {
         };
         let key_bytes = entry.key().len();
         self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
+        self.raise_claim();
+    }
+
+    fn copy_compressed(&mut self, entry: &Entry, plain_bytes: usize) {
+        let mut copy = entry.copied(entry.key());
+        copy.set_access(entry.access());
+        self.copied_bytes += copy.size_bytes(0) + 2 * size_of::<Entry>();
+        self.weight += (entry.key().len() + size_of::<Saved>() + plain_bytes) as u64;
+        self.compressed.push(copy);
+        self.raise_claim();
+    }
+
+    #[inline]
+    fn raise_claim(&mut self) {
         let list_bytes = block_bytes(self.saved.capacity() * size_of::<Saved>());
         self.claim.raise_to(
             size_of::<Self>() + block_bytes(self.bytes.capacity()) + list_bytes + self.copied_bytes,
@@ -146,11 +169,12 @@ impl Batch {
             };
             visit(Record { key, value, expiry_ms: *expiry_ms, access: *access });
         }
+        self.compressed.iter().for_each(|entry| Record::visit(entry, &mut visit));
         for (kept, from) in &self.kept {
             let tables = match kept.contents() {
                 Garbage::Tables(tables, _) => tables,
                 Garbage::Entry(entry) => {
-                    visit(entry.into());
+                    Record::visit(entry, &mut visit);
                     continue;
                 }
                 Garbage::Removed(_) | Garbage::Counted(_) => continue,
@@ -158,7 +182,7 @@ impl Batch {
             for table in tables {
                 table.scan(from.reverse_bits(), usize::MAX, false, |entry| {
                     if !entry.is_saved() {
-                        visit(Record::from(&*entry));
+                        Record::visit(&entry, &mut visit);
                     }
                 });
             }

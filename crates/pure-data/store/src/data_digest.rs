@@ -33,7 +33,7 @@ pub fn keyspace_digest(keyspace: &Keyspace) -> Digest {
         database.for_each(|entry| {
             let mut digest = Digest::default();
             digest.mix(entry.key());
-            mix_value(&mut digest, entry);
+            entry.with_plain(|plain| mix_value(&mut digest, plain));
             whole.xor(&digest.0);
         });
     }

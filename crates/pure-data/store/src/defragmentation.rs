@@ -64,7 +64,7 @@ impl Pass {
             let before = mover.moved;
             entry.move_blocks(mover);
             let rest = match limit.saturating_sub(mover.seen()) {
-                _ if entry.text().is_some() => None,
+                _ if entry.is_string() => None,
                 0 => Some(Cursor::default()),
                 left => move_value(entry, Cursor::default(), mover, left),
             };
@@ -82,8 +82,8 @@ fn move_value(
     mover: &mut Mover<'_>,
     blocks_max: u64,
 ) -> Option<Cursor> {
-    // A snapshot is reading the collection.
-    if entry.is_frozen() {
+    // A snapshot is reading a frozen collection, and a compressed one has no blocks of its own.
+    if entry.is_frozen() || entry.is_compressed() {
         return None;
     }
     let limit = mover.seen().saturating_add(blocks_max);

@@ -6,7 +6,7 @@
 //! ├ key length, if LONG_KEY ────────────────────────────────────────┤  8 bytes
 //! ├ integer, pointer or collection, unless the value is inline ─────┤  8 bytes, 16 for collections
 //! ├ key bytes ──────────────────────────────────────────────────────┤
-//! └ value bytes, if inline ─────────────────────────────────────────┘
+//! └ value bytes, if inline, or the image of a compressed value ─────┘
 //! ```
 //!
 //! The layout assumes an allocator with size classes of 8 bytes for small blocks. Larger classes are further
@@ -19,14 +19,20 @@
 
 #![allow(unsafe_code, reason = "one heap block per key: header, key and value")]
 
+mod compressed;
+mod compressed_word;
+mod image;
 mod layout;
 mod value;
 
+pub(crate) use compressed::{Compressed, Compressible};
 pub use value::{NewValue, Text, Value, ValueMut};
 
 use crate::mover::Mover;
 use crate::table::Item;
 use crate::types::{Collection, Object, Set, Type};
+use compressed_word::CompressedWord;
+use image::MEMORY_CLASS_AT;
 use layout::*;
 use shoal_protocol::SharedBytes;
 use shoal_protocol::size_class;
@@ -147,10 +153,10 @@ impl Entry {
         header.key_offset() + self.key_length(header) + header.inline_length()
     }
 
-    /// The bytes of a string that is inline or apart.
+    /// The bytes of a string that is inline or apart, or those of an image.
     #[inline]
     fn fixed_bytes(&self, header: Header) -> NonNull<[u8]> {
-        // SAFETY: an inline string follows the key. The word of the other kind is the address of its block.
+        // SAFETY: inline bytes follow the key. The word of a string apart is the address of its block.
         let start = unsafe {
             match header.kind() {
                 KIND_APART => self.block.add(header.word_offset()).cast().read(),
@@ -160,10 +166,22 @@ impl Entry {
         NonNull::slice_from_raw_parts(start, header.string_length.into())
     }
 
+    /// The bytes behind the key.
+    fn inline_bytes(&self) -> &[u8] {
+        let header = self.header();
+        let at = header.key_offset() + self.key_length(header);
+        // SAFETY: the block ends with these bytes. They live as long as the borrow of the entry.
+        unsafe { std::slice::from_raw_parts(self.block.add(at).as_ptr(), header.inline_length()) }
+    }
+
     /// The number of heap bytes. A shared value counts completely.
     /// The size of a collection is estimated from `samples` elements; 0 measures all.
     pub fn size_bytes(&self, samples: usize) -> usize {
-        let outside = match self.value() {
+        let Some(value) = self.plain_value() else {
+            let copy = self.compressed().and_then(Compressed::copy);
+            return self.own_bytes() + copy.map_or(0, |copy| copy.size_bytes(samples));
+        };
+        let outside = match value {
             Value::String(Text::Bytes(bytes)) if self.header().kind() == KIND_APART => {
                 size_class(bytes.len())
             }
@@ -179,13 +197,17 @@ impl Entry {
             Value::Stream(stream) => stream.size_bytes(samples),
             Value::Module(module) => module.size_bytes(samples),
         };
-        layout_for(self.block_length()).size() + outside
+        self.own_bytes() + outside
+    }
+
+    fn own_bytes(&self) -> usize {
+        layout_for(self.block_length()).size()
     }
 
     /// The heap bytes of the next part, and whether more parts follow. `at` begins at 0.
     pub(crate) fn measure(&self, at: &mut usize) -> (usize, bool) {
-        let own_bytes = if *at == 0 { layout_for(self.block_length()).size() } else { 0 };
-        match self.value().measure(at) {
+        let own_bytes = if *at == 0 { self.own_bytes() } else { 0 };
+        match self.plain_value().and_then(|value| value.measure(at)) {
             Some((bytes, has_more)) => (own_bytes + bytes, has_more),
             None => (self.size_bytes(0), false),
         }
@@ -193,7 +215,8 @@ impl Entry {
 
     /// The approximate number of allocations to free.
     pub fn free_effort(&self) -> usize {
-        match self.value() {
+        let Some(value) = self.plain_value() else { return 1 };
+        match value {
             Value::String(_) => 1,
             Value::List(list) => list.free_effort(),
             Value::Set(set) => set.free_effort(),
@@ -205,6 +228,14 @@ impl Entry {
         }
     }
 
+    /// The value, unless it is compressed. Such a value is a string, or a small hash without expiring fields.
+    #[inline]
+    pub fn plain_value(&self) -> Option<Value<'_>> {
+        (!self.is_compressed()).then(|| self.value())
+    }
+
+    /// This opens a compressed value, which needs memory until it is closed. `KeyContext` takes care of that.
+    /// Other code that reads many keys uses [`Entry::with_plain`].
     #[inline]
     pub fn value(&self) -> Value<'_> {
         let header = self.header();
@@ -216,6 +247,7 @@ impl Entry {
                 KIND_INTEGER => Value::String(Text::Integer(word.cast().read())),
                 KIND_INLINE | KIND_APART => Value::String(Text::Bytes(self.fixed_bytes(header).as_ref())),
                 KIND_SHARED => Value::String(Text::Shared(word.cast().as_ref())),
+                KIND_COMPRESSED_STRING | KIND_COMPRESSED_HASH => self.open(),
                 KIND_LIST => Value::List(word.cast().as_ref()),
                 KIND_SET => Value::Set(word.cast().as_ref()),
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
@@ -227,6 +259,11 @@ impl Entry {
                 _ => unknown_kind(),
             }
         }
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_value(&self) {
+        self.plain_value().into_iter().for_each(Value::prefetch);
     }
 
     /// The value, if it is a string.
@@ -243,25 +280,37 @@ impl Entry {
     pub(crate) fn string_length(&self) -> Option<usize> {
         match self.header().kind() {
             KIND_INLINE | KIND_APART => Some(self.header().string_length.into()),
-            _ => self.text().map(Text::len),
+            KIND_COMPRESSED_STRING => self.compressed().map(|parts| parts.image.shape.plain_bytes),
+            KIND_INTEGER | KIND_SHARED => self.text().map(Text::len),
+            _ => None,
         }
     }
 
     /// The class in which the database counts the memory of a collection.
     pub(crate) fn memory_class(&self) -> u16 {
-        self.header().string_length
+        match self.header().kind() {
+            KIND_COMPRESSED_HASH => self.inline_bytes()[MEMORY_CLASS_AT].into(),
+            _ => self.header().string_length,
+        }
     }
 
     /// Does nothing for a string.
     pub(crate) fn set_memory_class(&mut self, class: u16) {
-        if self.header().kind() >= KIND_LIST {
-            self.header_mut().string_length = class;
+        let header = self.header();
+        match header.kind() {
+            KIND_LIST.. => self.header_mut().string_length = class,
+            // SAFETY: the entry owns its image, and is borrowed mutably.
+            KIND_COMPRESSED_HASH => unsafe {
+                self.fixed_bytes(header).as_mut()[MEMORY_CLASS_AT] = class as u8
+            },
+            _ => {}
         }
     }
 
     /// A frozen view: a second entry with the same collection or long string.
     /// The next change takes the value back, or clones it if the view still exists.
     pub(crate) fn freeze(&mut self) -> Self {
+        self.decompress();
         let mut twin = if self.kind() == Type::String {
             self.copied(self.key())
         } else {
@@ -274,8 +323,8 @@ impl Entry {
 
     /// A number that is equal for entries that share their value. `None` for a value that cannot be shared.
     pub(crate) fn value_identity(&self) -> Option<usize> {
-        match self.text() {
-            Some(Text::Shared(bytes)) => Some(Arc::as_ptr(bytes).addr()),
+        match self.plain_value()? {
+            Value::String(Text::Shared(bytes)) => Some(Arc::as_ptr(bytes).addr()),
             _ => self.frozen().map(|frozen| Arc::as_ptr(frozen).addr()),
         }
     }
@@ -345,6 +394,7 @@ impl Entry {
         if self.header().kind() == KIND_FROZEN {
             self.take_back();
         }
+        self.decompress();
         let header = self.header();
         // SAFETY: the offset is inside the block, or at its end if the block has no value word.
         let word = unsafe { self.block.add(header.word_offset()) };
@@ -376,6 +426,7 @@ impl Entry {
     /// The bytes of a string, to be changed in place. The string reports the encoding `raw` afterwards.
     /// Returns `None` for integers and collections. Copies a long string first if replies share it.
     pub fn bytes_mut(&mut self) -> Option<&mut [u8]> {
+        self.decompress();
         let header = self.header();
         match header.kind() {
             KIND_INLINE | KIND_APART => {
@@ -461,18 +512,18 @@ impl Entry {
     fn rebuild(&mut self, key: Option<&[u8]>, expiry_ms: Option<u64>) {
         let header = self.header();
         let layout = layout_for(self.block_length());
+        let memory_class = self.memory_class();
         // SAFETY: the offset is inside the block. The word moves out of the old block.
         // The code below frees the old block without reading its word again.
         let word = unsafe { Word::read(header, self.block.add(header.word_offset())) };
         let key = key.unwrap_or(self.key());
         let flags = header.flags() & (RAW | IS_SAVED);
         let mut replacement = match word {
-            // SAFETY: the string is in the old block, which is freed only below.
-            Word::None => Self::of_bytes(key, flags, expiry_ms, unsafe { self.fixed_bytes(header).as_ref() }),
-            word => Self::build(key, flags, expiry_ms, word, &[]),
+            Word::None => Self::of_bytes(key, flags, expiry_ms, self.inline_bytes()),
+            word => Self::build(key, flags, expiry_ms, word, self.inline_bytes()),
         };
         replacement.header_mut().access = header.access;
-        replacement.set_memory_class(header.string_length);
+        replacement.set_memory_class(memory_class);
         let old = std::mem::replace(&mut self.block, replacement.block);
         std::mem::forget(replacement);
         // SAFETY: the block was allocated with this layout, and no reference to it remains.
@@ -505,6 +556,9 @@ impl Entry {
     /// A copy of the value and expiry with another key.
     /// A long string and the parts of a collection are shared. The access clock is zero.
     pub fn copied(&self, key: &[u8]) -> Self {
+        if let Some(compressed) = self.compressed() {
+            return compressed.copied(key);
+        }
         let value = match self.value() {
             Value::String(Text::Integer(integer)) => NewValue::Integer(integer),
             Value::String(Text::Bytes(bytes)) if self.header().has(RAW) => NewValue::RawBytes(bytes),
@@ -516,24 +570,24 @@ impl Entry {
     }
 
     pub fn type_name(&self) -> &'static str {
-        match self.value() {
-            Value::Module(module) => module.value().module_type().name,
-            value => value.kind().name(),
+        match self.plain_value() {
+            Some(Value::Module(module)) => module.value().module_type().name,
+            _ => self.kind().name(),
         }
     }
 
     #[inline]
     pub(crate) fn is_string(&self) -> bool {
-        self.header().kind() < KIND_LIST
+        self.header().kind() <= KIND_COMPRESSED_STRING
     }
 
     #[inline]
     pub fn kind(&self) -> Type {
         match self.header().kind() {
-            ..KIND_LIST => Type::String,
+            ..=KIND_COMPRESSED_STRING => Type::String,
             KIND_LIST => Type::List,
             KIND_SET => Type::Set,
-            KIND_HASH => Type::Hash,
+            KIND_HASH | KIND_COMPRESSED_HASH => Type::Hash,
             KIND_SORTED_SET => Type::SortedSet,
             KIND_ARRAY => Type::Array,
             _ => self.value().kind(),
@@ -573,6 +627,55 @@ impl Entry {
     }
 }
 
+/// Compressed values.
+impl Entry {
+    #[inline]
+    pub fn is_compressed(&self) -> bool {
+        self.header().is_compressed()
+    }
+
+    /// Passes this entry to `read`, or a decompressed copy that is freed afterwards.
+    #[inline]
+    pub fn with_plain<R>(&self, read: impl FnOnce(&Self) -> R) -> R {
+        read(self.compressed().map(Compressed::to_plain).as_ref().unwrap_or(self))
+    }
+
+    #[inline]
+    pub(crate) fn compressed(&self) -> Option<Compressed<'_>> {
+        // SAFETY: the word matches the kind.
+        let word = || unsafe { self.block.add(self.header().word_offset()).cast().as_ref() };
+        self.is_compressed().then(|| Compressed::new(self, word()))
+    }
+
+    #[inline]
+    pub(crate) fn decompress(&mut self) {
+        if let Some(plain) = self.compressed().map(Compressed::to_plain) {
+            *self = plain;
+        }
+    }
+
+    /// Frees the decompressed copy of an open value.
+    pub(crate) fn close(&mut self) {
+        self.compressed_word_mut().into_iter().for_each(CompressedWord::close);
+    }
+
+    /// Sets whether a command has used an open value, and returns the old mark. `None` for all other values.
+    pub(crate) fn replace_use(&mut self, was_used: bool) -> Option<bool> {
+        self.compressed_word_mut()?.replace_use(was_used)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn open(&self) -> Value<'_> {
+        self.compressed().map_or_else(|| unknown_kind(), Compressed::open)
+    }
+
+    fn compressed_word_mut(&mut self) -> Option<&mut CompressedWord> {
+        // SAFETY: the word matches the kind, and the entry is borrowed mutably.
+        self.is_compressed().then(|| unsafe { self.block.add(self.header().word_offset()).cast().as_mut() })
+    }
+}
+
 // SAFETY: the pointer is the heap address of the block. The block does not move while the pointer owns it.
 unsafe impl Item for Entry {
     #[inline]
@@ -598,6 +701,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let header = self.header();
         let layout = layout_for(self.block_length());
+        self.compressed().into_iter().for_each(Compressed::leave_dictionary);
         // SAFETY: the entry owns its block and the data of its value word.
         // The block was allocated with this layout.
         unsafe {
@@ -612,7 +716,7 @@ impl fmt::Debug for Entry {
         formatter
             .debug_struct("Entry")
             .field("key", &String::from_utf8_lossy(self.key()))
-            .field("value", &self.value())
+            .field("value", &self.plain_value())
             .field("expiry_ms", &self.expiry_ms())
             .finish()
     }

@@ -87,15 +87,15 @@ impl FieldExpiry {
 }
 
 pub(crate) fn is_timed_hash(entry: &Entry) -> bool {
-    matches!(entry.value(), Value::Hash(Hash::Timed(_)))
+    matches!(entry.plain_value(), Some(Value::Hash(Hash::Timed(_))))
 }
 
 pub(crate) fn uses_idempotence(entry: &Entry) -> bool {
-    matches!(entry.value(), Value::Stream(stream) if stream.idempotence().is_some())
+    matches!(entry.plain_value(), Some(Value::Stream(stream)) if stream.idempotence().is_some())
 }
 
 pub(crate) fn first_field_expiry_ms(entry: &Entry) -> Option<u64> {
-    match entry.value() {
+    match entry.plain_value()? {
         Value::Hash(hash) => hash.first_expiry_ms(),
         _ => None,
     }

@@ -3,8 +3,9 @@
 use crate::account::Account;
 use crate::adaptive::Adaptive;
 use crate::batch::Batch;
+use crate::compression::{Compression, Conditions, Mode};
 use crate::database::{Database, Found, FrozenIndexes, Indexes, Indexing, Layout, slot_bits};
-use crate::entry::{Entry, Text};
+use crate::entry::{Entry, Text, Value};
 use crate::garbage::Garbage;
 use crate::hasher::Hasher;
 use crate::table::{Item, ItemRef};
@@ -57,6 +58,8 @@ pub struct Keyspace {
     expired_at: Vec<Monotonic>,
     /// The databases that have, or had, search indexes.
     indexed: Vec<usize>,
+    /// It exists while `value-compression` is on, and afterwards until no value is compressed.
+    compression: Option<Box<Compression>>,
     /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during
     /// this time.
     pub frozen_pages: bool,
@@ -80,6 +83,7 @@ impl Keyspace {
             view_memory: Account::default(),
             expired_at: Vec::new(),
             indexed: Vec::new(),
+            compression: None,
             frozen_pages: false,
             forbids_shrinking: false,
             adaptive: None,
@@ -97,7 +101,56 @@ impl Keyspace {
             ..Self::new(self.databases.len(), self.layout, self.hasher)
         };
         empty.count_memory(self.counts_memory());
+        empty.set_compression(self.compression_mode());
         empty
+    }
+
+    pub fn compression_mode(&self) -> Mode {
+        self.compression().map_or(Mode::Off, Compression::mode)
+    }
+
+    pub fn set_compression(&mut self, mode: Mode) {
+        if mode != self.compression_mode() {
+            self.compression.get_or_insert_default().set_mode(mode);
+        }
+    }
+
+    #[inline]
+    pub fn compression(&self) -> Option<&Compression> {
+        self.compression.as_deref()
+    }
+
+    pub fn compression_mut(&mut self) -> Option<&mut Compression> {
+        self.compression.as_deref_mut()
+    }
+
+    /// See [`Compression::work`].
+    pub fn compress(&mut self, conditions: Conditions) {
+        self.compression.iter_mut().for_each(|compression| compression.work(&mut self.databases, conditions));
+        self.compression.take_if(|compression| compression.is_over());
+    }
+
+    /// See [`Compression::relieve`].
+    pub fn compress_urgently(&mut self, wanted_bytes: u64) -> bool {
+        self.compression
+            .as_mut()
+            .is_some_and(|compression| compression.relieve(&mut self.databases, wanted_bytes))
+    }
+
+    /// See [`Compression::load`].
+    #[inline]
+    pub(crate) fn compress_loaded(&mut self, database: usize, entry: &mut Entry) {
+        self.compression.iter_mut().for_each(|compression| compression.load(database, entry));
+    }
+
+    /// Finds a key for a command.
+    #[inline]
+    pub(crate) fn look_up(&mut self, index: usize, key: &[u8]) -> Option<Found> {
+        let found = self.databases[index].look_up(key);
+        if let Some(compression) = &mut self.compression {
+            compression.note_use(&mut self.databases, index, key, found);
+        }
+        found
     }
 
     /// Whether the tallies count the memory of collections.
@@ -257,6 +310,7 @@ impl Keyspace {
     /// Exchanges the content of two databases.
     pub fn swap(&mut self, first: usize, second: usize) {
         self.databases.swap(first, second);
+        self.compression.iter_mut().for_each(|compression| compression.note_swap());
         for index in self.indexed.iter_mut().filter(|index| [first, second].contains(index)) {
             *index = first + second - *index;
         }
@@ -292,6 +346,7 @@ impl Keyspace {
     /// Empties database `index`, and leaves its memory to the caller.
     pub(crate) fn take_all(&mut self, index: usize) -> Garbage {
         self.end_frozen_values(|database, _| database == index);
+        self.compression.iter_mut().for_each(|compression| compression.note_flush(index));
         self.databases[index].clear()
     }
 
@@ -318,7 +373,7 @@ impl Keyspace {
 
     /// Frees an entry. Cheap entries are freed at once, others wait for the shell.
     pub fn discard_entry(&mut self, entry: Entry) {
-        if entry.text().is_none() && self.snapshot_memory.bytes() + self.view_memory.bytes() > 0 {
+        if !entry.is_string() && self.snapshot_memory.bytes() + self.view_memory.bytes() > 0 {
             self.end_frozen_values(|_, key| key == entry.key());
         }
         if Self::is_slow_to_free(&entry) {
@@ -328,10 +383,10 @@ impl Keyspace {
 
     /// Whether an entry takes long to free.
     fn is_slow_to_free(entry: &Entry) -> bool {
-        match entry.text() {
-            Some(Text::Shared(bytes)) => bytes.len() > LAZY_FREE_BYTES,
-            Some(_) => false,
-            None => entry.free_effort() > LAZY_FREE_EFFORT,
+        match entry.plain_value() {
+            Some(Value::String(Text::Shared(bytes))) => bytes.len() > LAZY_FREE_BYTES,
+            Some(Value::String(_)) | None => false,
+            Some(_) => entry.free_effort() > LAZY_FREE_EFFORT,
         }
     }
 

@@ -48,7 +48,7 @@ impl Labels {
 #[inline]
 fn for_each_term(entry: &Entry, mut visit: impl FnMut(Box<[u8]>)) {
     if !entry.is_string()
-        && let Value::Module(module) = entry.value()
+        && let Some(Value::Module(module)) = entry.plain_value()
     {
         module.value().for_each_label(&mut |name, value| visit(term(name, value)));
     }

@@ -17,6 +17,7 @@ pub mod adaptive;
 mod bad_value;
 pub mod batch;
 pub mod commands;
+pub mod compression;
 pub mod context;
 pub mod data_digest;
 pub mod database;

@@ -6,7 +6,7 @@
 //! would only cost time.
 
 use crate::context::KeyContext;
-use crate::database::Database;
+use crate::database::{Database, Found};
 use crate::entry::Value;
 use crate::known_keys::KNOWN_MAX;
 use crate::table::PREFETCH_MIN_ITEMS;
@@ -99,23 +99,27 @@ fn prefetch_values(database: &Database, requests: &[UpcomingWords<'_>]) {
     let keys = keys.filter(|key| std::mem::replace(&mut last_key, key) != *key);
     let mut count = 0;
     for (place, found) in entries.iter_mut().zip(keys.filter_map(|key| database.find(key))) {
-        database.entry(found).value().prefetch();
+        database.entry(found).prefetch_value();
         *place = Some(found);
         count += 1;
     }
     for (level, step) in [Fields::prefetch_few_buckets, Fields::prefetch_few_fields].into_iter().enumerate() {
         for &found in entries[..count].iter().flatten() {
-            match database.entry(found).value() {
-                Value::Hash(Hash::Table(fields)) => step(fields),
-                Value::Module(module) => module.value().prefetch(level),
+            match database.entry(found).plain_value() {
+                Some(Value::Hash(Hash::Table(fields))) => step(fields),
+                Some(Value::Module(module)) => module.value().prefetch(level),
                 _ => {}
             }
         }
     }
 }
 
+fn find_plain(database: &Database, key: &[u8]) -> Option<Found> {
+    database.find(key).filter(|found| !database.entry(*found).is_compressed())
+}
+
 fn has_many_elements(database: &Database, key: &[u8]) -> bool {
-    database.find(key).is_some_and(|found| match database.entry(found).value() {
+    find_plain(database, key).is_some_and(|found| match database.entry(found).value() {
         Value::Set(set) => set.len() >= PREFETCH_MIN_ITEMS,
         Value::Hash(hash) => hash.len() >= PREFETCH_MIN_ITEMS,
         Value::SortedSet(set) => set.len() >= PREFETCH_MIN_ITEMS,
@@ -124,7 +128,7 @@ fn has_many_elements(database: &Database, key: &[u8]) -> bool {
 }
 
 fn prefetch_elements(database: &Database, key: &[u8], requests: &[UpcomingWords<'_>]) {
-    let Some(found) = database.find(key) else { return };
+    let Some(found) = find_plain(database, key) else { return };
     let of_the_key = requests.iter().take(REQUESTS_MAX).take_while(|words| words[0] == key);
     match database.entry(found).value() {
         Value::Set(set) => set.prefetch(of_the_key.map(|words| words[1])),

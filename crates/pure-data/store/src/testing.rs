@@ -51,7 +51,8 @@ pub fn small_digest(keyspace: &Keyspace) -> Option<Digest> {
     let mut count = 0;
     for database in keyspace.databases() {
         database.for_each(|entry| {
-            count += match entry.value() {
+            let Some(value) = entry.plain_value() else { return count += 1 };
+            count += match value {
                 StoredValue::String(text) => 1 + text.len() / 64,
                 StoredValue::List(list) => list.len(),
                 StoredValue::Set(set) => set.len(),

@@ -1,8 +1,8 @@
 //! The subsystems of a node. Each owns its state, and receives only those below it.
 
 use crate::base::{
-    Backlogs, Base, Below, Defragmentation, Eviction, Expiry, Holder, Housekeeping, Indexer, NodeStats,
-    Pressure,
+    Backlogs, Base, Below, Compressor, Defragmentation, Eviction, Expiry, Holder, Housekeeping, Indexer,
+    NodeStats, Pressure,
 };
 use crate::clients::Own;
 use crate::cluster::ClusterState;
@@ -37,6 +37,7 @@ pub struct Node {
     pub(crate) expiry: Expiry,
     pub(crate) eviction: Eviction,
     pub(crate) defragmentation: Defragmentation,
+    pub(crate) compressor: Compressor,
     pub(crate) indexer: Indexer,
     pub(crate) persistence: Persistence,
     pub(crate) replication: Replication,
@@ -98,6 +99,18 @@ impl Node {
     pub(crate) fn evict(&mut self, now: Now, host: &mut dyn Host, own: Own<'_>) -> Pressure {
         let housekeeping = self.housekeeping();
         self.eviction.evict(&mut self.base.below(now, host), own, housekeeping)
+    }
+
+    /// Compresses values above `maxmemory`. The commands of a file, a primary or an import do not pass
+    /// [`Node::evict`].
+    pub(crate) fn compress_excess(&mut self, now: Now, host: &mut dyn Host) {
+        if self.keyspace().compression().is_some()
+            && self.eviction.is_due(&self.base, host)
+            && !self.base.is_script_running()
+        {
+            let housekeeping = self.housekeeping();
+            self.eviction.compress(&mut self.base.below(now, host), None, &housekeeping);
+        }
     }
 
     /// Keeps the memory beside `maxmemory` within its budget.

@@ -11,7 +11,9 @@
 //!
 //! A *tick* runs the periodic tasks. It happens `hz` times per second, or earlier if a deadline has passed.
 
-use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking};
+use crate::base::{
+    Base, Compressor, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking,
+};
 use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
 use crate::commands::{info, is_implemented};
 use crate::cron::Cron;
@@ -61,6 +63,7 @@ impl Service for Node {
         if self.eviction.has_work() && !below.is_script_running() {
             self.evict(now, host, None);
         }
+        self.compress_excess(now, host);
         self.coordinate(now, host);
         let below = &mut self.base.below(now, host);
         if below.core().client_memory_is_limited() {
@@ -77,6 +80,7 @@ impl Service for Node {
         }
         self.long_reads.work(below);
         below.continue_snapshot();
+        self.compressor.run_slice(below);
         self.defragmentation.watch_writers(below);
         if self.defragmentation.has_work() {
             self.defragmentation.run_slice(below);
@@ -125,6 +129,7 @@ impl Service for Node {
             || self.indexer.has_work(&self.base)
             || self.eviction.has_work()
             || self.defragmentation.has_work()
+            || Compressor::has_work(&self.base)
             || self.base.snapshots().has_work()
             || self.long_reads.has_work(&self.base)
             || self.replication.primary.can_read_spool(&self.base)
@@ -449,6 +454,7 @@ impl Node {
             expiry: Expiry::default(),
             eviction: Eviction::default(),
             defragmentation: Defragmentation::default(),
+            compressor: Compressor::default(),
             indexer: Indexer::default(),
             persistence: Persistence::new(&base, now),
             replication: Replication::new(&mut base, now.monotonic),
@@ -634,7 +640,9 @@ impl Node {
             self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
             self.eviction.tick(&mut self.base);
             self.expiry.begin_period(self.base.config(), period_us);
-            self.defragmentation.begin_period(&mut self.base.below(now, host), period_us);
+            let below = &mut self.base.below(now, host);
+            self.defragmentation.begin_period(below, period_us);
+            self.compressor.begin_period(below, period_us);
         }
     }
 

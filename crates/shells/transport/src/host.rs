@@ -23,6 +23,7 @@ use shoal_node::{
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
 use shoal_store::batch::Batch;
+use shoal_store::compression::Training;
 use shoal_store::long_read::Job;
 use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
@@ -447,6 +448,13 @@ impl Process for ShellHost {
 
     fn run_aside(&mut self, job: Job) {
         self.reading.run(job);
+    }
+
+    fn train(&mut self, training: Training) {
+        let own = training.clone();
+        if std::thread::Builder::new().name("training".to_owned()).spawn(move || own.run()).is_err() {
+            training.run();
+        }
     }
 
     fn aside_bytes(&mut self) -> u64 {

@@ -118,7 +118,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     #[inline]
     fn look_up(&mut self, database_index: usize, key: &[u8], for_write: bool) -> Option<Found> {
-        let found = self.keyspace.0.database_mut(database_index).look_up(key)?;
+        let found = self.keyspace.0.look_up(database_index, key)?;
         let database = self.keyspace.database(database_index);
         if database.expiring_len() > 0 && self.is_expired(database.entry(found).expiry_ms()) {
             if for_write || self.access.reads_delete() {

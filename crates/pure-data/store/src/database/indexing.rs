@@ -186,7 +186,7 @@ impl Indexing {
 impl Moment {
     /// Visits the old value of a key. Returns false if the key has not changed.
     pub fn read(&self, key: &[u8], visit: &mut dyn FnMut(&Entry)) -> bool {
-        lock(&self.0).entries.get(key).map(visit).is_some()
+        lock(&self.0).entries.get(key).map(|entry| entry.with_plain(visit)).is_some()
     }
 }
 
@@ -223,9 +223,9 @@ impl Prefixes {
 
 fn is_document(entry: &Entry) -> bool {
     !entry.is_string()
-        && match entry.value() {
-            Value::Hash(_) => true,
-            Value::Module(module) => module.value().is_document(),
+        && match entry.plain_value() {
+            Some(Value::Hash(_)) | None => true,
+            Some(Value::Module(module)) => module.value().is_document(),
             _ => false,
         }
 }

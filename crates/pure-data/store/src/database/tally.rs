@@ -30,10 +30,17 @@ impl Measure {
 
     #[inline]
     fn of(entry: &Entry) -> Self {
-        entry.string_length().map_or_else(|| Self::of_value(entry.value()), Self::of_string)
+        entry.string_length().map_or_else(|| Self::of_other(entry), Self::of_string)
     }
 
     #[inline(never)]
+    fn of_other(entry: &Entry) -> Self {
+        match entry.compressed().and_then(|compressed| compressed.image.shape.fields) {
+            Some(length) => Self { kind: Type::Hash, length, feature: Features::NONE },
+            None => Self::of_value(entry.value()),
+        }
+    }
+
     fn of_value(value: Value<'_>) -> Self {
         match value {
             Value::String(text) => Self::of_string(text.len()),
@@ -83,7 +90,7 @@ impl Histogram {
 #[derive(Debug, Default)]
 pub struct Tally {
     lengths: Histogram,
-    /// The memory of collections, if it is counted. An estimate can change without a change of the value.
+    /// The memory of collections before any compression, if it is counted. An estimate can change without a change of the value.
     /// So each entry has the class in which it is counted.
     memory: Option<Histogram>,
     /// The number of values for each feature.
@@ -151,7 +158,7 @@ impl Tally {
         if let Some(memory) = &mut self.memory
             && entry.kind() != Type::String
         {
-            let class = class_of(entry.size_bytes(MEMORY_SAMPLES));
+            let class = class_of(entry.with_plain(|plain| plain.size_bytes(MEMORY_SAMPLES)));
             entry.set_memory_class(class as u16);
             memory.add(entry.kind(), class, 1);
         }
@@ -176,9 +183,10 @@ pub(crate) fn assert_tally(database: &super::Database) {
     let mut labels = super::Labels::default();
     database.for_each(|entry| {
         labels.add(entry);
-        counted.count(Measure::of_value(entry.value()), 1);
+        counted.count(entry.with_plain(|plain| Measure::of_value(plain.value())), 1);
         if kept.memory.is_some() && entry.kind() != Type::String {
-            assert!(entry.memory_class().abs_diff(class_of(entry.size_bytes(MEMORY_SAMPLES)) as u16) <= 1);
+            let bytes = entry.with_plain(|plain| plain.size_bytes(MEMORY_SAMPLES));
+            assert!(entry.memory_class().abs_diff(class_of(bytes) as u16) <= 1);
             memory.add(entry.kind(), entry.memory_class().into(), 1);
         }
     });

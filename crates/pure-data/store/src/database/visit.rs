@@ -4,11 +4,10 @@
 //! on another page, and most of the time of a snapshot is lost waiting for memory and for the translation of
 //! addresses. So the entries are visited in large groups, each in the order of its addresses.
 
-use super::Database;
-use super::Layout;
+use super::{Database, Found, Layout};
 use crate::entry::Entry;
 use crate::table::CURSOR_BITS;
-use crate::table::{ItemRef, prefetch_item};
+use crate::table::{ItemMut, ItemRef, prefetch_item};
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// The maximum number of entries in a group. Their pointers take 2 MB.
@@ -97,6 +96,30 @@ impl Database {
         Some((slot + u16::from(next == 0), next))
     }
 
+    /// Visits the segment at a slot and hash, or the next one. It includes hidden keys. `visit` may give an entry
+    /// another form, but no other value. Returns the place to continue, which is that of the same segment if
+    /// `visit` has returned false.
+    pub(crate) fn reform_segment(
+        &mut self,
+        from: u16,
+        hash: u64,
+        visit: impl FnMut(&mut Entry) -> bool,
+    ) -> Option<(u16, u64)> {
+        let mut tables = (from..).zip(self.tables.get_mut(usize::from(from)..)?);
+        let (slot, table) = tables.find_map(|(slot, table)| Some((slot, table.as_mut()?)))?;
+        let hash = if slot == from { hash } else { 0 };
+        table.prefetch_segment(hash);
+        if !table.visit_segment(hash, visit) {
+            return Some((slot, hash));
+        }
+        Some(table.segment_end(hash).map_or((slot + 1, 0), |next| (slot, next)))
+    }
+
+    /// An entry that may get another form, but no other value. A running snapshot does not save it first.
+    pub(crate) fn entry_to_reform(&mut self, found: Found) -> ItemMut<'_, Entry> {
+        self.table_mut(found.slot()).item_mut(found.position())
+    }
+
     /// Visits every entry. The order depends on the addresses in memory if there are many entries.
     pub fn for_each(&self, mut visit: impl FnMut(&Entry)) {
         let tables = self.tables.iter().flatten();
@@ -128,7 +151,7 @@ fn visit_group(group: &mut Vec<ItemRef<'_, Entry>>, visit: &mut impl FnMut(&Entr
         }
         // The entry shows where its value is.
         if let Some(next) = group.get(index + VISITED_AHEAD / 2) {
-            next.value().prefetch();
+            next.prefetch_value();
         }
         visit(entry);
     }

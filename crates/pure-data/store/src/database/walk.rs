@@ -99,7 +99,7 @@ impl Walk {
 
     /// Saves at least one entry of the segment at the cursor. Returns false if others may be left.
     fn save_segment(&mut self, table: &mut Table<Entry>, budget_bytes: &mut u64) -> bool {
-        table.read_segment(self.cursor.hash, |entry| entry.value().prefetch());
+        table.read_segment(self.cursor.hash, |entry| entry.prefetch_value());
         table.visit_segment(self.cursor.hash, |entry| {
             if entry.is_saved() {
                 return true;

@@ -3,6 +3,7 @@
 #![allow(unsafe_code, reason = "the value word has the type that the header names")]
 
 use super::Value;
+use super::compressed_word::CompressedWord;
 use crate::types::{self, Object};
 use shoal_protocol::{SharedBytes, size_class};
 use std::mem::MaybeUninit;
@@ -18,15 +19,19 @@ pub(super) const KIND_INLINE: u8 = 1;
 pub(super) const KIND_SHARED: u8 = 2;
 /// A string in a block of its own.
 pub(super) const KIND_APART: u8 = 3;
-pub(super) const KIND_LIST: u8 = 4;
-pub(super) const KIND_SET: u8 = 5;
-pub(super) const KIND_HASH: u8 = 6;
-pub(super) const KIND_SORTED_SET: u8 = 7;
-pub(super) const KIND_STREAM: u8 = 8;
+/// The last kind of string.
+pub(super) const KIND_COMPRESSED_STRING: u8 = 4;
+pub(super) const KIND_COMPRESSED_HASH: u8 = 5;
+/// The first kind whose word is a collection.
+pub(super) const KIND_LIST: u8 = 6;
+pub(super) const KIND_SET: u8 = 7;
+pub(super) const KIND_HASH: u8 = 8;
+pub(super) const KIND_SORTED_SET: u8 = 9;
+pub(super) const KIND_STREAM: u8 = 10;
 /// A collection that has a frozen view, or has had one.
-pub(super) const KIND_FROZEN: u8 = 9;
-pub(super) const KIND_ARRAY: u8 = 10;
-pub(super) const KIND_MODULE: u8 = 11;
+pub(super) const KIND_FROZEN: u8 = 11;
+pub(super) const KIND_ARRAY: u8 = 12;
+pub(super) const KIND_MODULE: u8 = 13;
 
 pub(super) const HAS_EXPIRY: u8 = 1;
 pub(super) const LONG_KEY: u8 = 2;
@@ -42,7 +47,7 @@ pub(super) struct Header {
     pub kind_and_flags: u8,
     pub access: [u8; 3],
     pub key_length: u16,
-    /// The length of a string that is inline or apart, or the memory class of a collection.
+    /// The length of a string that is inline or apart, that of an image, or the memory class of a collection.
     pub string_length: u16,
 }
 
@@ -70,14 +75,18 @@ impl Header {
     pub fn key_offset(self) -> usize {
         let word_bytes = match self.kind() {
             KIND_INLINE => 0,
-            KIND_INTEGER | KIND_SHARED | KIND_APART => WORD_BYTES,
+            ..KIND_LIST => WORD_BYTES,
             _ => types::WORD_BYTES,
         };
         self.word_offset() + word_bytes
     }
 
     pub fn inline_length(self) -> usize {
-        if self.kind() == KIND_INLINE { usize::from(self.string_length) } else { 0 }
+        if self.kind() == KIND_INLINE || self.is_compressed() { usize::from(self.string_length) } else { 0 }
+    }
+
+    pub fn is_compressed(self) -> bool {
+        matches!(self.kind(), KIND_COMPRESSED_STRING | KIND_COMPRESSED_HASH)
     }
 }
 
@@ -105,6 +114,8 @@ pub(super) enum Word {
     Apart(Box<[MaybeUninit<u8>]>, u16),
     Object(Object),
     Frozen(Frozen),
+    CompressedString(CompressedWord),
+    CompressedHash(CompressedWord),
 }
 
 impl Word {
@@ -129,6 +140,8 @@ impl Word {
             Self::Object(Object::Stream(_)) => KIND_STREAM,
             Self::Object(Object::Module(_)) => KIND_MODULE,
             Self::Frozen(_) => KIND_FROZEN,
+            Self::CompressedString(_) => KIND_COMPRESSED_STRING,
+            Self::CompressedHash(_) => KIND_COMPRESSED_HASH,
         }
     }
 
@@ -153,6 +166,7 @@ impl Word {
                 Self::Object(Object::Stream(stream)) => at.cast().write(stream),
                 Self::Object(Object::Module(module)) => at.cast().write(module),
                 Self::Frozen(frozen) => at.cast().write(frozen),
+                Self::CompressedString(word) | Self::CompressedHash(word) => at.cast().write(word),
             }
         }
     }
@@ -174,6 +188,8 @@ impl Word {
                         std::ptr::slice_from_raw_parts_mut(at.cast::<*mut MaybeUninit<u8>>().read(), size);
                     Self::Apart(Box::from_raw(block), header.string_length)
                 }
+                KIND_COMPRESSED_STRING => Self::CompressedString(at.cast().read()),
+                KIND_COMPRESSED_HASH => Self::CompressedHash(at.cast().read()),
                 KIND_LIST => Self::Object(Object::List(at.cast().read())),
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),

@@ -436,9 +436,10 @@ impl Target {
         settling.iter().for_each(|key| prefetch(key.entry.address()));
         settling.iter().for_each(|key| database.prefetch_directory(key.place));
         settling.iter().for_each(|key| database.prefetch_bucket(key.place));
-        settling.iter().for_each(|key| key.entry.value().prefetch());
+        settling.iter().for_each(|key| key.entry.prefetch_value());
         for Key { place, mut entry, idle_s, frequency } in settling.drain(..) {
             entry.set_access(access::restored(keyspace, options.now, options.lfu, idle_s, frequency));
+            keyspace.compress_loaded(*index, &mut entry);
             let database = keyspace.database_mut(*index);
             match database.find_at(place, entry.key()) {
                 None => {

@@ -226,7 +226,9 @@ impl<'a> Snapshot<'a> {
                         out.select(index);
                     }
                     for slot in slots() {
-                        database.slot_entries(slot, usize::MAX, |entry| out.record(entry.into()));
+                        database.slot_entries(slot, usize::MAX, |entry| {
+                            Record::visit(entry, |record| out.record(record))
+                        });
                     }
                 }
             }
@@ -234,7 +236,7 @@ impl<'a> Snapshot<'a> {
                 for (index, database) in keyspace.databases().enumerate().filter(|(_, keys)| !keys.is_empty())
                 {
                     out.select(index);
-                    database.for_each(|entry| out.record(entry.into()));
+                    database.for_each(|entry| Record::visit(entry, |record| out.record(record)));
                 }
             }
             (Source::Batches(batches), slots) => {

@@ -2,7 +2,7 @@
 //! If this takes too long, the rest is deleted between commands.
 //!
 //! ```text
-//!  command ──▶ used memory over the limit? ──▶ delete keys, one by one
+//!  command ──▶ used memory over the limit? ──▶ compress values, or else delete keys, one by one
 //!    ├─ enough memory ──▶ Fine: run the command
 //!    ├─ time limit ─────▶ Running: run the command, and delete more keys after it
 //!    └─ no more keys ───▶ Failed: refuse the command if it needs memory
@@ -17,6 +17,7 @@ use crate::host::Host;
 use shoal_config::{Config, MaxmemoryPolicy};
 use shoal_server_core::{ClientKind, own_bytes};
 use shoal_state_machine::Monotonic;
+use shoal_store::compression::Compression;
 use shoal_store::context::EventClass;
 use shoal_store::eviction::{EvictionPolicy, EvictionPool, Ranking, Victim};
 
@@ -30,6 +31,9 @@ const AHEAD_MAX_BYTES: u64 = 4096;
 
 /// Moved keys leave this part of `maxmemory` free, because their tables grow too.
 const RESERVE_SHARE: u64 = 64;
+
+/// The time for which values are compressed before a moved key arrives.
+const MOVE_COMPRESSION_US: u64 = 5000;
 
 /// The memory and the work of the subsystems above the base.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,6 +58,7 @@ impl Housekeeping {
             + base.changes.aof.memory_bytes()
             + base.changes.exported.memory_bytes()
             + base.dataset.keys().accounted_bytes()
+            + base.dataset.keys().compression().map_or(0, Compression::size_bytes)
     }
 
     /// The memory that does not count for the limit.
@@ -71,7 +76,34 @@ impl Housekeeping {
         }
         below.free_garbage();
         below.base.core.measure_clients(below.now, own.as_mut());
-        usize::try_from((limit - limit / RESERVE_SHARE).saturating_sub(self.apparent_bytes(below))).ok()
+        // The caller would refuse a key before the limit is reached, where compression begins otherwise.
+        let usable_bytes = limit - limit / RESERVE_SHARE;
+        self.compress(below, usable_bytes - limit / RESERVE_SHARE, MOVE_COMPRESSION_US, u64::MAX);
+        usize::try_from(usable_bytes.saturating_sub(self.apparent_bytes(below))).ok()
+    }
+
+    /// Compresses values until the counted memory is within `target_bytes`, or nothing more can be gained.
+    /// After `limit_us`, an excess below `earlier_bytes` suffices. Returns that excess if it has stopped early.
+    fn compress(
+        &self,
+        below: &mut Below<'_>,
+        target_bytes: u64,
+        limit_us: u64,
+        earlier_bytes: u64,
+    ) -> Option<u64> {
+        below.dataset.keys().compression()?;
+        let began_us = below.host.stopwatch_us();
+        let mut is_late = false;
+        loop {
+            let excess_bytes = self.apparent_bytes(below).checked_sub(target_bytes.saturating_add(1))? + 1;
+            if is_late && excess_bytes < earlier_bytes {
+                return Some(excess_bytes);
+            }
+            if !below.base.dataset.compress_urgently(excess_bytes) {
+                return None;
+            }
+            is_late = below.host.stopwatch_us().saturating_sub(began_us) > limit_us;
+        }
     }
 
     /// The counted memory. It is too high while large values of other owners are unmeasured.
@@ -135,6 +167,8 @@ pub(crate) struct Eviction {
     has_failed: bool,
     /// The time since which the memory has been over the limit.
     exceeded_since: Option<Monotonic>,
+    /// The bytes over the limit when a command has last run beside the compression.
+    compressing_excess: Option<u64>,
 }
 
 impl Eviction {
@@ -151,6 +185,7 @@ impl Eviction {
     pub fn limit_changed(&mut self, config: &Config) {
         self.is_running = config.maxmemory_bytes > 0;
         self.has_failed = false;
+        self.compressing_excess = None;
     }
 
     /// Adapts a percentage of `maxmemory` to the memory that the process may use now.
@@ -191,18 +226,21 @@ impl Eviction {
         mut housekeeping: Housekeeping,
     ) -> Pressure {
         let ignores = below.is_replica() && below.core.config.replica_ignore_maxmemory;
+        if let Some((_, link)) = own.as_ref().filter(|(_, session)| session.kind != ClientKind::Normal) {
+            housekeeping.link_bytes += own_bytes(link) as u64;
+        }
+        // Compression deletes nothing, so it also helps a node that must keep all keys.
+        let is_compressing = self.compress(below, reborrow(&mut own), &housekeeping);
         if below.dataset.is_loading() || ignores || housekeeping.is_synchronising || below.pauses.holds_data()
         {
             self.is_running = false;
             self.has_failed = false;
             return Pressure::Fine;
         }
-        if let Some((_, link)) = own.as_ref().filter(|(_, session)| session.kind != ClientKind::Normal) {
-            housekeeping.link_bytes += own_bytes(link) as u64;
-        }
         let excess_bytes = self.excess_bytes(below, reborrow(&mut own), &housekeeping);
         let pressure = match policy_of(below.core.config.maxmemory_policy) {
             _ if excess_bytes == 0 => Pressure::Fine,
+            _ if is_compressing => Pressure::Running,
             _ if housekeeping.has_imported_keys => {
                 below.raise(Event::NoRoomForImport);
                 Pressure::Running
@@ -219,6 +257,25 @@ impl Eviction {
             below.base.stats.eviction_exceeded_us += below.now.monotonic.0.saturating_sub(since.0);
         }
         pressure
+    }
+
+    /// Returns whether the command may run before the compression has freed enough. That needs progress since
+    /// the last such command, or else writers could exceed the limit for ever.
+    pub fn compress(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> bool {
+        let config = &below.core.config;
+        let limit_bytes = config.maxmemory_bytes;
+        if limit_bytes == 0 || below.dataset.keys().compression().is_none() {
+            return false;
+        }
+        let limit_us = time_limit_us(config.maxmemory_eviction_tenacity);
+        // This measures the clients. With an older size of their buffers, eviction could find a larger excess.
+        housekeeping.excess_bytes(below, own);
+        let excess =
+            housekeeping.compress(below, limit_bytes, limit_us, self.compressing_excess.unwrap_or(u64::MAX));
+        if excess.is_some() || housekeeping.apparent_excess_bytes(below) == 0 {
+            self.compressing_excess = excess;
+        }
+        excess.is_some()
     }
 
     fn excess_bytes(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> u64 {

@@ -6,6 +6,7 @@
 
 mod access;
 mod budget;
+mod compression;
 mod coordinator;
 mod defragmentation;
 mod eviction;
@@ -20,6 +21,7 @@ mod trial;
 mod unblocking;
 
 pub(crate) use budget::{Backlogs, Holder};
+pub(crate) use compression::Compressor;
 pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;

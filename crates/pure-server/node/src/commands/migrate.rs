@@ -212,7 +212,7 @@ fn versions_to_try(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys
     let is_timed_hash = |key: &&[u8]| {
         let found = database.find(key);
         found.is_some_and(
-            |found| matches!(database.entry(found).value(), StoredValue::Hash(hash) if hash.expiring_len() > 0),
+            |found| matches!(database.entry(found).plain_value(), Some(StoredValue::Hash(hash)) if hash.expiring_len() > 0),
         )
     };
     let has_timed_hash = keys.iter().any(is_timed_hash);
@@ -413,7 +413,7 @@ fn put_together(
             Some(at) if at < now_ms => continue,
             Some(at) => (at - now_ms).max(1),
         };
-        let payload = dump(key, entry.value(), &options);
+        let payload = entry.with_plain(|plain| dump(key, plain.value(), &options));
         let mut words: Vec<&[u8]> = vec![restore, key, digits.format(ttl_ms).as_bytes(), &payload];
         if order.replace {
             words.push(b"REPLACE");

@@ -21,6 +21,7 @@ use shoal_protocol::{Command, CommandId, Features, Request};
 use shoal_script_store::{Libraries, ScriptCache, Shebang, parse_digest};
 use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::compression::Mode;
 use shoal_store::context::{Evicts, Keys};
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loaded, SPANS_AUX, StartDecoder};
 use shoal_store::types::stream::Window;
@@ -265,6 +266,11 @@ impl Dataset {
         let lru = lrm || matches!(policy, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru);
         self.use_adaptive(is_adaptive);
         self.keyspace.count_memory(config.key_memory_histograms);
+        self.keyspace.set_compression(match (config.value_compression, config.value_compression_eager) {
+            (false, _) => Mode::Off,
+            (true, false) => Mode::On,
+            (true, true) => Mode::Eager,
+        });
         self.options = StoreOptions {
             lfu,
             lrm,

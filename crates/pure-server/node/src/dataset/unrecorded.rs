@@ -10,6 +10,7 @@ use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Now, Rng};
 use shoal_store::Value;
 use shoal_store::batch::Batch;
+use shoal_store::compression::{Compression, Conditions};
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Victim};
 use shoal_store::excerpt::Excerpt;
@@ -42,6 +43,7 @@ impl Dataset {
         // The policy may have changed while the new keys were loaded.
         self.use_adaptive(old.adaptive.is_some());
         self.keyspace.count_memory(old.counts_memory());
+        self.keyspace.set_compression(old.compression_mode());
         self.own_keys = OwnKeys::default();
         self.unsaved_changes += 1;
         old
@@ -190,7 +192,8 @@ impl Dataset {
     fn has_expired(&self, now: Now, key: &[u8]) -> bool {
         let databases = (0..self.keyspace.database_count()).map(|index| self.keyspace.database(index));
         databases.filter_map(|database| Some(database.entry(database.find(key)?))).any(|entry| {
-            let of_fields = if let Value::Hash(hash) = entry.value() { hash.first_expiry_ms() } else { None };
+            let of_fields =
+                if let Some(Value::Hash(hash)) = entry.plain_value() { hash.first_expiry_ms() } else { None };
             entry.expiry_ms().into_iter().chain(of_fields).any(|at| at <= now.unix_ms())
         })
     }
@@ -212,6 +215,20 @@ impl Dataset {
         counts: &mut KeyCounts,
     ) -> bool {
         pass.step(&mut self.keyspace, mover, blocks_max, counts)
+    }
+
+    pub fn compression_mut(&mut self) -> Option<&mut Compression> {
+        self.keyspace.compression_mut()
+    }
+
+    /// Continues `value-compression` for one slice. Values may grow by `room_bytes`.
+    pub fn compress(&mut self, now: Now, room_bytes: u64) {
+        self.keyspace.compress(Conditions { clock: (!self.options.lfu).then_some(now), room_bytes });
+    }
+
+    /// See [`Keyspace::compress_urgently`].
+    pub fn compress_urgently(&mut self, wanted_bytes: u64) -> bool {
+        self.keyspace.compress_urgently(wanted_bytes)
     }
 
     pub fn allow_shrinking(&mut self, is_allowed: bool) {

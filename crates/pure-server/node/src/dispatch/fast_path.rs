@@ -53,6 +53,7 @@ impl Node {
             cluster,
             expiry: _,
             defragmentation: _,
+            compressor: _,
             eviction: _,
             indexer: _,
             shutdown: _,

@@ -15,6 +15,7 @@ use shoal_config::{AppendFsync, Config, Consequence, Reconfigured, SnapshotMetho
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::batch::Batch;
+use shoal_store::compression::Training;
 use shoal_store::long_read::Job;
 use shoal_store::mover::Heap;
 use shoal_store::snapshot::SnapshotOptions;
@@ -705,6 +706,11 @@ pub trait Process {
     /// Runs a long read on another thread, and begins a turn afterwards.
     fn run_aside(&mut self, job: Job) {
         job.run(|| 0);
+    }
+
+    /// Trains a dictionary on another thread. The node asks the training for its result.
+    fn train(&mut self, training: Training) {
+        training.run();
     }
 
     /// The memory that the running job has allocated.

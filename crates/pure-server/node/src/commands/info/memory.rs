@@ -9,6 +9,7 @@ use crate::replication::PrimaryConnection;
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 use shoal_state_machine::Now;
+use shoal_store::compression::Compression;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -179,11 +180,24 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     // Tables grow without a second table.
     lines.field("mem_overhead_db_hashtable_rehashing", 0);
     lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);
+    lines.field("compression_enabled", u8::from(node.base.config().value_compression));
+    write_compression(node.base.keys().compression(), lines);
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(
         "lazyfreed_objects",
         node.base.stats().lazily_freed_objects.saturating_sub(process.pending_objects),
     );
+}
+
+fn write_compression(compression: Option<&Compression>, lines: &mut Lines) {
+    let usage = compression.map(Compression::usage).unwrap_or_default();
+    lines.field("compressed_values", usage.values);
+    lines.field("compressed_plain_bytes", usage.plain_bytes);
+    lines.field("compression_saved_bytes", usage.saved_bytes());
+    lines.field("compression_open_bytes", usage.open_bytes);
+    lines.field("compression_dictionaries", usage.dictionaries);
+    lines.field("compression_dictionary_bytes", usage.dictionary_bytes);
+    lines.field("compression_running", u8::from(compression.is_some_and(|own| !own.is_settled())));
 }
 
 fn write_limit(base: &Base, lines: &mut Lines) {

@@ -1,0 +1,208 @@
+//! Compression in a keyspace: what it saves, and that nothing else notices it.
+
+use super::*;
+use crate::data_digest::keyspace_digest;
+use crate::database::assert_tally;
+use crate::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
+use crate::testing::Fixture;
+use shoal_protocol::OwnedRequest;
+use shoal_state_machine::Rng;
+
+const PERIOD_US: u64 = 100_000;
+const KEYS: usize = 4000;
+const ROOM_BYTES: u64 = 1 << 30;
+
+/// A value of about 400 bytes. The shape chooses the names of its fields.
+fn record(shape: u64, number: usize) -> String {
+    let mut names = Rng::new(shape);
+    let mut values = Rng::new(number as u64);
+    String::from_iter((0..18).map(|_| format!("{:016x}:{},", names.next_u64(), values.below(1000))))
+}
+
+fn run(fixture: &mut Fixture, words: &[&str]) -> Vec<u8> {
+    fixture.run_unchecked(&OwnedRequest::new(words))
+}
+
+/// Writes strings and hashes in turn.
+fn fill(fixture: &mut Fixture, shape: u64) {
+    for number in 0..KEYS {
+        let key = format!("{shape}:{number}");
+        let value = record(shape, number);
+        match number % 2 {
+            0 => run(fixture, &["SET", &key, &value, "EX", "100000"]),
+            _ => run(fixture, &["HSET", &key, "id", "17", "body", &value]),
+        };
+    }
+}
+
+fn filled() -> Fixture {
+    let mut fixture = Fixture::default();
+    fixture.keyspace.count_memory(true);
+    fixture.keyspace.set_compression(Mode::On);
+    fill(&mut fixture, 1);
+    fixture
+}
+
+/// Lets time pass as the node does.
+fn pass(fixture: &mut Fixture, seconds: u64, room_bytes: u64) {
+    for _ in 0..seconds * 1_000_000 / PERIOD_US {
+        fixture.now_ms += PERIOD_US / 1000;
+        let conditions = Conditions { clock: Some(fixture.now()), room_bytes };
+        let keyspace = &mut fixture.keyspace;
+        keyspace.compression_mut().into_iter().for_each(|compression| compression.begin_period(PERIOD_US));
+        while keyspace.compression().is_some_and(Compression::has_work) {
+            keyspace.compress(conditions);
+        }
+        keyspace.compression_mut().and_then(Compression::take_training).iter().for_each(Training::run);
+    }
+}
+
+fn compressed() -> Fixture {
+    let mut fixture = filled();
+    pass(&mut fixture, 20, ROOM_BYTES);
+    fixture
+}
+
+fn usage(fixture: &Fixture) -> Usage {
+    fixture.keyspace.compression().map(Compression::usage).unwrap_or_default()
+}
+
+fn size_bytes(fixture: &Fixture) -> usize {
+    let mut bytes = 0;
+    fixture.keyspace.database(0).for_each(|entry| bytes += entry.size_bytes(0));
+    bytes
+}
+
+#[test]
+#[ignore = "long"]
+fn only_cold_values_are_compressed_and_an_idle_server_finishes() {
+    let mut fixture = filled();
+    let plain_bytes = size_bytes(&fixture);
+    let digest = keyspace_digest(&fixture.keyspace);
+    for _ in 0..15 {
+        run(&mut fixture, &["GET", "1:0"]);
+        pass(&mut fixture, 1, ROOM_BYTES);
+    }
+    assert_eq!(usage(&fixture).values, KEYS as u64 - 1);
+    fixture.check("OBJECT IDLETIME 1:2", ":15");
+    pass(&mut fixture, 15, ROOM_BYTES);
+    assert!(fixture.keyspace.compression().unwrap().is_settled());
+    assert!(size_bytes(&fixture) < plain_bytes * 2 / 5, "{} of {plain_bytes}", size_bytes(&fixture));
+    assert_eq!(keyspace_digest(&fixture.keyspace), digest);
+    assert_tally(fixture.keyspace.database(0));
+    assert_eq!((usage(&fixture).values, usage(&fixture).open_bytes), (KEYS as u64, 0));
+}
+
+#[test]
+fn commands_get_the_same_replies() {
+    let mut plain = filled();
+    let mut packed = compressed();
+    plain.now_ms = packed.now_ms;
+    let lines = "GET 1:0; STRLEN 1:2; APPEND 1:4 x; SETRANGE 1:6 3 abc; SETBIT 1:8 1 1; GETDEL 1:10; INCR 1:12; \
+        OBJECT ENCODING 1:14; PERSIST 1:16; RENAME 1:18 a; COPY 1:20 b; DUMP 1:22; BITOP NOT c 1:24; SET 1:26 1; \
+        HGETALL 1:1; HSET 1:3 id 18; HDEL 1:5 body; HEXPIRE 1:7 100 FIELDS 1 id; OBJECT ENCODING 1:9; EXPIRE 1:11 99; \
+        MOVE 1:13 1; DUMP 1:15; LPUSH 1:17 a; GET 1:19; TYPE 1:21; SET 1:23 a; COPY 1:25 d; HINCRBY d id 1; HLEN 1:25";
+    for line in lines.split("; ") {
+        assert_eq!(packed.run(line), plain.run(line), "{line}");
+    }
+    assert_eq!(keyspace_digest(&packed.keyspace), keyspace_digest(&plain.keyspace));
+    packed.keyspace.databases().for_each(assert_tally);
+}
+
+#[test]
+#[ignore = "long"]
+fn reads_keep_only_a_few_values_open() {
+    let mut fixture = compressed();
+    let closed_bytes = size_bytes(&fixture);
+    for number in 0..KEYS {
+        run(&mut fixture, &[if number % 2 == 0 { "GET" } else { "HGETALL" }, &format!("1:{number}")]);
+    }
+    assert!((100_000..256 << 10).contains(&usage(&fixture).open_bytes), "{:?}", usage(&fixture));
+    pass(&mut fixture, 15, ROOM_BYTES);
+    assert_eq!(size_bytes(&fixture), closed_bytes);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_snapshot_opens_nothing_and_loads_compressed() {
+    let mut fixture = compressed();
+    fill(&mut fixture, 2);
+    fill(&mut fixture, 3);
+    let options = SnapshotOptions::new(fixture.now(), fixture.options);
+    let file = Snapshot::new(&fixture.keyspace, &options).to_vec();
+    let mut walked = 0;
+    fixture.keyspace.begin_walk(None);
+    fixture.keyspace.continue_walk(u64::MAX, &mut |batch| batch.for_each(|_| walked += 1));
+    assert_eq!((walked, usage(&fixture).open_bytes), (3 * KEYS, 0));
+    let mut loaded = fixture.keyspace.empty_like();
+    let build = BuildOptions::new(&fixture.options, loaded.hasher());
+    assert_eq!(Loader::new(LoadOptions::new(fixture.now(), build)).feed(&mut loaded, &file), Ok(true));
+    assert_eq!(keyspace_digest(&loaded), keyspace_digest(&fixture.keyspace));
+    // Only the samples stay plain.
+    assert!(loaded.compression().unwrap().usage().values > 6000);
+}
+
+#[test]
+fn a_relief_takes_hot_values_until_none_is_left() {
+    let mut fixture = filled();
+    let plain_bytes = size_bytes(&fixture);
+    assert!((0..1000).any(|_| !fixture.keyspace.compress_urgently(u64::MAX)));
+    assert_eq!(usage(&fixture).values, KEYS as u64);
+    assert!(size_bytes(&fixture) < plain_bytes * 2 / 5);
+}
+
+#[test]
+#[ignore = "long"]
+fn data_of_a_new_shape_get_a_new_dictionary() {
+    let mut fixture = compressed();
+    let first_bytes = size_bytes(&fixture);
+    fill(&mut fixture, 2);
+    pass(&mut fixture, 20, ROOM_BYTES);
+    assert!(size_bytes(&fixture) < first_bytes * 21 / 10, "{} after {first_bytes}", size_bytes(&fixture));
+}
+
+#[test]
+#[ignore = "long"]
+fn values_become_plain_only_with_room() {
+    let mut fixture = compressed();
+    let closed_bytes = size_bytes(&fixture);
+    fixture.keyspace.set_compression(Mode::Off);
+    pass(&mut fixture, 15, 0);
+    assert_eq!(size_bytes(&fixture), closed_bytes);
+    run(&mut fixture, &["DEL", "absent"]);
+    pass(&mut fixture, 15, ROOM_BYTES);
+    assert!(fixture.keyspace.compression().is_none());
+    assert_eq!(keyspace_digest(&fixture.keyspace), keyspace_digest(&filled().keyspace));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_flush_drops_the_dictionaries_that_have_learned_from_its_database() {
+    let mut fixture = compressed();
+    fixture.check_all(&[
+        ("MOVE 1:0 1", ":1"),
+        ("SELECT 2", "+OK"),
+        ("SET a 1", "+OK"),
+        ("FLUSHDB SYNC", "+OK"),
+    ]);
+    assert_eq!(usage(&fixture).dictionaries, 1);
+    fixture.check_all(&[("SELECT 0", "+OK"), ("FLUSHDB SYNC", "+OK"), ("SELECT 1", "+OK")]);
+    pass(&mut fixture, 15, ROOM_BYTES);
+    assert_eq!(usage(&fixture).dictionaries, 0);
+    fixture.check("GET 1:0", &format!("\"{}\"", record(1, 0)));
+}
+
+#[test]
+#[ignore = "long"]
+fn random_bytes_stay_plain() {
+    let mut fixture = Fixture::default();
+    fixture.keyspace.set_compression(Mode::On);
+    let mut rng = Rng::new(5);
+    for number in 0..KEYS {
+        let value = Vec::from_iter((0..50).flat_map(|_| rng.next_u64().to_le_bytes()));
+        fixture.run_unchecked(&OwnedRequest::new([b"SET", number.to_string().as_bytes(), &value]));
+    }
+    pass(&mut fixture, 20, ROOM_BYTES);
+    assert_eq!((usage(&fixture).values, usage(&fixture).dictionaries), (0, 0));
+    assert!(fixture.keyspace.compression().unwrap().is_settled());
+}

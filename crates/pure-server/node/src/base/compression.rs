@@ -1,0 +1,52 @@
+//! Gives `value-compression` its turns, its thread for trainings and the facts about memory.
+
+use super::Below;
+use shoal_store::compression::Compression;
+
+/// Values that become plain leave this part of the memory limit free for writes.
+const FREE_SHARE: u64 = 8;
+
+#[derive(Debug, Default)]
+pub(crate) struct Compressor {
+    /// The memory that the process may use, or 0 if it is unknown.
+    available_bytes: u64,
+}
+
+impl Compressor {
+    pub fn begin_period(&mut self, below: &mut Below<'_>, period_us: u64) {
+        let Some(compression) = below.base.dataset.compression_mut() else { return };
+        compression.begin_period(period_us);
+        if self.available_bytes == 0 {
+            self.available_bytes = below.host.process().stats().available_bytes();
+        }
+    }
+
+    #[inline]
+    pub fn has_work(base: &super::Base) -> bool {
+        // A change would copy each page that a forked child shares.
+        base.dataset.keys().compression().is_some_and(Compression::has_work)
+            && !base.dataset.keys().frozen_pages
+            && !base.is_script_running()
+    }
+
+    #[inline]
+    pub fn run_slice(&self, below: &mut Below<'_>) {
+        if Self::has_work(below) {
+            let room_bytes = self.room_bytes(below);
+            below.base.dataset.compress(below.now, room_bytes);
+        }
+        if let Some(training) = below.base.dataset.compression_mut().and_then(Compression::take_training) {
+            below.host.process().train(training);
+        }
+    }
+
+    /// Without `maxmemory`, half of the machine is left to other programs.
+    fn room_bytes(&self, below: &mut Below<'_>) -> u64 {
+        let limit_bytes = match (below.core.config.maxmemory_bytes, self.available_bytes) {
+            (0, 0) => u64::MAX / 2,
+            (0, available_bytes) => available_bytes / 2,
+            (limit_bytes, _) => limit_bytes - limit_bytes / FREE_SHARE,
+        };
+        limit_bytes.saturating_sub(below.host.used_memory_bytes())
+    }
+}
