@@ -36,6 +36,7 @@ mod pipelines;
 mod profiles;
 mod proxy;
 mod queues;
+mod records;
 mod report;
 mod results;
 mod scale;
@@ -101,6 +102,8 @@ pub struct Size {
     /// The duration of `churn`, and its `maxmemory`.
     pub churn: Duration,
     pub churn_mib: u64,
+    /// The files of `records`, with one JSON object in each line.
+    pub records: &'static [PathBuf],
 }
 
 const FULL: Size = Size {
@@ -125,6 +128,7 @@ const FULL: Size = Size {
     trace_reads: 2_000_000,
     churn: Duration::from_secs(30 * 60),
     churn_mib: 1024,
+    records: &[],
 };
 const QUICK: Size = Size {
     rounds: 3,
@@ -149,6 +153,7 @@ const QUICK: Size = Size {
     trace_reads: 200_000,
     churn: Duration::from_secs(20),
     churn_mib: 128,
+    records: &[],
 };
 
 /// The programs that a part compares Shoal with, in the order of the figures in its rows.
@@ -178,7 +183,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 38] = [
+const PARTS: [(&str, Measure, Peers); 40] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -186,6 +191,8 @@ const PARTS: [(&str, Measure, Peers); 38] = [
     ("scripts", Measure::One(scripts::measure), REDIS),
     ("elements", Measure::One(elements::measure), ALL),
     ("memory", Measure::One(memory::measure), ALL),
+    ("collections", Measure::One(records::measure_collections), NEWEST),
+    ("records", Measure::Long(records::measure), NEWEST),
     ("latency", Measure::One(latency::measure), REDIS),
     ("tails", Measure::One(tails::measure), NEWEST),
     ("stalls", Measure::One(stalls::measure), NEWEST),
@@ -227,7 +234,7 @@ pub struct Options {
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
-    /// Run only these parts, and renew only their rows. The parts `churn` and `profiles` run only if they are named here.
+    /// Run only these parts, and renew only their rows. The parts `churn`, `profiles` and `records` run only if they are named here.
     #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
     /// Measure only these commands in the parts `commands`, `stalls` and `workloads`. Does not change the documents.
@@ -242,6 +249,9 @@ pub struct Options {
     /// The duration of the part `churn` [default: 30]
     #[arg(long, value_name = "MINUTES")]
     churn_minutes: Option<u16>,
+    /// The data sets of the part `records`, with one JSON object in each line
+    #[arg(long, value_name = "FILE,FILE", value_delimiter = ',')]
+    records: Vec<PathBuf>,
     /// The cargo profile to build and measure. With --binary, the profile that built this program.
     #[arg(long, default_value = "release", value_parser = ["release", "dist"])]
     profile: String,
@@ -314,6 +324,7 @@ pub fn run(options: Options) -> Outcome<()> {
 impl Options {
     fn size(&self) -> Size {
         let mut size = if self.quick { QUICK } else { FULL };
+        size.records = self.records.clone().leak();
         size.commands = self.commands.clone().leak();
         if !self.snapshot_gib.is_empty() {
             size.snapshot_mib =

@@ -187,6 +187,9 @@ pub struct Options {
     /// The value of io-threads for the servers under test
     #[arg(long, value_name = "N", default_value_t = 1)]
     io_threads: u16,
+    /// Shoal compresses each string and small hash after each use
+    #[arg(long, conflicts_with_all = ["write", "real"])]
+    compressed: bool,
     /// The program to test instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
@@ -234,7 +237,7 @@ pub fn run(options: Options) -> Outcome<()> {
         Some(path) => std::path::absolute(path).map_err(|error| format!("{}: {error}", path.display()))?,
         None => workspace::program(true)?,
     };
-    let server = Server::Ours { binary, io_threads: options.io_threads };
+    let server = Server::Ours { binary, io_threads: options.io_threads, compresses: options.compressed };
     let results = run_files(&suite, &files, &server, &skiplist, &options)?;
     let scores = results.iter().map(|(file, results)| {
         let passes = reference.passes(file);
@@ -255,7 +258,7 @@ pub fn run(options: Options) -> Outcome<()> {
 pub fn guard(binary: &Path) -> Outcome<String> {
     let suite = Suite::new(&source::obtain()?, false)?;
     let (reference, skiplist) = (Reference::load()?, Skiplist::load()?);
-    let server = Server::Ours { binary: binary.to_path_buf(), io_threads: 1 };
+    let server = Server::Ours { binary: binary.to_path_buf(), io_threads: 1, compresses: false };
     let mut passed = 0;
     let mut failures = String::new();
     for file in GUARDED {

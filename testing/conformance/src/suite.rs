@@ -67,7 +67,7 @@ const PORTS: u16 = 200;
 
 /// The server under test.
 pub enum Server {
-    Ours { binary: PathBuf, io_threads: u16 },
+    Ours { binary: PathBuf, io_threads: u16, compresses: bool },
     Installed,
 }
 
@@ -136,6 +136,16 @@ impl Suite {
         }
         if matches!(server, Server::Ours { .. }) && WITH_CHILDREN.contains(&file) {
             command.args(["--config", "snapshot-method", "fork"]);
+        }
+        if matches!(server, Server::Ours { compresses: true, .. }) {
+            command.args([
+                "--config",
+                "value-compression",
+                "yes",
+                "--config",
+                "value-compression-eager",
+                "yes",
+            ]);
         }
         let began = Instant::now();
         let finished = process::caught(&mut command, limit)?;

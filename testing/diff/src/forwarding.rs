@@ -41,7 +41,8 @@ impl Nodes {
             "--cluster-allow-replica-migration no --cluster-databases 16 --io-threads {threads} --io-threads-beyond-cores yes --reply-slice-size {}",
             choice.slice_size()
         );
-        let command: Vec<&str> = [binary, "server"].into_iter().chain(options.split(' ')).collect();
+        let mut command: Vec<&str> = [binary, "server"].into_iter().chain(options.split(' ')).collect();
+        command.extend(choice.compression());
         let mut peers = (0..NODES).map(|_| Peer::forwarding(&command)).collect::<Outcome<Vec<Peer>>>()?;
         let owners: Vec<usize> = (0..usize::from(RANGES)).map(|range| range % NODES).collect();
         let mut nodes = Vec::new();

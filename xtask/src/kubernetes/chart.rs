@@ -116,6 +116,7 @@ const RENDERED: &[(&str, &[&str])] = &[
         "copy.source=east:6379,copy.spoolSize=50Gi,copy.spoolStorageClass=fast",
         &["ephemeral:", "storageClassName: \"fast\"", "requests: {storage: \"50Gi\"}"],
     ),
+    ("valueCompression=true", &["value-compression yes"]),
     ("backup.target=s3://b/p,backup.spoolSize=9Gi", &["requests: {storage: \"9Gi\"}"]),
     ("podSecurityContext.runAsUser=null", &["runAsNonRoot: true", "!runAsUser"]),
     (

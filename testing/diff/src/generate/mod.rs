@@ -114,12 +114,24 @@ pub struct Choice {
     /// The value of reply-slice-size for Shoal. A few bytes make most reads long.
     #[arg(long, value_name = "BYTES")]
     pub reply_slice_size: Option<u32>,
+    /// Shoal compresses each string and small hash after each use
+    #[arg(long = "compressed")]
+    pub is_compressed: bool,
 }
 
 impl Choice {
     /// The value of `reply-slice-size` for Shoal.
     pub fn slice_size(&self) -> String {
         self.reply_slice_size.map_or_else(|| "128kb".to_owned(), |bytes| bytes.to_string())
+    }
+
+    /// The options of Shoal for `--compressed`.
+    pub fn compression(&self) -> &'static [&'static str] {
+        if self.is_compressed {
+            &["--value-compression", "yes", "--value-compression-eager", "yes"]
+        } else {
+            &[]
+        }
     }
 
     /// The prefix of all keys.

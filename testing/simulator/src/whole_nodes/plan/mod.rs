@@ -242,6 +242,9 @@ impl Plan {
         };
         // Small slices make the reads of lists long.
         settings.directives.push(("reply-slice-size", pick(&mut Rng::new(seed), &["1", "100", "128kb"])));
+        let compression = &mut Rng::new(seed ^ 0x7a73_7464);
+        settings.directives.push(("value-compression", pick(compression, &["no", "yes"])));
+        settings.directives.push(("value-compression-eager", pick(compression, &["no", "yes", "yes"])));
         if rng.chance(1, 2) {
             settings.directives.push(TWO_DATABASES);
         }

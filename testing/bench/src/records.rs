@@ -1,0 +1,215 @@
+//! The memory of small collections, and the memory and the cost of `value-compression` with real records.
+
+use super::Size;
+use super::loader::{connect, load};
+use super::report::{KEYS_HELD, Row};
+use super::server::{Core, KINDS, Server};
+use serde_json::{Map, Value};
+use shoal_harness::{Kind, Outcome};
+use shoal_state_machine::Rng;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// The most memory and CPU, as a multiple of the best peer's.
+const COLLECTION_RATIO: f64 = 0.8;
+const RECORD_RATIO: f64 = 0.45;
+const COLD_READ_RATIO: f64 = 1.3;
+/// An idle server must have finished after this time. Its memory is measured a little later.
+const SETTLE_LIMIT: Duration = Duration::from_secs(60);
+const RETURN_TIME: Duration = Duration::from_secs(12);
+const COLLECTION_KEYS: u64 = 200_000;
+const CACHE_LIMIT: &str = "32mb";
+const SKEWED_READS: u64 = 3_000_000;
+const COLD_READS: u64 = 100_000;
+
+type Request = Vec<Vec<u8>>;
+
+struct Records {
+    name: String,
+    lines: Vec<String>,
+}
+
+pub fn measure_collections(binary: &str, _: Size) -> Outcome<Vec<Row>> {
+    let session = |number| {
+        let fields = [("user", 8), ("role", 6), ("seen", 10), ("token", 150)];
+        [words([key(number).as_str()]), pairs(number, fields)].concat()
+    };
+    let profile = |number| {
+        let names = Vec::from_iter((0..20).map(|field| format!("field:{field}")));
+        let fields =
+            names.iter().enumerate().map(|(index, name)| (&**name, if index % 7 == 0 { 120 } else { 12 }));
+        [words([key(number).as_str()]), pairs(number, fields)].concat()
+    };
+    let tags = |number| {
+        [words([key(number).as_str()]), Vec::from_iter((0..20).map(|tag| text(number + tag, 10)))].concat()
+    };
+    let cases: [(&str, &str, &dyn Fn(u64) -> Request); 3] = [
+        ("sessions: four fields, one of 150 bytes, with a TTL", "HSET", &session),
+        ("hashes of 20 fields, three of 120 bytes", "HSET", &profile),
+        ("sets of 20 strings of 10 bytes", "SADD", &tags),
+    ];
+    let mut rows = Vec::new();
+    for (name, command, arguments) in cases {
+        let [ours, theirs @ ..] = of_each_kind(|kind| {
+            let server = Server::start(kind, binary)?;
+            let before = server.resident_bytes();
+            send(&server, COLLECTION_KEYS, |number| [words([command]), arguments(number)].concat())?;
+            if name.ends_with("TTL") {
+                send(&server, COLLECTION_KEYS, |number| words(["EXPIRE", &key(number), "86400"]))?;
+            }
+            Ok(server.resident_bytes().saturating_sub(before) as f64 / COLLECTION_KEYS as f64)
+        })?;
+        rows.push(Row::against(format!("resident, {name}"), "bytes/key", ours, theirs, COLLECTION_RATIO));
+    }
+    Ok(rows)
+}
+
+pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    let sets = size.records.iter().map(|path| Records::read(path)).collect::<Outcome<Vec<_>>>()?;
+    let shortest = sets.iter().map(|set| set.lines.len()).min().ok_or("the part records needs --records")?;
+    let mixed =
+        |count: usize| (0..count).flat_map(|index| sets.iter().map(move |set| set.lines[index].clone()));
+    let tenth = Records { name: "a tenth of the mix".to_owned(), lines: mixed(shortest / 10).collect() };
+    let mix = Records { name: "the mix".to_owned(), lines: mixed(shortest).collect() };
+    let mut rows = Vec::new();
+    for set in sets.iter().chain([&tenth, &mix]) {
+        rows.extend(measure_memory(binary, set)?);
+    }
+    rows.extend(measure_reads(binary, &mix)?);
+    let [ours, theirs @ ..] = of_each_kind(|kind| {
+        let server = start(kind, binary, &["--maxmemory", CACHE_LIMIT, "--maxmemory-policy", "allkeys-lru"])?;
+        send(&server, mix.count(), |number| mix.set(number))?;
+        let keys = connect(server.port)?.run(&["DBSIZE"])?.as_integer();
+        Ok(keys.unwrap_or(0) as f64)
+    })?;
+    let name = format!("records of the mix in a full cache of {CACHE_LIMIT}");
+    rows.push(Row::shown(name, KEYS_HELD, ours, theirs).at_least_times(2.0));
+    Ok(rows)
+}
+
+/// Strings and hashes have their own servers, which wait together.
+fn measure_memory(binary: &str, set: &Records) -> Outcome<Vec<Row>> {
+    let mut servers = Vec::new();
+    for is_hash in [false, true] {
+        for kind in KINDS {
+            let server = start(kind, binary, &[])?;
+            let before = server.resident_bytes();
+            send(&server, set.count(), |number| if is_hash { set.hset(number) } else { set.set(number) })?;
+            servers.push((kind, server, before));
+        }
+    }
+    servers.iter().try_for_each(|(kind, server, _)| settle(*kind, server))?;
+    std::thread::sleep(RETURN_TIME);
+    let figures = Vec::from_iter(servers.iter().map(|(_, server, before)| {
+        server.resident_bytes().saturating_sub(*before) as f64 / set.count() as f64
+    }));
+    let row = |(form, figures): (&str, &[f64; 3])| {
+        let name = format!("resident with compression, {} as {form}", set.name);
+        Row::against(name, "bytes/key", figures[0], [figures[1], figures[2]], RECORD_RATIO)
+    };
+    Ok(["strings", "hashes"].into_iter().zip(figures.as_chunks().0).map(row).collect())
+}
+
+/// Both workloads begin when all values are compressed.
+fn measure_reads(binary: &str, set: &Records) -> Outcome<[Row; 2]> {
+    let share = |number: u64| Rng::new(number).below(1 << 32) as f64 / (1_u64 << 32) as f64;
+    let figures = of_each_kind(|kind| {
+        let server = start(kind, binary, &[])?;
+        send(&server, set.count(), |number| set.set(number))?;
+        settle(kind, &server)?;
+        let mut client = connect(server.port)?;
+        let began = server.cpu();
+        for number in 0..COLD_READS {
+            client.run(&["GET", &key((share(number) * set.count() as f64) as u64)])?;
+        }
+        let between = server.cpu();
+        // Zipf's distribution with the exponent 1. One request in ten is a write.
+        send(&server, SKEWED_READS, |number| {
+            let rank = (set.count() as f64).powf(share(number)) as u64 - 1;
+            if number % 10 == 0 { set.set(rank) } else { words(["GET", &key(rank)]) }
+        })?;
+        let cost_us = |cpu: Duration, requests: u64| cpu.as_secs_f64() * 1e6 / requests as f64;
+        Ok([
+            cost_us(between.saturating_sub(began), COLD_READS),
+            cost_us(server.cpu().saturating_sub(between), SKEWED_READS),
+        ])
+    })?;
+    let cases =
+        [("uniform reads of cold values", COLD_READ_RATIO), ("a skewed workload with pipelines", 1.0)];
+    Ok([0, 1].map(|index| {
+        let [ours, theirs @ ..] = figures.map(|costs| costs[index]);
+        let (name, ratio) = cases[index];
+        Row::against(format!("CPU with compression, {name}"), "µs", ours, theirs, ratio)
+    }))
+}
+
+impl Records {
+    fn read(path: &Path) -> Outcome<Self> {
+        let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        Ok(Self { name, lines: text.lines().map(String::from).collect() })
+    }
+
+    fn count(&self) -> u64 {
+        self.lines.len() as u64
+    }
+
+    fn set(&self, number: u64) -> Request {
+        words(["SET", &key(number), &self.lines[number as usize]])
+    }
+
+    /// A line that is no object gives a request that the servers refuse.
+    fn hset(&self, number: u64) -> Request {
+        let object: Map<String, Value> =
+            serde_json::from_str(&self.lines[number as usize]).unwrap_or_default();
+        let mut request = words(["HSET", &key(number)]);
+        for (name, value) in object {
+            let text = value.as_str().map_or_else(|| value.to_string(), String::from);
+            request.extend([name.into_bytes(), text.into_bytes()]);
+        }
+        request
+    }
+}
+
+fn start(kind: Kind, binary: &str, arguments: &[&str]) -> Outcome<Server> {
+    let own: &[&str] = if kind == Kind::Shoal { &["--value-compression", "yes"] } else { &[] };
+    Server::start_with(kind, binary, Core::Server, &[arguments, own].concat())
+}
+
+fn settle(kind: Kind, server: &Server) -> Outcome<()> {
+    let began = Instant::now();
+    while kind == Kind::Shoal && server.info("compression_running")? > 0.0 {
+        if began.elapsed() > SETTLE_LIMIT {
+            return Err("the compression has not finished within a minute".to_owned());
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    Ok(())
+}
+
+fn of_each_kind<T>(measure: impl Fn(Kind) -> Outcome<T>) -> Outcome<[T; 3]> {
+    Ok([measure(KINDS[0])?, measure(KINDS[1])?, measure(KINDS[2])?])
+}
+
+fn send(server: &Server, count: u64, request: impl Fn(u64) -> Request) -> Outcome<()> {
+    server.named(load(server.port, 0..count, request).map_err(String::from))
+}
+
+fn key(number: u64) -> String {
+    format!("key:{number:012}")
+}
+
+fn words<'a>(words: impl IntoIterator<Item = &'a str>) -> Request {
+    words.into_iter().map(Vec::from).collect()
+}
+
+/// Random letters.
+fn text(seed: u64, length: usize) -> Vec<u8> {
+    let mut rng = Rng::new(seed);
+    (0..length).map(|_| b'a' + rng.below(26) as u8).collect()
+}
+
+/// Fields with values of these lengths.
+fn pairs<'a>(seed: u64, fields: impl IntoIterator<Item = (&'a str, usize)>) -> Request {
+    fields.into_iter().flat_map(|(name, length)| [name.into(), text(seed, length)]).collect()
+}
