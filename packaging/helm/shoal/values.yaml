@@ -7,6 +7,8 @@ spares: 0
 durability: disk
 # Bytes, or a percentage of the container's memory limit.
 maxmemory: 75%
+# Compresses the values that are not in use.
+valueCompression: false
 # Further directives, one in each line.
 config: ""
 

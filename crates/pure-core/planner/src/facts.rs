@@ -61,6 +61,9 @@ pub struct Facts {
     pub counted_memory_bytes: u64,
     /// 0 means no limit.
     pub memory_max_bytes: u64,
+    /// Whether `value-compression` is on, and the memory that it has saved.
+    pub compresses: bool,
+    pub compression_saved_bytes: u64,
     /// The value of `maxmemory-policy`. Empty for a Sentinel.
     pub memory_policy: String,
     pub evicts: bool,
@@ -286,6 +289,8 @@ impl Facts {
             memory_bytes: number("used_memory"),
             counted_memory_bytes: counted_memory_bytes(info),
             memory_max_bytes: number("maxmemory"),
+            compresses: number("compression_enabled") == 1,
+            compression_saved_bytes: number("compression_saved_bytes"),
             memory_policy: text("maxmemory_policy").to_owned(),
             evicts: text("maxmemory_policy") != "noeviction",
             clients: number("connected_clients"),

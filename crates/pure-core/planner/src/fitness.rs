@@ -34,6 +34,9 @@ pub struct Condition {
     pub limit_bytes: u64,
     /// The memory that a successor needs for the data of this node.
     pub needed_bytes: u64,
+    /// The node has `value-compression`. A successor without it also needs the memory that it has saved.
+    pub compresses: bool,
+    pub saved_bytes: u64,
     /// The number of databases. 0 means that it is not known.
     pub databases: u64,
     /// The number that a successor needs for the keys of this node.
@@ -89,8 +92,11 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
         let is_most = |count: usize| 2 * count > members.clone().count();
         let is_weaker = primary.is_some_and(|primary| own.level < primary.level)
             || is_most(conditions().filter(|other| own.level < other.level).count());
+        let needed_bytes = |primary: Condition| {
+            primary.needed_bytes.saturating_add(if own.compresses { 0 } else { primary.saved_bytes })
+        };
         let is_small =
-            own.limit_bytes > 0 && primary.is_some_and(|primary| own.limit_bytes < primary.needed_bytes);
+            own.limit_bytes > 0 && primary.is_some_and(|primary| own.limit_bytes < needed_bytes(primary));
         let faster = conditions().filter(|other| (1..=own.sync_ms / SLOW_FACTOR).contains(&other.sync_ms));
         let is_usual = |logins: &u16| is_most(conditions().filter(|other| other.logins == *logins).count());
         let usual_logins =
@@ -210,7 +216,10 @@ impl fmt::Display for Unfitness {
                 "gets no data from its primary, and does not count as a member. Check its log and its firewall, or add a spare."
             }
             Self::NoDisk => "cannot write to its disk, and does not count as a member. Free the disk, or add a spare.",
-            Self::TooSmall => "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory.",
+            Self::TooSmall => {
+                "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory, or turn \
+                 value-compression on if its primary has that."
+            }
             Self::Protected => "has no password, so it refuses remote clients, and is not promoted. Give it the password.",
             Self::FewDatabases => {
                 "lacks a database that its shard has, and is not promoted. Give it the same cluster-databases, which \
@@ -246,6 +255,8 @@ pub(crate) mod tests {
         has_new_name: false,
         databases: 16,
         needed_databases: 4,
+        compresses: false,
+        saved_bytes: 0,
         logins: 1,
         sync_ms: 1,
     };
@@ -274,6 +285,16 @@ pub(crate) mod tests {
         assert_eq!(
             judge([FIT, limited(49), limited(50), limited(0)]),
             [None, Some(Unfitness::TooSmall), None, None]
+        );
+    }
+
+    #[test]
+    fn a_member_without_compression_needs_the_saved_memory() {
+        let compressing = Condition { compresses: true, saved_bytes: 51, ..FIT };
+        let larger = Condition { limit_bytes: 101, ..FIT };
+        assert_eq!(
+            judge([compressing, compressing, FIT, larger]),
+            [None, None, Some(Unfitness::TooSmall), None]
         );
     }
 

@@ -2,6 +2,7 @@
 //! damaged.
 
 pub mod aof;
+mod estimate;
 pub mod rdb;
 
 use std::io::{self, Write};

@@ -4,6 +4,7 @@
 //! The text is that of `redis-check-rdb`. `--json` prints the same information for programs.
 //! The exit code is 0 for a valid file.
 
+use super::estimate::Estimate;
 use super::say;
 use serde_json::{Value, json};
 use shoal_formats::catalogue::{GRAPH_AUX, Kind, RECORD_AUX, Stored};
@@ -24,11 +25,12 @@ const CHECKSUM_SINCE: u16 = 5;
 const SHOWN_MAX_CHARS: usize = 1024;
 
 const HELP: &str = "\
-Usage: check-rdb [--json] FILE
+Usage: check-rdb [--json] [--estimate] FILE
 
 Looks at every byte of a snapshot, as loading it would. Prints what it finds on the way, where the file is damaged, and
 how many keys could be read.
 
+  --estimate     also the memory that Shoal needs for the keys, with and without value-compression
   --json         one JSON object instead of text
   -h, --help     this help
   -v, --version  the version
@@ -68,6 +70,7 @@ pub struct Damage {
 /// Runs the program and returns its exit code.
 pub fn check_rdb_main(invoked: &str, arguments: &[OsString]) -> i32 {
     let mut wants_json = false;
+    let mut wants_estimate = false;
     let mut file = None;
     for argument in arguments {
         match argument.to_str() {
@@ -75,6 +78,7 @@ pub fn check_rdb_main(invoked: &str, arguments: &[OsString]) -> i32 {
             Some("-v" | "--version") => {
                 return say(&format!("redis-check-rdb 7.2.4 (shoal {})\n", env!("CARGO_PKG_VERSION")), 0);
             }
+            Some("--estimate") => wants_estimate = true,
             Some("--json") => wants_json = true,
             _ if file.is_none() => file = Some(argument),
             _ => return usage(invoked),
@@ -90,15 +94,26 @@ pub fn check_rdb_main(invoked: &str, arguments: &[OsString]) -> i32 {
         }
     };
     let code = i32::from(report.damage.is_some());
+    let estimate = match (wants_estimate && code == 0).then(|| Estimate::of(file.as_ref())).transpose() {
+        Ok(estimate) => estimate,
+        Err(reason) => {
+            let _ = writeln!(io::stderr(), "Cannot estimate the memory for '{name}': {reason}");
+            return 1;
+        }
+    };
     if wants_json {
-        say(&format!("{:#}\n", to_json(&report, &name)), code)
+        let mut object = to_json(&report, &name);
+        if let Some(estimate) = estimate {
+            object["estimate"] = estimate.to_json();
+        }
+        say(&format!("{object:#}\n"), code)
     } else {
-        say(&to_text(&report, &name), code)
+        say(&(to_text(&report, &name) + &estimate.map(Estimate::to_text).unwrap_or_default()), code)
     }
 }
 
 fn usage(invoked: &str) -> i32 {
-    let _ = writeln!(io::stderr(), "Usage: {invoked} [--json] <rdb-file-name>");
+    let _ = writeln!(io::stderr(), "Usage: {invoked} [--json] [--estimate] <rdb-file-name>");
     1
 }
 

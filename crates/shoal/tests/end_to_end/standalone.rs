@@ -1,6 +1,8 @@
 //! Tests with a single server: configuration, supervisor, normal and abnormal ends, and output for other programs.
 
 mod check_tools;
+#[cfg(feature = "long-tests")]
+mod compression;
 mod configuration;
 mod existing_data;
 mod garbage;

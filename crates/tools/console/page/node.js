@@ -59,6 +59,7 @@ export function nodeCard({ nodes, history }) {
     ['Up for', node.software && seconds(node.uptime_s)],
     ['Connections', node.software && count(node.clients)],
     ['Memory limit', node.durability && (node.memory_max_bytes ? bytes(node.memory_max_bytes) : 'none')],
+    ['Saved by compression', node.compression_saved_bytes ? bytes(node.compression_saved_bytes) : undefined],
     ['Append-only file', node.durability && (node.append_only ? 'on' : 'off')],
     ['ID', node.id !== node.address && node.id],
     ['Slots', ranges.join(', ') + (node.slots.length > RANGES_MAX ? ', …' : '')],

@@ -130,6 +130,7 @@ interface Member extends Figures {
   /** The number of each database, and the number of its keys. */
   databases?: [number, number][];
   memory_max_bytes?: number;
+  compression_saved_bytes?: number;
   append_only?: boolean;
   durability?: string;
   durability_holds?: boolean | null;

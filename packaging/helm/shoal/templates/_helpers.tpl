@@ -99,6 +99,9 @@ cluster-fork yes
 {{- end }}
 cluster-preferred-endpoint-type hostname
 cluster-shared-settings yes
+{{- if .Values.valueCompression }}
+value-compression yes
+{{- end }}
 {{- if .Values.forwarding.enabled }}
 cluster-forwarding yes
 {{- end }}

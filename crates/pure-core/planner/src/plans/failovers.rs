@@ -53,6 +53,8 @@ fn condition(facts: &Facts) -> Condition {
         needed_bytes: needed_bytes(facts.counted_memory_bytes, facts.memory_max_bytes, facts.evicts),
         databases: 0,
         needed_databases: 0,
+        compresses: false,
+        saved_bytes: 0,
         logins: 0,
         sync_ms: 0,
     }

@@ -48,6 +48,8 @@ fn every_message_survives_a_round_trip() {
                 needed_bytes: 2,
                 databases: 16,
                 needed_databases: 4,
+                compresses: false,
+                saved_bytes: 0,
                 logins: 5,
                 sync_ms: 3,
             },

@@ -256,6 +256,7 @@ impl<'a> Row<'a> {
             add(json!({
                 "keys": facts.keys(), "databases": facts.databases,
                 "memory_bytes": facts.memory_bytes, "memory_max_bytes": facts.memory_max_bytes,
+                "compression_saved_bytes": facts.compression_saved_bytes,
                 "append_only": facts.has_append_only_file,
                 "durability": durability.map_or("async", |durability| &durability.level),
                 "durability_holds": durability.map(|durability| durability.holds),

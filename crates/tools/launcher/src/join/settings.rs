@@ -146,6 +146,7 @@ fn cluster_lines(options: &UpOptions) -> String {
     // The arguments of each node override this line. A later start finds a change through it.
     lines.extend(metrics_port(options, first_port(options)).map(|port| format!("metrics-port {port}\n")));
     lines.extend(options.durable.then_some("durability disk\n"));
+    lines.extend(options.value_compression.then_some("value-compression yes\n"));
     let forwarding = "cluster-forwarding yes\ncluster-shared-settings yes\ncluster-databases 16\n";
     lines.extend(options.forwarding.then_some(forwarding));
     lines

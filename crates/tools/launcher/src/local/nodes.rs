@@ -178,6 +178,9 @@ impl<'a> Nodes<'a> {
         if self.plan.services.is_forwarding {
             command.args(["--cluster-forwarding", "yes", "--cluster-shared-settings", "yes"]);
         }
+        if self.plan.services.compresses {
+            command.args(["--value-compression", "yes"]);
+        }
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);
         let started = self.supervisor.start(port, command);

@@ -40,13 +40,14 @@ pub(super) struct Plan {
     pub services: Services,
 }
 
-/// The optional services of the nodes. Each needs one more port per node.
+/// The options of the nodes that can change between two starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Services {
     /// The metrics port of the first node. The other nodes use the next ports. 0 for none.
     pub metrics_port: u16,
     /// Whether the nodes forward requests and share their settings.
     pub is_forwarding: bool,
+    pub compresses: bool,
 }
 
 impl Services {
@@ -55,6 +56,7 @@ impl Services {
         Self {
             metrics_port: options.metrics_port.unwrap_or(self.metrics_port),
             is_forwarding: options.forwarding || self.is_forwarding,
+            compresses: options.value_compression || self.compresses,
         }
     }
 }
@@ -253,7 +255,7 @@ pub(super) mod tests {
         sentinels: 0,
         is_durable: false,
         wanted_nodes: None,
-        services: Services { metrics_port: 0, is_forwarding: false },
+        services: Services { metrics_port: 0, is_forwarding: false, compresses: false },
     };
 
     #[test]
@@ -286,14 +288,22 @@ pub(super) mod tests {
     fn services_need_ports_of_their_own() {
         let plan = Plan::new(100, 6, 1).unwrap();
         let fits = |metrics_port, is_forwarding| {
-            plan.with_services(Services { metrics_port, is_forwarding }).is_ok()
+            plan.with_services(Services { metrics_port, is_forwarding, compresses: false }).is_ok()
         };
         assert!([0, 94, 106, 1094, 1106, 10094, 10106, 65530].into_iter().all(|port| fits(port, true)));
         assert!(![95, 105, 1095, 1105, 10095, 10105, 65531].into_iter().any(|port| fits(port, true)));
         assert!(fits(1100, false));
         let group = Plan::with_sentinels(65530).unwrap();
-        assert!(group.with_services(Services { metrics_port: 9000, is_forwarding: false }).is_ok());
-        assert!(group.with_services(Services { metrics_port: 0, is_forwarding: true }).is_err());
+        assert!(
+            group
+                .with_services(Services { metrics_port: 9000, is_forwarding: false, compresses: false })
+                .is_ok()
+        );
+        assert!(
+            group
+                .with_services(Services { metrics_port: 0, is_forwarding: true, compresses: false })
+                .is_err()
+        );
     }
 
     #[test]

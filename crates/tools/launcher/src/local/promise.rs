@@ -51,7 +51,7 @@ mod tests {
         sentinels: 0,
         is_durable: true,
         wanted_nodes: None,
-        services: Services { metrics_port: 0, is_forwarding: false },
+        services: Services { metrics_port: 0, is_forwarding: false, compresses: false },
     };
 
     fn report(answer: Answer) -> NodeReport {

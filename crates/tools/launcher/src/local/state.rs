@@ -61,6 +61,7 @@ fn encode(plan: &Plan, is_formed: bool) -> String {
         "wanted_nodes": plan.wanted_nodes,
         "metrics_port": plan.services.metrics_port,
         "forwarding": plan.services.is_forwarding,
+        "value_compression": plan.services.compresses,
         "formed": is_formed,
     });
     format!("{state:#}\n")
@@ -86,8 +87,11 @@ fn decode(text: &str) -> Option<State> {
         _ => return None,
     };
     let is_durable = flag("durable")?;
-    let services =
-        Services { metrics_port: optional("metrics_port")?.unwrap_or(0), is_forwarding: flag("forwarding")? };
+    let services = Services {
+        metrics_port: optional("metrics_port")?.unwrap_or(0),
+        is_forwarding: flag("forwarding")?,
+        compresses: flag("value_compression")?,
+    };
     let plan = plan.and_then(|plan| Plan { is_durable, ..plan }.with_services(services));
     Some(State { plan, is_formed: state["formed"].as_bool()? })
 }
@@ -100,9 +104,10 @@ mod tests {
     #[test]
     fn the_state_reads_back() {
         let group = Plan::with_sentinels(30001).unwrap();
-        let changing = Plan { services: Services { metrics_port: 9121, is_forwarding: true }, ..PLAN }
-            .resized(8)
-            .unwrap();
+        let changing =
+            Plan { services: Services { metrics_port: 9121, is_forwarding: true, compresses: true }, ..PLAN }
+                .resized(8)
+                .unwrap();
         for (plan, is_formed) in [
             (PLAN, true),
             (changing, true),

@@ -44,6 +44,10 @@ pub(super) fn require(member: &mut LinkedNode, arrival: Arrival, may_evict: MayE
     if facts.evicts && may_evict == MayEvict::All {
         return Ok(());
     }
+    // Nothing tells how far the values will shrink. Such a node is only watched while the keys arrive.
+    if facts.compresses {
+        return Ok(());
+    }
     let needed_bytes = arrival.bytes.max(facts.counted_memory_bytes + arrival.new_bytes);
     if facts.memory_max_bytes == 0 || needed_bytes <= facts.memory_max_bytes || arrival.keys == 0 {
         return Ok(());

@@ -73,6 +73,8 @@ impl ConditionWatch {
                 && uptime_ms < NAME_CACHE_MS.min(3 * replace_after_ms),
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
+            compresses: config.value_compression,
+            saved_bytes: coarse(below.keys().compression().map_or(0, |own| own.usage().saved_bytes())),
             databases: config.database_count().into(),
             needed_databases: used.last().map_or(0, |(count, _)| count),
             logins,

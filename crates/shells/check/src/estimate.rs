@@ -1,0 +1,81 @@
+//! `check-rdb --estimate`: loads a snapshot part by part as a server does, and measures its keys.
+
+use serde_json::{Value, json};
+use shoal_state_machine::{Monotonic, Now};
+use shoal_store::compression::Mode;
+use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
+use shoal_store::{Hasher, Keyspace, Layout};
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const READ_BYTES: usize = 256 << 10;
+/// The keys are measured and dropped after this many bytes of the file.
+const PART_BYTES: usize = 32 << 20;
+const DATABASES_MAX: usize = 1024;
+/// The share of a key in a table with the usual free places.
+const TABLE_BYTES: u64 = 12;
+
+/// The memory of the keys that have not expired.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Estimate {
+    plain_bytes: u64,
+    compressed_bytes: u64,
+}
+
+impl Estimate {
+    /// # Errors
+    /// The file cannot be read, or has values that Shoal cannot load.
+    pub fn of(path: &Path) -> Result<Self, String> {
+        let mut file = File::open(path).map_err(|error| error.to_string())?;
+        let unix_us =
+            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
+        let mut keys = Keyspace::new(DATABASES_MAX, Layout::Single, Hasher::new(unix_us, 1));
+        keys.set_compression(Mode::On);
+        let build = BuildOptions::new(&shoal_commands::store_options(), keys.hasher());
+        let mut loader = Loader::new(LoadOptions::new(Now::new(Monotonic(0), unix_us), build));
+        let mut estimate = Self::default();
+        let mut buffer = vec![0; READ_BYTES];
+        let mut part_bytes = 0;
+        loop {
+            let count = file.read(&mut buffer).map_err(|error| error.to_string())?;
+            let is_done = loader.feed(&mut keys, &buffer[..count]).map_err(|error| error.to_string())?;
+            part_bytes += count;
+            if is_done || part_bytes >= PART_BYTES {
+                estimate.take(&mut keys);
+                part_bytes = 0;
+            }
+            match (is_done, count) {
+                (true, _) => return Ok(estimate),
+                (false, 0) => return Err("the file ends too early".to_owned()),
+                (false, _) => {}
+            }
+        }
+    }
+
+    /// Empties the databases. Their dictionaries stay for the next part.
+    fn take(&mut self, keys: &mut Keyspace) {
+        while keys.compress_urgently(u64::MAX) {}
+        for index in 0..keys.database_count() {
+            keys.database(index).for_each(|entry| {
+                self.plain_bytes += entry.with_plain(|plain| plain.size_bytes(0)) as u64 + TABLE_BYTES;
+                self.compressed_bytes += entry.size_bytes(0) as u64 + TABLE_BYTES;
+            });
+            drop(keys.database_mut(index).clear());
+        }
+    }
+
+    pub fn to_json(self) -> Value {
+        json!({"plain_bytes": self.plain_bytes, "compressed_bytes": self.compressed_bytes})
+    }
+
+    pub fn to_text(self) -> String {
+        let [plain, compressed] =
+            [self.plain_bytes, self.compressed_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        format!(
+            "[info] Shoal needs about {plain:.1} MiB for these keys, or {compressed:.1} MiB with value-compression.\n\
+             [info] Search indexes, clients and replication need further memory.\n"
+        )
+    }
+}

@@ -1,0 +1,94 @@
+//! `value-compression` with the real allocator, and data that fit only when they are compressed.
+
+use crate::support::{LATER, SHOAL, Server, wait_for};
+use shoal_state_machine::Rng;
+use std::process::Command;
+
+/// The keys need about 22 MB without compression.
+const KEYS: u64 = 24_000;
+const LINES: &str = "value-compression yes\nmaxmemory 10mb\nrepl-diskless-sync-delay 0\nsave \"\"";
+/// The samples, the buffers and the tables of a load need memory beside the limit.
+const PEAK_MAX_BYTES: u64 = 15 << 20;
+
+fn record(number: u64) -> String {
+    let mut names = Rng::new(1);
+    let mut values = Rng::new(number);
+    String::from_iter((0..40).map(|_| format!("{:016x}:{},", names.next_u64(), values.below(10))))
+}
+
+/// Writes strings and hashes in turn. Returns the number of refused writes.
+fn write(server: &Server, numbers: std::ops::Range<u64>) -> usize {
+    let mut connection = server.connect();
+    let is_refused = |number: &u64| {
+        let key = number.to_string();
+        let value = record(*number);
+        let words: &[&str] =
+            if number % 2 == 0 { &["SET", &key, &value] } else { &["HSET", &key, "body", &value] };
+        connection.text(words).contains("OOM")
+    };
+    numbers.filter(is_refused).count()
+}
+
+fn number(server: &Server, field: &str) -> u64 {
+    server.info("everything", field).unwrap().parse().unwrap()
+}
+
+fn run(words: &[&str]) -> String {
+    let output = Command::new(SHOAL).args(words).output().unwrap();
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn data_that_fit_only_compressed_survive_each_way() {
+    let lines = format!("{LINES}\nmaxmemory-policy allkeys-lru");
+    let mut server = Server::shoal(&format!("{lines}\nappendonly yes"));
+    assert_eq!(write(&server, 0..KEYS), 0);
+    let digest = server.call(&["DEBUG", "DIGEST"]);
+    let check = |server: &Server, way: &str| {
+        wait_for(way, LATER, || server.call(&["DBSIZE"]) == KEYS.to_string());
+        assert_eq!(
+            (server.call(&["DEBUG", "DIGEST"]), number(server, "evicted_keys")),
+            (digest.clone(), 0),
+            "{way}"
+        );
+        let peak_bytes = number(server, "used_memory_peak");
+        assert!(peak_bytes < PEAK_MAX_BYTES, "{way}: {peak_bytes}");
+        assert!(number(server, "compression_saved_bytes") > 8_000_000, "{way}");
+    };
+    check(&server, "writes");
+    server.stop();
+    server.start();
+    check(&server, "the append-only file");
+    assert_eq!(server.call(&["DEBUG", "RELOAD"]), "OK");
+    check(&server, "a snapshot");
+    check(&Server::shoal(&format!("{lines}\nreplicaof {}", server.address().replace(':', " "))), "a replica");
+
+    let file = format!("{}/dump.rdb", server.call(&["CONFIG", "GET", "dir"]).lines().last().unwrap());
+    let restored = Server::shoal(&lines);
+    run(&["restore", &file, &restored.address()]);
+    check(&restored, "a restore");
+    let copied = Server::shoal(&lines);
+    run(&["copy", &server.address(), &copied.address()]);
+    check(&copied, "a copy");
+
+    let report: serde_json::Value =
+        serde_json::from_str(&run(&["check-rdb", "--estimate", "--json", &file])).unwrap();
+    let estimate = |name: &str| report["estimate"][name].as_u64().unwrap();
+    assert!((20_000_000..26_000_000).contains(&estimate("plain_bytes")), "{report}");
+    assert!(estimate("compressed_bytes") < estimate("plain_bytes") / 4, "{report}");
+
+    assert_eq!(server.call(&["CONFIG", "SET", "value-compression", "no"]), "OK");
+    wait_for("values become plain", LATER, || number(&server, "used_memory") > 8 << 20);
+    check(&server, "the end of the setting");
+}
+
+#[test]
+fn a_full_server_refuses_writes_although_each_new_value_shrinks() {
+    let server = Server::shoal(&LINES.replace("10mb", "2mb"));
+    let refused = write(&server, 0..KEYS) as u64;
+    assert!((1..KEYS - 5000).contains(&refused), "{refused}");
+    assert!(
+        number(&server, "used_memory") - number(&server, "mem_not_counted_for_evict") < (2 << 20) + 100_000
+    );
+}
