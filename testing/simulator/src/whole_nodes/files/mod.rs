@@ -85,7 +85,10 @@ impl Files {
         contents: Arc<NodesConf>,
         is_durable: bool,
     ) -> Result<(), String> {
-        self.check_space()?;
+        // A new node ends by design if it cannot create this file, so the first one always fits.
+        if self.nodes_conf.is_some() {
+            self.check_space()?;
+        }
         let replaced = self.nodes_conf.replace(contents);
         let unsynced = self.older_nodes_conf.take().filter(|&(_, until_us)| until_us > now_us);
         if !is_durable {
