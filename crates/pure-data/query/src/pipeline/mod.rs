@@ -13,7 +13,7 @@ mod reducer;
 mod sum;
 mod top;
 
-pub use fusion::{Fusion, Method};
+pub use fusion::{Explainer, Fusion, Method};
 pub use group::{Grouping, Groups};
 pub use reducer::{Pick, Picked, Reducer, Statistic};
 pub use top::Top;

@@ -1,7 +1,7 @@
 //! The replies of FT.SEARCH, FT.AGGREGATE, FT.CURSOR READ and FT.HYBRID.
 
 use super::{Tree, label, write_count};
-use crate::pipeline::{Property, Row, Shown};
+use crate::pipeline::{Property, Row, Shown, Slot};
 use crate::request::Shape;
 use crate::value::{Value, with_exact_text, with_number_text};
 use shoal_protocol::Reply;
@@ -47,7 +47,9 @@ impl Rows<'_> {
         write_count(self.total, label("total_results", reply));
         label("results", reply).array(self.rows.len());
         let properties = self.shape.properties.as_deref().unwrap_or_default();
-        self.rows.iter().for_each(|row| self.shape.write_properties(row, properties, reply));
+        self.rows
+            .iter()
+            .for_each(|row| self.shape.write_properties(row, properties, self.shape.score, reply));
         Tree::words(self.warnings).write(label("warnings", reply));
         label("execution_time", reply).double(elapsed_ms);
     }
@@ -69,12 +71,7 @@ impl Shape {
             part("id", reply).bulk(&row.key);
         }
         if let Some(slot) = self.score {
-            part("score", reply);
-            let score = Tree::Double(row.value(slot).to_number().unwrap_or(0.0));
-            match self.explanation {
-                Some(slot) => Tree::List(vec![score, explanation(row.value(slot))]).write(reply),
-                None => score.write(reply),
-            }
+            self.write_score(row, slot, part("score", reply));
         }
         if let Some(slot) = self.payload {
             write_value(row.value(slot), part("payload", reply));
@@ -90,14 +87,26 @@ impl Shape {
             }
         }
         if let Some(properties) = &self.properties {
-            self.write_properties(row, properties, part("extra_attributes", reply));
+            self.write_properties(row, properties, None, part("extra_attributes", reply));
         }
     }
 
-    fn write_properties(&self, row: &Row, properties: &[Property], reply: &mut Reply) {
-        let mut count = 0;
+    fn write_score(&self, row: &Row, slot: Slot, reply: &mut Reply) {
+        let score = Tree::Double(row.value(slot).to_number().unwrap_or(0.0));
+        match self.explanation {
+            Some(slot) => Tree::List(vec![score, explanation(row.value(slot))]).write(reply),
+            None => score.write(reply),
+        }
+    }
+
+    /// FT.HYBRID shows an explained `score` as its first property.
+    fn write_properties(&self, row: &Row, properties: &[Property], score: Option<Slot>, reply: &mut Reply) {
+        let mut count = usize::from(score.is_some());
         row.for_each_shown(properties, |_, _| count += 1);
         reply.map(count);
+        if let Some(slot) = score {
+            self.write_score(row, slot, label("score", reply));
+        }
         row.for_each_shown(properties, |name, shown| {
             reply.bulk(name);
             match shown {

@@ -137,6 +137,10 @@ impl<'a> Clauses<'a> {
         Ok(steps)
     }
 
+    pub fn has_group(&self) -> bool {
+        self.list.iter().any(|clause| matches!(clause, Clause::Group(_)))
+    }
+
     fn has_late_load(&self) -> bool {
         let mut grouped = self.list.iter().skip_while(|clause| !matches!(clause, Clause::Group(_)));
         grouped.any(|clause| matches!(clause, Clause::Load(_)))

@@ -5,8 +5,10 @@ use super::layout::Layout;
 use super::options::Options;
 use super::steps::Steps;
 use super::words::{OUT_OF_BOUNDS, Words, string};
-use super::{DEFAULT_COUNT, Listing, Shape};
-use crate::pipeline::{Fusion, KEY_NAME, Method, Origin, Page, PipelineStep, SCORE_NAME, Selection};
+use super::{CursorOptions, DEFAULT_COUNT, Listing, Shape};
+use crate::pipeline::{
+    Explainer, Fusion, KEY_NAME, Method, Origin, Page, PipelineStep, SCORE_NAME, Selection,
+};
 use shoal_index::Query;
 use shoal_index::definition::{Definition, Kind};
 use shoal_protocol::{ErrorReply, Outcome};
@@ -40,6 +42,14 @@ struct Combination<'a> {
     alias: Option<&'a [u8]>,
 }
 
+/// The words after the VSIM clause.
+struct Ending<'a> {
+    combination: Combination<'a>,
+    clauses: Clauses<'a>,
+    cursor: Option<CursorOptions>,
+    explains: bool,
+}
+
 pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<Listing>, ErrorReply> {
     options.query.dialect = DIALECT;
     // A number of subqueries can come first.
@@ -47,26 +57,12 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let text = words.value_of("SEARCH")?.ok_or("SEARCH_SYNTAX SEARCH argument is required")?;
     let text_alias = take_search_options(&mut words, options)?;
     let similarity = Similarity::take(&mut words)?;
-    let mut combination = Combination {
-        method: Method::ReciprocalRank { constant: DEFAULT_CONSTANT },
-        window: similarity.nearest.unwrap_or(0).max(DEFAULT_WINDOW),
-        alias: None,
-    };
-    let mut clauses = Clauses::default();
-    let mut cursor = None;
-    while !words.is_empty() {
-        if words.keyword("COMBINE") {
-            combination.take(&mut words)?;
-        } else if words.keyword("WITHCURSOR") {
-            cursor = Some(take_cursor(&mut words, options)?);
-        } else if !words.keyword("NOSORT") {
-            clauses.take(&mut words, options)?;
-        }
-    }
+    let Ending { mut combination, clauses, cursor, explains } = Ending::take(words, &similarity, options)?;
     let mut layout = Layout::new(options);
     let text_slot = layout.add(Origin::Computed)?;
     let vector_slot = layout.add(Origin::Computed)?;
     let score_slot = layout.add(Origin::Computed)?;
+    let explanation = explains.then(|| layout.add(Origin::Computed)).transpose()?;
     layout.score = Some(score_slot);
     if !clauses.has_load() {
         layout.add_shown(KEY_NAME, Origin::Key)?;
@@ -86,16 +82,21 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
         Selection { query, origins, steps: vec![PipelineStep::Page(page)] }
     };
     let is_euclidean = similarity.is_euclidean(layout.definition)?;
-    let by_text =
+    let mut by_text =
         selection(plain_query(text, options)?, Origin::Score, Page::highest(text_slot, combination.window));
+    explanation.into_iter().for_each(|slot| by_text.origins[slot] = Origin::Explanation);
     let query = similarity.query(options)?;
     let count = query.nearest().unwrap_or(usize::MAX).min(combination.window);
     let by_vector = selection(query, Origin::Distance(0), Page::lowest(vector_slot, count));
-    let mut listing = Listing::new(by_text, Shape { properties: Some(layout.shown), ..Shape::default() });
+    let score = explanation.and(Some(score_slot));
+    let shape = Shape { properties: Some(layout.shown), score, explanation, ..Shape::default() };
+    let mut listing = Listing::new(by_text, shape);
     listing.selections.push(by_vector);
     listing.cursor = cursor;
+    let method = combination.method;
+    let explainer = explanation.map(|slot| Explainer { slot, vector_search: similarity.describe() });
     listing.fusion =
-        Some(Fusion { method: combination.method, is_euclidean, text_slot, vector_slot, score_slot, steps });
+        Some(Fusion { method, is_euclidean, text_slot, vector_slot, score_slot, explainer, steps });
     Ok(listing)
 }
 
@@ -125,6 +126,36 @@ fn plain_query(text: &[u8], options: &Options<'_>) -> Result<Arc<Query>, ErrorRe
         );
     }
     Ok(query)
+}
+
+impl<'a> Ending<'a> {
+    fn take(
+        mut words: Words<'a>,
+        similarity: &Similarity<'_>,
+        options: &mut Options<'_>,
+    ) -> Result<Self, ErrorReply> {
+        let mut combination = Combination {
+            method: Method::ReciprocalRank { constant: DEFAULT_CONSTANT },
+            window: similarity.nearest.unwrap_or(0).max(DEFAULT_WINDOW),
+            alias: None,
+        };
+        let mut clauses = Clauses::default();
+        let mut cursor = None;
+        let mut explains = false;
+        while !words.is_empty() {
+            if words.keyword("COMBINE") {
+                combination.take(&mut words)?;
+            } else if words.keyword("WITHCURSOR") {
+                cursor = Some(take_cursor(&mut words, options)?);
+            } else if !words.keyword("NOSORT") && !words.flag([("EXPLAINSCORE", &mut explains)]) {
+                clauses.take(&mut words, options)?;
+            }
+        }
+        if explains && (cursor.is_some() || clauses.has_group()) {
+            return Err("SEARCH_PARSE_ARGS EXPLAINSCORE is not supported with GROUPBY or WITHCURSOR".into());
+        }
+        Ok(Self { combination, clauses, cursor, explains })
+    }
 }
 
 impl<'a> Similarity<'a> {
@@ -179,6 +210,13 @@ impl<'a> Similarity<'a> {
             words.word()?;
         }
         Ok(())
+    }
+
+    fn describe(&self) -> String {
+        match self.radius {
+            Some(radius) => format!("RANGE with radius {radius}"),
+            None => format!("KNN with K {}", self.nearest.unwrap_or(DEFAULT_COUNT)),
+        }
     }
 
     fn is_euclidean(&self, definition: &Definition) -> Result<bool, ErrorReply> {

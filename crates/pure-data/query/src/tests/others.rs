@@ -16,6 +16,9 @@ fn hybrid() {
         SEARCH red VSIM @v aa GROUPBY 1 @g REDUCE SUM 1 @n AS x LIMIT 0 1 -> ..:3 +results [[g x x 18]]..
         SEARCH red VSIM @v aa LOAD 1 @n SORTBY 1 @n FILTER @n>3 LIMIT 0 1 -> ..:2 +results [[n 8]]..
         SEARCH none VSIM @v aa LOAD 1 @v LIMIT 0 2 SORTBY 2 @v DESC -> ..[[v ab] [v aa]]..
+        SEARCH hat VSIM @v aa KNN 2 K 2 EXPLAINSCORE LIMIT 0 1 -> ..+final score 0.0325 by RRF with constant 60 [[+text rank 1 with score ..
+        SEARCH none VSIM @v aa RANGE 2 RADIUS 0 COMBINE LINEAR 4 ALPHA 1 BETA 2 EXPLAINSCORE -> ..[[+text: no match []] [+vector rank 1 with score 1.0000 adds 2.0000 [+RANGE with radius 0]]]..
+        SEARCH red VSIM @v aa GROUPBY 1 @g EXPLAINSCORE -> -..EXPLAINSCORE is not supported with GROUPBY or WITHCURSOR
         SEARCH red -> -..VSIM argument is required
         SEARCH red VSIM @t aa -> -..VECTOR field `t`
         SEARCH red VSIM @v $x -> -..Parameter not found `x`
