@@ -66,6 +66,8 @@ choices! {
         Return = "return",
         /// The client gets an error.
         Fail = "fail",
+        /// The same as `return`.
+        ReturnStrict = "return-strict",
     }
 }
 

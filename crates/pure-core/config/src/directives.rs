@@ -111,6 +111,8 @@ directives! {
     tls_client_key_file_pass: String = String::new(), "tls-client-key-file-pass", OPTIONAL, [SENSITIVE] => certificates;
     /// Whether the cluster bus and `MIGRATE` use TLS.
     tls_cluster: bool = false, "tls-cluster", Kind::Bool, [] => certificates exchanges bus;
+    /// The names that the certificates of other servers must have (Redis 8.10).
+    tls_expected_peer_name: String = String::new(), "tls-expected-peer-name", Kind::OptionalText(checks::no_peer_name), [HIDDEN];
     /// Parameters of the Diffie-Hellman exchange.
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", OPTIONAL, [VOLATILE] => certificates;
     /// The key of the server's certificate.
@@ -207,6 +209,12 @@ directives! {
     /// Milliseconds after which a blocked server is reported. 0 disables this.
     watchdog_period_ms: u32 = 0, "watchdog-period", integer(0, INT), [HIDDEN];
     section "Snapshots";
+    /// The time for which the files of BACKUP stay, in seconds (Redis 8.10).
+    backup_sealed_ttl_seconds: u64 = 0, "backup-sealed-ttl", integer(0, LONG), [HIDDEN];
+    /// The directory for the files of BACKUP (Redis 8.10).
+    backupdirname: String = "backupdir".into(), "backupdirname", TEXT, [IMMUTABLE HIDDEN];
+    /// The file that is loaded instead of the usual ones (Redis 8.10).
+    preload_file: String = String::new(), "preload-file", Kind::OptionalText(checks::no_preload_file), [IMMUTABLE HIDDEN];
     /// The name of the snapshot file.
     dbfilename: String = "dump.rdb".into(), "dbfilename", Kind::Text(checks::snapshot_file_name), [PROTECTED] => data_locks snapshot_name;
     /// The directory of the data files. It is also the working directory.
@@ -285,6 +293,10 @@ directives! {
     repl_diskless_sync_delay_seconds: u32 = 5, "repl-diskless-sync-delay", integer(0, INT), [];
     /// The number of waiting replicas that starts a diskless transfer before the delay ends. 0 disables this.
     repl_diskless_sync_max_replicas: u32 = 0, "repl-diskless-sync-max-replicas", integer(0, INT), [];
+    /// The level of compression on the link to the primary (Redis 8.10).
+    repl_compression: u32 = 0, "repl-compression", integer(0, INT), [HIDDEN];
+    /// The longest delay for that compression, in milliseconds (Redis 8.10).
+    repl_compression_max_latency_ms: u64 = 100, "repl-compression-max-latency", integer(0, LONG), [HIDDEN];
     /// Whether the link to the primary uses Multipath TCP (Valkey 9).
     repl_mptcp: bool = false, "repl-mptcp", Kind::Bool, [HIDDEN];
     /// Seconds between a primary's pings.
@@ -677,6 +689,16 @@ directives! {
     hash_max_listpack_entries: u64 = 512, "hash-max-listpack-entries" / "hash-max-ziplist-entries", integer(0, LONG), [];
     /// The longest element of a hash in a listpack.
     hash_max_listpack_value_bytes: u64 = 64, "hash-max-listpack-value" / "hash-max-ziplist-value", memory(0, LONG), [];
+    /// The most fields of a hash that gets a template (Redis 8.10).
+    hash_max_template_entries: u64 = 0, "hash-max-template-entries", integer(0, LONG), [HIDDEN];
+    /// The fewest fields of a hash that gets a template (Redis 8.10).
+    hash_min_template_entries: u64 = 0, "hash-min-template-entries", integer(0, LONG), [HIDDEN];
+    /// The most fields of a loaded hash that gets a template (Redis 8.10).
+    hash_rdb_load_max_template_entries: u64 = 0, "hash-rdb-load-max-template-entries", integer(0, LONG), [HIDDEN];
+    /// The fewest fields of a loaded hash that gets a template (Redis 8.10).
+    hash_rdb_load_min_template_entries: u64 = 0, "hash-rdb-load-min-template-entries", integer(0, LONG), [HIDDEN];
+    /// The fewest loaded hashes that share a template (Redis 8.10).
+    hash_rdb_load_template_disassembly_threshold: u64 = 0, "hash-rdb-load-template-disassembly-threshold", integer(0, LONG), [HIDDEN];
     /// The largest HyperLogLog in its sparse form.
     hll_sparse_max_bytes: u64 = 3000, "hll-sparse-max-bytes", memory(0, LONG), [];
     /// The number of list nodes at each end that stay uncompressed. 0 disables compression.

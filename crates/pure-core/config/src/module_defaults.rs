@@ -42,7 +42,7 @@ impl Config {
             max_search_results: usize::try_from(self.search_max_search_results).unwrap_or(usize::MAX),
             max_aggregate_results: usize::try_from(self.search_max_aggregate_results).unwrap_or(usize::MAX),
             timeout_ms: self.search_timeout_ms,
-            allows_partial: self.search_on_timeout == OnTimeout::Return,
+            allows_partial: self.search_on_timeout != OnTimeout::Fail,
             cursor_idle_ms: self.search_cursor_max_idle_ms,
             tanh_factor: self.search_bm25std_tanh_factor.into(),
             default_scorer: scorer_named(&self.search_default_scorer).unwrap_or(usual.default_scorer),

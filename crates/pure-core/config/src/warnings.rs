@@ -108,6 +108,8 @@ mod tests {
         }
         for (text, expected) in [
             ("aclfile empty", "all rights without a password"),
+            ("hash-min-template-entries 3", "hash-min-template-entries has no effect"),
+            ("backupdirname b", "backupdirname has no effect. Use `shoal backup`"),
             ("vm-enabled yes", "vm-enabled has no effect"),
             ("rename-command FT.ADD \"\"", "Shoal lacks"),
             ("cluster-slot-stats-enabled cpu net", "uses \"yes\""),

@@ -7,6 +7,9 @@ const RDMA: &str = "Shoal does not support RDMA.";
 const MULTIPATH: &str = "Shoal uses ordinary TCP.";
 const ARRAYS: &str = "Slices have 4096 indexes, and choose their form by their density.";
 const SHARING: &str = "Replies always share values from 32 KiB on.";
+const BACKUPS: &str = "Use `shoal backup` instead of BACKUP.";
+const COMPRESSION: &str = "Shoal does not compress the replication stream.";
+const TEMPLATES: &str = "Each hash stores the names of its fields.";
 const TESTS: &str = "The directive exists for tests of Redis.";
 
 /// The names of the directives, and the reasons.
@@ -15,6 +18,8 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("array-slice-size", ARRAYS),
     ("array-sparse-kmax", ARRAYS),
     ("array-sparse-kmin", ARRAYS),
+    ("backup-sealed-ttl", BACKUPS),
+    ("backupdirname", BACKUPS),
     ("cluster-compatibility-sample-ratio", TESTS),
     ("cluster-config-save-behavior", "A node always saves the state before it announces it."),
     ("cluster-message-gossip-perc", "The node chooses the number."),
@@ -24,6 +29,11 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("dynamic-hz", "Periodic work does not depend on the number of clients."),
     ("enable-debug-assert", TESTS),
     ("extended-redis-compatibility", "See `reported-redis-version`."),
+    ("hash-max-template-entries", TEMPLATES),
+    ("hash-min-template-entries", TEMPLATES),
+    ("hash-rdb-load-max-template-entries", TEMPLATES),
+    ("hash-rdb-load-min-template-entries", TEMPLATES),
+    ("hash-rdb-load-template-disassembly-threshold", TEMPLATES),
     ("ignore-warnings", "No warning stops the start."),
     ("io-threads-always-active", TESTS),
     ("io-threads-do-reads", "The threads always do both."),
@@ -38,16 +48,20 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("min-string-size-avoid-copy-reply-threaded", SHARING),
     ("mptcp", MULTIPATH),
     ("prefetch-batch-max-size", "The server chooses the number."),
+    ("preload-file", "Only an empty value is accepted."),
     ("rdb-version-check", "The server always reads later versions, up to a type that it does not know."),
     ("rdma-bind", RDMA),
     ("rdma-completion-vector", RDMA),
     ("rdma-port", RDMA),
     ("rdma-rx-size", RDMA),
+    ("repl-compression", COMPRESSION),
+    ("repl-compression-max-latency", COMPRESSION),
     ("repl-mptcp", MULTIPATH),
     ("replica-lazy-flush", "Another thread always frees the old data."),
     ("search-enable-unstable-features", "All features of search are always available."),
     ("search-workers", "Long queries use the thread of all long reads."),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),
+    ("tls-expected-peer-name", "Only an empty value is accepted."),
     ("tls-session-cache-size", "Clients keep their sessions themselves, in tickets."),
     ("ts-libmr-protocol", "Shards use ordinary commands."),
     ("ts-num-threads", "Long queries use the thread of all long reads."),

@@ -87,6 +87,16 @@ fn wrong_lines_are_refused_with_the_expected_form() {
 }
 
 #[test]
+fn directives_that_would_be_dangerous_to_ignore_take_no_value() {
+    for name in ["preload-file", "tls-expected-peer-name"] {
+        let loads = |value| {
+            Config::default().load(format!("{name} {value}").as_bytes(), Mode::Server, &mut NoFiles).is_ok()
+        };
+        assert_eq!([loads("\"\""), loads("rdb:a")], [true, false], "{name}");
+    }
+}
+
+#[test]
 fn a_refused_change_names_the_form_and_changes_nothing() {
     let context = SetContext { is_loading: false, is_local_client: true };
     let start = Config { enable_protected_configs: ProtectedAction::Yes, ..Config::default() };

@@ -147,6 +147,20 @@ fn is_path(name: &[u8]) -> bool {
     name.iter().any(|byte| matches!(byte, b'/' | b'\\'))
 }
 
+/// A server that ignored this directive would start with other data than the operator expects.
+pub(super) fn no_preload_file(file: &[u8]) -> Result<(), &'static str> {
+    let advice = "argument must be empty, because Shoal cannot preload a file. Copy it to the place \
+        of dbfilename or appenddirname, or use `shoal restore`";
+    if file.is_empty() { Ok(()) } else { Err(advice) }
+}
+
+/// A server that ignored this directive would trust more certificates than the operator expects.
+pub(super) fn no_peer_name(names: &[u8]) -> Result<(), &'static str> {
+    let advice = "argument must be empty, because Shoal does not check this name. Use a CA that signs \
+        only the certificates of these servers";
+    if names.is_empty() { Ok(()) } else { Err(advice) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

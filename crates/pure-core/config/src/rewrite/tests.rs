@@ -244,7 +244,8 @@ fn a_value_can_return_to_that_of_the_included_file() {
 /// Every directive can replace a value from an included file, also with its default value.
 #[test]
 fn every_directive_overrides_an_included_value() {
-    for row in DIRECTIVES.iter().filter(|row| !matches!(row.name, "dir" | "replicaof")) {
+    let skipped = ["dir", "replicaof", "preload-file", "tls-expected-peer-name"];
+    for row in DIRECTIVES.iter().filter(|row| !skipped.contains(&row.name)) {
         let default = Config::default();
         let words = if let Kind::Choice(words) = row.kind { words } else { &[] };
         let other =
