@@ -9,9 +9,10 @@
 //! | `keys` | the flags of the key at position 1, such as `"RW update"`, or a list (see below) |
 //! | `syntax` | the arguments, see `syntax.rs` |
 //! | `subcommands` | instead of `handler`: rows with names such as `json.debug\|help` |
-//! | `tips`, `properties`, `targets`, `join`, `doc_flags` | optional, as in the other tables |
+//! | `tips`, `properties`, `targets`, `join`, `doc_flags`, `since` | optional, as in the other tables |
 //!
-//! Each item in a list of keys is `{flags, first, last, step}` or `{flags, count_at}`.
+//! Each item in a list of keys is `{flags, first, last, step}` or `{flags, count_at}`. With the flag
+//! `movablekeys`, the keys appear only in the key specifications.
 //!
 //! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category
 //! for it.
@@ -61,10 +62,13 @@ impl Family {
             keys => list(keys).to_vec(),
         };
         let (counted, ranges): (Vec<_>, Vec<_>) = keys.iter().partition(|keys| keys["count_at"].is_i64());
+        let has_fixed_keys = !flags.contains(&"movablekeys");
         if !counted.is_empty() {
             flags.push("movablekeys");
         }
-        if let (Some(first), Some(last)) = (ranges.first(), ranges.last()) {
+        if let (Some(first), Some(last)) = (ranges.first(), ranges.last())
+            && has_fixed_keys
+        {
             row["first_key"] = first["first"].clone();
             row["last_key"] = last_of(last).into();
             row["step"] = step_of(last).into();
@@ -87,7 +91,7 @@ impl Family {
         row["key_specs"] = keys.iter().map(key_spec).collect();
         row["arguments"] = syntax::arguments(text(&short["syntax"]), keys.len());
         row["group"] = category.into();
-        row["since"] = SINCE.into();
+        row["since"] = short["since"].as_str().unwrap_or(SINCE).into();
         row["family"] = self.name.as_str().into();
         row
     }

@@ -90,6 +90,7 @@ bit_set!(Flags {
     NO_MULTI = 16, "no_multi";
     NO_ASYNC_LOADING = 17, "no_async_loading";
     NO_MANDATORY_KEYS = 18, "no_mandatory_keys";
+    SCRIPT_RUNNER = 19, "script_runner";
 });
 
 bit_set!(Categories {

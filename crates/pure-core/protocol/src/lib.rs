@@ -10,6 +10,7 @@ pub mod encoded;
 pub mod error_code;
 pub mod errors;
 mod features;
+pub mod fieldsets;
 pub mod fixed_point;
 pub mod glob;
 pub mod info;

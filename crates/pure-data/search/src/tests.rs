@@ -32,6 +32,8 @@ fn an_index_follows_each_kind_of_change() {
         ("HSET d:2 t x; HSET e t x; HSET d:0 t x", r#"[:3 "d:1" "d:2" "d:0"]"#),
         ("HSET d:1 t y", "[:0]"),
         ("HDEL d:1 t", "[:0]"),
+        (r#"HIMPORT SET d:1 "\x00fields\x00\x01\x00\x00\x00u" x"#, "[:0]"),
+        (r#"HIMPORT SET d:2 "\x00fields\x00\x01\x00\x00\x00t" x"#, r#"[:2 "d:1" "d:2"]"#),
         ("SET d:1 x", "[:0]"),
         ("DEL d:1; JSON.SET d:1 $ 1", "[:0]"),
         ("RENAME d:1 d:2", r#"[:1 "d:2"]"#),

@@ -20,6 +20,11 @@ impl Labels {
         self.keys.get(&term(name, value))
     }
 
+    /// A key occurs once for each of its labels.
+    pub(crate) fn all_keys(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+        self.keys.values().flatten()
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
         self.members * MEMBER_BYTES
     }

@@ -181,6 +181,8 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
         && !command.has(Properties::INDEXED)
         && command.parent != Some(CommandId::FtShard)
         && !matches!(command.id, CommandId::Sort | CommandId::SortRo)
+        // It needs the fieldsets of its connection.
+        && command.id != CommandId::HimportSet
 }
 
 #[cfg(test)]

@@ -643,6 +643,7 @@ impl Node {
         self.base.expire_pauses(now.monotonic);
         self.base.set_time(now);
         self.apply_stream(now, host);
+        self.run_last_tries(now, host);
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
             cluster.migrations.tick(below, |offset, heirs| replication.has_spread(offset, heirs));
             cluster.tick_taken_slots(below, persistence);

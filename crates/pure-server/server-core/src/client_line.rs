@@ -80,6 +80,7 @@ fn other_bytes(session: &Session) -> usize {
         + session.memory.input_free_bytes
         + session.subscriptions.size_bytes()
         + session.watches.size_bytes
+        + session.fieldsets.size_bytes()
         + session.memory.tracked_prefix_bytes
         + session.memory.long_read_bytes
         + session.memory.relayed_bytes

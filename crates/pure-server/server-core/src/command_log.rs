@@ -49,6 +49,8 @@ pub struct LoggedCommand {
     pub amount: u64,
     /// The arguments. Long arguments and long lists are shortened.
     pub words: Vec<Vec<u8>>,
+    /// The number of words in the request.
+    pub word_count: usize,
     /// The client's address.
     pub address: String,
     /// The client's name.
@@ -82,6 +84,7 @@ impl CommandLogs {
             at_s: now.unix_s(),
             amount,
             words: shortened(config, command, request),
+            word_count: request.len(),
             address: session.identity.address.clone(),
             name: session.name.clone(),
         });

@@ -4,6 +4,7 @@ use crate::stats::Pipelines;
 use crate::subscriptions::Subscriptions;
 use shoal_acl::{User, UserId};
 use shoal_protocol::command::Flags;
+use shoal_protocol::fieldsets::Fieldsets;
 use shoal_protocol::{Command, Library, OutputBuffer, OwnedRequest, Reply};
 use shoal_state_machine::{Monotonic, Now};
 use std::sync::Arc;
@@ -321,6 +322,7 @@ pub struct Session {
     pub has_ended_input: bool,
     pub last_command: Option<&'static Command>,
     pub watches: Watches,
+    pub fieldsets: Fieldsets,
     pub last_write: LastWrite,
     pub library: ClientLibrary,
     pub choices: Choices,
@@ -364,6 +366,7 @@ impl Session {
             has_ended_input: false,
             last_command: None,
             watches: Watches::default(),
+            fieldsets: Fieldsets::default(),
             last_write: LastWrite::default(),
             library: ClientLibrary::default(),
             choices: Choices::default(),
@@ -424,7 +427,7 @@ impl Session {
             killed_at: _, no_evict: _, is_blocked: _, is_deferred: _, last_command: _,
             traffic: _, library: _, memory: _, last_write: _,
             // The node checks these beside its role and its configuration.
-            choices: _, has_ended_input: _,
+            choices: _, has_ended_input: _, fieldsets: _,
         } = self;
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && transaction.is_none()

@@ -225,8 +225,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     /// Data commands without a row. Four need a cluster or a second server, LOLWUT reads no key, and PFDEBUG is for tests.
-    const EXCEPTIONS: [&str; 6] =
-        ["cluster|flushslot", "clusterscan", "trimslots", "migrate", "lolwut", "pfdebug"];
+    /// HIMPORT SET needs a fieldset on each connection.
+    const EXCEPTIONS: [&str; 7] =
+        ["himport|set", "cluster|flushslot", "clusterscan", "trimslots", "migrate", "lolwut", "pfdebug"];
 
     #[test]
     fn every_data_command_has_a_row() {

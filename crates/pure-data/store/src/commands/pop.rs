@@ -6,7 +6,7 @@ use crate::types::{Collection, Type};
 use shoal_protocol::{Arguments, ErrorReply, errors};
 
 pub(super) const NO_KEYS: ErrorReply = ErrorReply::new("ERR numkeys should be greater than 0");
-const NO_COUNT: ErrorReply = ErrorReply::new("ERR count should be greater than 0");
+pub(super) const NO_COUNT: ErrorReply = ErrorReply::new("ERR count should be greater than 0");
 
 /// The arguments of LMPOP, ZMPOP and their blocking forms.
 pub(super) struct ManyPop<'q, E> {
@@ -49,6 +49,7 @@ pub(super) fn wait(context: &mut KeyContext<'_, '_>, kind: Type, keys: &[&[u8]],
         timeout_ms,
         on_timeout,
         retry: None,
+        last_try: None,
         until_key_goes: false,
         retry_after_ms: None,
     });

@@ -4,8 +4,8 @@ use super::StoreOptions;
 use crate::long_read::LongRead;
 use crate::snapshot::BadValue;
 use crate::types::Type;
-use shoal_protocol::OwnedRequest;
 use shoal_protocol::partners::Partners;
+use shoal_protocol::{OwnedRequest, Reply};
 
 /// How a command has changed a key. No method of [`super::KeyContext`] changes a value without one.
 #[derive(Clone, Copy, Debug)]
@@ -301,6 +301,8 @@ pub struct Block {
     pub on_timeout: TimeoutReply,
     /// The command to retry when one of the keys changes. `None` retries the client's request.
     pub retry: Option<OwnedRequest>,
+    /// A request that cannot block. It gives the reply at the timeout, or after the deletion of a key.
+    pub last_try: Option<OwnedRequest>,
     /// A retry also happens when a key is deleted or gets another type (XREADGROUP).
     pub until_key_goes: bool,
     /// A retry also happens after this time, even if no key changes.
@@ -312,4 +314,15 @@ pub struct Block {
 pub enum TimeoutReply {
     NullArray,
     Null,
+    EmptyArray,
+}
+
+impl TimeoutReply {
+    pub fn write(self, reply: &mut Reply<'_>) {
+        match self {
+            Self::NullArray => reply.null_array(),
+            Self::Null => reply.null(),
+            Self::EmptyArray => reply.array(0),
+        }
+    }
 }

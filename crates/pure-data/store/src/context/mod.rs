@@ -522,10 +522,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// If blocking is not allowed, replies as after a timeout.
     pub fn block(&mut self, block: Block) {
         if self.access.deny_blocking {
-            match block.on_timeout {
-                TimeoutReply::NullArray => self.reply.null_array(),
-                TimeoutReply::Null => self.reply.null(),
-            }
+            block.on_timeout.write(self.reply);
         } else {
             self.effects.0.block = Some(block);
         }

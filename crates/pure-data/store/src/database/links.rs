@@ -12,6 +12,11 @@ impl Database {
         self.labels.keys(name, value).map(|keys| keys.iter()).unwrap_or_default()
     }
 
+    /// The keys whose values have labels, once for each label. They can be expired.
+    pub fn all_labelled(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+        self.labels.all_keys()
+    }
+
     /// The other keys that links connect with a key, also through further keys. They can be expired.
     pub fn linked_keys(&self, key: &[u8]) -> Vec<Vec<u8>> {
         let mut linked = self.direct_links(key);

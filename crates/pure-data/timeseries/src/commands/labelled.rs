@@ -57,8 +57,10 @@ fn read_many(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>, kind: K
         return Ok(());
     }
     let names_aggregators = kind != Kind::Get && reply.is_resp3();
-    begin_list(reply, held.len());
-    for ((key, series), view) in held.iter().zip(views) {
+    let mut shown = Vec::from_iter(held.iter().zip(views));
+    shown.retain(|(_, view)| !query.omits_empty || view.pairs().next().is_some());
+    begin_list(reply, shown.len());
+    for ((key, series), view) in shown {
         begin_item(reply, key, 2 + usize::from(names_aggregators));
         write_labels(reply, query.shown, series.labels.iter());
         if names_aggregators {

@@ -105,7 +105,7 @@ impl<'a> Lookup<'a> {
         self.ask(key, series.source.as_deref()?, Topic::OpenBucket)?.0
     }
 
-    /// The keys of the visible series that pass all filters, in order.
+    /// The keys of the visible series that pass all filters, in order. They have at least one label.
     pub fn matching(self, filters: &[Filter<'_>]) -> Vec<Arc<[u8]>> {
         let sets = |name, values: &[&[u8]]| {
             Vec::from_iter(values.iter().map(|own| self.database.labelled(name, own)))
@@ -113,6 +113,9 @@ impl<'a> Lookup<'a> {
         let choices = filters.iter().filter_map(|filter| Some(sets(filter.name, filter.required_values()?)));
         let smallest = choices.min_by_key(|sets| sets.iter().map(ExactSizeIterator::len).sum::<usize>());
         let mut keys: Vec<_> = smallest.into_iter().flatten().flatten().collect();
+        if filters.is_empty() {
+            keys.extend(self.database.all_labelled());
+        }
         keys.sort();
         keys.dedup();
         let passes = |series: &Series| filters.iter().all(|filter| filter.passes(series.labels.iter()));

@@ -1,8 +1,11 @@
 //! The handlers that the rows in `protocol/families/timeseries.json` name.
 
 mod add;
+mod columns;
 mod create;
+mod follow;
 mod info;
+mod label_lists;
 mod labelled;
 mod lookup;
 mod numbers;

@@ -6,7 +6,7 @@ use proptest::sample::select;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::join::series::{join, part_words};
 
-const RANGE_OPTIONS: [&str; 8] = [
+const RANGE_OPTIONS: [&str; 9] = [
     "",
     "COUNT 2 WITHLABELS",
     "FILTER_BY_TS 1 2 3 9 SELECTED_LABELS group __source__ none",
@@ -15,6 +15,7 @@ const RANGE_OPTIONS: [&str; 8] = [
     "unknown AGGREGATION min,count 5",
     "FILTER_BY_VALUE 0 5",
     "COUNT 0",
+    "FILTER_BY_VALUE 0 2 EXCLUDEEMPTY",
 ];
 const ENDINGS: [&str; 7] = [
     "",
@@ -29,8 +30,14 @@ const ENDINGS: [&str; 7] = [
 fn request() -> impl Strategy<Value = String> {
     let range =
         (select(&["TS.MRANGE", "ts.mrevrange"][..]), select(&RANGE_OPTIONS[..]), select(&ENDINGS[..]));
-    let others =
-        ["TS.QUERYINDEX k=v", "TS.QUERYINDEX k", "TS.MGET FILTER k=v", "TS.MGET WITHLABELS FILTER group=1"];
+    let others = [
+        "TS.QUERYINDEX k=v",
+        "TS.QUERYINDEX k",
+        "TS.MGET FILTER k=v",
+        "TS.MGET WITHLABELS FILTER group=1",
+        "TS.QUERYLABELS LABELS",
+        "TS.QUERYLABELS VALUES group FILTER k=v",
+    ];
     prop_oneof![
         5 => range.prop_map(|(name, options, ending)| format!("{name} 1 + {options} FILTER k=v {ending}")),
         1 => select(others.to_vec()).prop_map(String::from),

@@ -5,6 +5,7 @@ mod join;
 mod links;
 mod models;
 mod stored;
+mod tables;
 
 use crate::FAMILY;
 use shoal_protocol::OwnedRequest;

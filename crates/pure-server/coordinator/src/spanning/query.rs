@@ -18,7 +18,7 @@ use shoal_cluster::NodeFlags;
 use shoal_protocol::encoded::integer;
 use shoal_protocol::join::series;
 use shoal_protocol::scanner::{bulk, elements};
-use shoal_protocol::{ErrorReply, Reply, SlotRanges, SlotSet};
+use shoal_protocol::{CommandId, ErrorReply, Reply, SlotRanges, SlotSet};
 use shoal_server_core::Session;
 use shoal_spanning::Peer;
 use shoal_spanning::gather::{Gaps, Gather, GatherError};
@@ -194,7 +194,14 @@ fn join(base: &dyn Base, order: &CrossShardOrder, answers: &[Vec<u8>]) -> Result
     // The join keeps the first copy of a series, which should be the newest.
     let replies = Vec::from_iter(answers.iter().rev().map(Vec::as_slice));
     let words = Vec::from_iter(order.requests[0].1.iter());
-    if !base.core().is_unrestricted(session) {
+    let (command, request) = &order.requests[0];
+    if command.id == CommandId::TsQuerylabels {
+        // The replies do not tell which series they come from.
+        base.core()
+            .allows_every_key(session, command, &request.request())
+            .then_some(())
+            .ok_or(FORBIDDEN_SERIES)?;
+    } else if !base.core().is_unrestricted(session) {
         for reply in &replies {
             let keys = series::keys_in(&words, reply).ok_or(STRANGE_REPLY)?;
             keys.iter()

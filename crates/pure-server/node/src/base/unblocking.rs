@@ -6,7 +6,6 @@ use crate::host::Action;
 use crate::key_observers::Waiter;
 use shoal_protocol::ErrorReply;
 use shoal_server_core::Handle;
-use shoal_store::context::TimeoutReply;
 
 /// The reply to waiting clients when the role of this node changes.
 pub(crate) const ROLE_CHANGED: ErrorReply = ErrorReply::new(
@@ -28,14 +27,13 @@ pub(crate) fn end_blocking(below: &mut Below<'_>, handle: Handle, error: Option<
     let Some(mut session) = base.core.clients.take(handle) else { return true };
     let mark = session.output.mark();
     session.is_blocked = false;
-    match (&error, on_timeout) {
-        (Some(error), _) => {
+    match &error {
+        Some(error) => {
             session.reply().error(error);
             base.core.stats.count_error(&error.code());
             base.core.stats.command(command.id).failed_calls += 1;
         }
-        (None, TimeoutReply::NullArray) => session.reply().null_array(),
-        (None, TimeoutReply::Null) => session.reply().null(),
+        None => on_timeout.write(&mut session.reply()),
     }
     base.core.account(command, spent_us);
     base.core.record_duration(*now, &session, command, &request.as_request(), spent_us);

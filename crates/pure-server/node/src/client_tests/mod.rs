@@ -10,6 +10,7 @@ mod latency;
 mod limits;
 mod links;
 mod logs;
+mod newest_commands;
 mod pubsub;
 mod redirects;
 mod refusals;

@@ -10,7 +10,7 @@ use crate::host::{Crash, Host};
 use crate::node::Node;
 use crate::requests::Path;
 use shoal_config::{LogLevel, PropagationErrorBehavior};
-use shoal_protocol::{CommandId, ErrorCode, Request};
+use shoal_protocol::{CommandId, ErrorCode, OwnedRequest, Request};
 use shoal_script_store::Libraries;
 use shoal_server_core::{ClientKind, Close, Handle, RequestStatus, Session, held_bytes};
 use shoal_state_machine::Now;
@@ -53,6 +53,11 @@ impl Node {
             return if is_closing { RequestStatus::Blocked } else { RequestStatus::Done };
         }
         if session.identity.is_forwarding {
+            // Other nodes do not know the fieldsets of this connection.
+            let is_import = !session.fieldsets.is_empty()
+                && self.base.core().names.find(&request).is_ok_and(|found| found.id == CommandId::HimportSet);
+            let expanded = is_import.then(|| session.fieldsets.expand(&request)).flatten();
+            let request = expanded.as_ref().map_or(request, OwnedRequest::as_request);
             return self.forward(now, host, handle, session, request, None);
         }
         self.execute_on_full_path(now, host, handle, session, request)

@@ -52,6 +52,9 @@ impl Node {
                 observers.blocking.next_to_serve(self.keyspace(), now, place.0, &place.1, &mut places)
             {
                 first = places.start;
+                if self.keyspace().database(place.0).find(&place.1).is_none() {
+                    self.base.observers_mut().blocking.use_last_try(handle);
+                }
                 is_served &= self.retry(now, host, handle);
                 continue;
             }
@@ -64,6 +67,15 @@ impl Node {
             observers.remote_waiters.reserve(&mut audience, connection, place);
         }
         is_served
+    }
+
+    /// Serves the clients that get the data so far at their timeouts.
+    pub(crate) fn run_last_tries(&mut self, now: Now, host: &mut dyn Host) {
+        for handle in self.base.observers().blocking.all_expired(now.monotonic) {
+            if !self.base.is_script_running() && self.base.observers_mut().blocking.use_last_try(handle) {
+                self.retry(now, host, handle);
+            }
+        }
     }
 
     /// Refuses the waiting commands whose users have lost a right.

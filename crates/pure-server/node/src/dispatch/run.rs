@@ -14,7 +14,7 @@ use crate::long_reads::{FirstSlice, Running};
 use crate::node::{Node, Parts};
 use shoal_config::LogLevel;
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::{Arguments, Command, CommandId, Outcome, Request, errors};
+use shoal_protocol::{Arguments, Command, CommandId, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_state_machine::Now;
 use shoal_store::Access;
@@ -129,6 +129,9 @@ impl Node {
         let Some(handler) = shoal_commands::handler(command.id) else {
             return self.run_on_node(now, host, handle, session, command, request);
         };
+        let expanded =
+            (command.id == CommandId::HimportSet).then(|| session.fieldsets.expand(&request)).flatten();
+        let request = expanded.as_ref().map_or(request, OwnedRequest::as_request);
         let access = access_of(&self.base, session, command, &request);
         let handled = self.run_on_keys(now, host, session, DataCommand { command, request, handler }, access);
         if handled == Handled::NeedsSpan {

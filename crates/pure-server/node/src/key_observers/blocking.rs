@@ -10,6 +10,7 @@
 //! ```
 //!
 //! A command can also ask for a retry after some time. Its first key then counts as changed.
+//! TS.READ has a *last try*, which answers with the data so far at the timeout or after a deletion.
 //!
 //! Keys are processed in the order in which they changed. The clients of a key are served in the order in
 //! which they arrived. A client that finds nothing again keeps its position. A client that was served leaves
@@ -41,6 +42,7 @@ pub(crate) struct Waiter {
     pub command: &'static Command,
     pub request: Arc<OwnedRequest>,
     pub retry: Arc<OwnedRequest>,
+    last_try: Option<OwnedRequest>,
     /// The time that the command has run so far, without the waiting time.
     pub spent_us: u64,
 }
@@ -176,6 +178,21 @@ impl Blocking {
         self.deadlines.first().filter(|(deadline, _)| *deadline <= now).map(|&(_, handle)| handle)
     }
 
+    /// The clients whose timeouts have passed.
+    pub fn all_expired(&self, now: Monotonic) -> Vec<Handle> {
+        self.deadlines
+            .iter()
+            .take_while(|(deadline, _)| *deadline <= now)
+            .map(|&(_, handle)| handle)
+            .collect()
+    }
+
+    /// Lets the next retry of a client be its last try. Returns false if its command has none.
+    pub fn use_last_try(&mut self, handle: Handle) -> bool {
+        let Some(waiter) = self.waiters.get_mut(&handle) else { return false };
+        waiter.last_try.take().map(|request| waiter.retry = Arc::new(request)).is_some()
+    }
+
     /// Blocks a client whose command has found nothing.
     pub fn begin(&mut self, now: Now, handle: Handle, session: &mut Session, blocked: BlockedCommand<'_>) {
         let BlockedCommand { command, request, block, spent_us } = blocked;
@@ -191,7 +208,7 @@ impl Blocking {
             session.is_blocked = true;
             return;
         }
-        let Block { keys, kind, timeout_ms, on_timeout, retry, until_key_goes, .. } = block;
+        let Block { keys, kind, timeout_ms, on_timeout, retry, last_try, until_key_goes, .. } = block;
         let mut known = BTreeSet::new();
         let keys: Vec<Vec<u8>> = keys.into_iter().filter(|key| known.insert(key.clone())).collect();
         let number = self.take_turn();
@@ -208,6 +225,7 @@ impl Blocking {
             on_timeout,
             command,
             retry: retry.map_or_else(|| Arc::clone(&request), Arc::new),
+            last_try,
             request,
             spent_us,
         };

@@ -306,3 +306,43 @@ fn claim_wakes_when_an_entry_is_idle_or_given_back() {
     assert_eq!(fixture.received(waiter).len(), 1);
     assert_eq!(fixture.node.base.observers().blocking.next_deadline(), None);
 }
+
+#[test]
+fn a_move_of_an_exact_number_waits_for_all_elements() {
+    let (mut fixture, clients) =
+        waiting(&["BLMOVEM k a LEFT RIGHT 0 EXACTLY 2 BULK", "BLMOVEM k b LEFT LEFT 1 COUNT 5 OBO"]);
+    // The second client need not wait behind the first.
+    fixture.check("RPUSH k 1", ":1");
+    assert_eq!(fixture.received(clients[1]), [r#"["1"]"#]);
+    fixture.check("RPUSH k 2", ":1");
+    assert!(fixture.received(clients[0]).is_empty());
+    fixture.check("RPUSH k 3 4", ":3");
+    assert_eq!(fixture.received(clients[0]), [r#"["2", "3"]"#]);
+    fixture.check_all(&[("LRANGE k 0 -1", r#"["4"]"#), ("LLEN a", ":2")]);
+}
+
+#[test]
+fn a_reader_of_a_series_gets_its_samples_when_enough_exist_or_at_the_timeout() {
+    let (mut fixture, clients) = waiting(&["TS.READ k $ BLOCK 0 2", "TS.READ k 2 BLOCK 500 3"]);
+    fixture.check("TS.ADD k 1 1", ":1");
+    assert!(fixture.received(clients[0]).is_empty());
+    fixture.check("TS.ADD k 2 5", ":2");
+    assert_eq!(fixture.received(clients[0]), ["[[:1, +1], [:2, +5]]"]);
+    assert!(fixture.received(clients[1]).is_empty());
+    fixture.advance_ms(600);
+    assert_eq!(fixture.received(clients[1]), ["[[:2, +5]]"]);
+    assert!(fixture.node.base.observers().blocking.is_empty());
+}
+
+#[test]
+fn a_reader_of_a_series_gets_nothing_if_the_key_is_deleted() {
+    for line in ["DEL k", "FLUSHALL", "PEXPIRE k 1", "CLIENT UNBLOCK"] {
+        let (mut fixture, clients) = waiting(&["TS.READ k - BLOCK 0 2"]);
+        fixture.check("TS.ADD k 1 1", ":1");
+        let id = fixture.node.base.session(clients[0]).unwrap().id;
+        fixture.run(&line.replace("UNBLOCK", &format!("UNBLOCK {id}")));
+        fixture.advance_ms(10);
+        fixture.run("EXISTS k");
+        assert_eq!(fixture.received(clients[0]), ["[]"], "{line}");
+    }
+}

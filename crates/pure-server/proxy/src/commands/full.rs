@@ -18,6 +18,8 @@ impl FullRules {
         {
             routes.set(command, Some(route));
         }
+        // Its fieldset belongs to one connection.
+        routes.set(CommandId::HimportSet, None);
         // Each node of a cluster asks the other shards itself.
         if is_cluster {
             for command in COMMANDS.iter() {
@@ -48,6 +50,9 @@ impl FullRules {
                 CommandId::Wait | CommandId::Waitaof | CommandId::ClientReply | CommandId::ClientUnblock => {
                     "Clients of a proxy share connections"
                 }
+                _ if command.parent == Some(CommandId::Himport) => {
+                    "Clients of a proxy share connections. Use HSET, or a forwarding port"
+                }
                 _ => "Send it to a server, not to the proxy",
             };
             format!("ERR unsupported command '{}'. {reason}", command.name).into()
@@ -70,6 +75,7 @@ pub(super) fn route_to_only_server(command: &Command) -> Option<Route> {
     match command.id {
         // The server remembers something about the connection, or sends more than replies.
         Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => Some(Route::Tunnel),
+        _ if command.parent == Some(Id::Himport) => Some(Route::Tunnel),
         // A direct connection would show the state of the server.
         Id::Info | Id::Ping | Id::Echo | Id::SlowlogGet | Id::SlowlogLen | Id::SlowlogReset => {
             Some(Route::Any)

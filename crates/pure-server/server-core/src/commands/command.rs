@@ -188,6 +188,8 @@ fn write_docs(reply: &mut Reply<'_>, names: &Names, command: &Command) {
     write_texts(reply, &later);
     if !history.is_empty() {
         reply.field("history").set(history.len());
+        let mut history = Vec::from_iter(history);
+        history.sort_by_key(|(version, _)| shoal_config::parse_version(version.as_bytes()));
         for (version, names) in history {
             reply.bulks([version.to_owned(), format!("Added {}.", names.join(", "))]);
         }

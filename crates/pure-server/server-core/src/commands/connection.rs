@@ -171,6 +171,7 @@ pub fn reset(context: &mut ConnectionContext<'_>, _: Arguments<'_>) -> Outcome {
     session.database = 0;
     session.is_resp3 = false;
     session.name.clear();
+    session.fieldsets.discard_all();
     session.reply_mode = ReplyMode::On;
     session.user = UserId::DEFAULT;
     session.is_authenticated = core.users.is_open();

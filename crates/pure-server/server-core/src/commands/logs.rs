@@ -2,8 +2,10 @@
 
 use crate::LogKind;
 use crate::context::ConnectionContext;
+use crate::session::ClientLibrary;
+use shoal_config::parse_version;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, ErrorReply, Outcome};
+use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome};
 
 /// The default number of entries in the reply of SLOWLOG GET.
 const ENTRIES_SHOWN: usize = 10;
@@ -54,18 +56,33 @@ fn take_kind(arguments: &mut Arguments<'_>) -> Result<LogKind, ErrorReply> {
 
 fn get(context: &mut ConnectionContext<'_>, kind: LogKind, count: usize) -> Outcome {
     let entries = context.core.command_logs.entries(kind).take(count);
+    let shows_count =
+        context.command.id == CommandId::SlowlogGet && reads_word_count(&context.session.library);
     let mut reply = context.session.reply();
     reply.array(entries.len());
     for entry in entries {
-        reply.array(6);
+        reply.array(6 + usize::from(shows_count));
         reply.integer(entry.id.cast_signed());
         reply.integer(entry.at_s.cast_signed());
         reply.integer(entry.amount.cast_signed());
         reply.bulks(&entry.words);
         reply.bulk(entry.address.as_bytes());
         reply.bulk(&entry.name);
+        if shows_count {
+            reply.integer(entry.word_count as i64);
+        }
     }
     Ok(())
+}
+
+/// Whether a client can read the seventh element that Redis 8.10 has added to an entry.
+/// Programs without a named library may count the elements, and go-redis does so before 9.22.
+fn reads_word_count(library: &ClientLibrary) -> bool {
+    if library.name.starts_with(b"go-redis(") {
+        parse_version(&library.version).is_some_and(|version| version >= [9, 22, 0])
+    } else {
+        !library.name.is_empty()
+    }
 }
 
 fn len(context: &mut ConnectionContext<'_>, kind: LogKind) -> Outcome {

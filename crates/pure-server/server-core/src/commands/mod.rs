@@ -3,10 +3,12 @@
 
 mod acl;
 mod acl_host;
+mod backup;
 mod client;
 mod client_filters;
 mod command;
 mod connection;
+mod fieldsets;
 mod latency;
 mod logs;
 mod pubsub;

@@ -253,6 +253,9 @@ impl Plan {
         let (index, unit_ms, key_count) = match self.command.id {
             Id::Xread | Id::Xreadgroup => (streams::block_index(self)?, 1.0, self.keys.len()),
             Id::Blmpop | Id::Bzmpop => (1, 1000.0, self.keys.len()),
+            Id::Blmovem => (5, 1000.0, 1),
+            // It has one key, so only transactions bring it here.
+            Id::TsRead => return None,
             Id::Blmove | Id::Brpoplpush => (last, 1000.0, 1),
             _ if self.command.flags.contains(Flags::BLOCKING) => (last, 1000.0, self.keys.len()),
             _ => return None,
@@ -332,6 +335,7 @@ impl<'a> PlanRun<'a, '_> {
             _ if let Targets::Database(kind) = plan.command.targets => whole::all_shards(self, kind),
             Id::Scan => whole::scan(self),
             Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush => moves::element(self),
+            Id::Lmovem | Id::Blmovem => moves::several(self),
             Id::Smove => moves::member(self),
             Id::Lmpop | Id::Zmpop => moves::pop_first(self),
             Id::Xread | Id::Xreadgroup => streams::read(self),

@@ -1,10 +1,10 @@
-//! Commands that take one element, from the first key that has one or for another key. No collection travels.
+//! Commands that take elements, from the first key that has some or for another key. No collection travels.
 
 use super::{PlanRun, Planned, Stop, check, integer};
-use crate::words::Words;
+use crate::words::{Words, parse};
 use shoal_protocol::CommandId;
-use shoal_protocol::encoded::integer_reply;
-use shoal_protocol::scanner::bulk;
+use shoal_protocol::encoded::{array_reply, integer_reply};
+use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
 
 /// BLPOP, LMPOP, BZPOPMIN and similar commands.
@@ -48,6 +48,44 @@ pub(super) fn element(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let pop = plan.write(&[if takes_left { b"LPOP" } else { b"RPOP" }, source]);
     let push = plan.write(&[if adds_left { b"LPUSH" } else { b"RPUSH" }, target, element]);
     Err(Stop::Write(vec![pop, push], found[0].clone()))
+}
+
+/// LMOVEM and BLMOVEM.
+pub(super) fn several(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
+    let nothing = plan_run.without_keys(&plan.step);
+    check([&nothing])?;
+    let is = |index: usize, name: &[u8]| plan.word(index).eq_ignore_ascii_case(name);
+    let amount_index = if plan.command.id == CommandId::Blmovem { 6 } else { 5 };
+    let count = parse::<i64>(plan.word(amount_index + 1)).unwrap_or(1);
+    let [source, target] = [1, 2].map(|index| plan.word(index));
+    let [takes_left, adds_left] = [3, 4].map(|index| is(index, b"left"));
+    let lengths = plan_run.ask(|| vec![plan.read(&[b"LLEN", source]), plan.read(&[b"LLEN", target])])?;
+    check(lengths.first().filter(|reply| !plan.ignores(reply)))?;
+    let length = lengths.first().map_or(0, |reply| integer(reply));
+    if length == 0 || length < count && is(amount_index, b"exactly") {
+        return Ok(nothing);
+    }
+    check(lengths)?;
+    let count = count.min(length);
+    let [first, last] = if takes_left { [0, count - 1] } else { [-count, -1] }.map(|index| index.to_string());
+    let found = plan_run.ask(|| vec![plan.read(&[b"LRANGE", source, first.as_bytes(), last.as_bytes()])])?;
+    check(found)?;
+    let mut moved = found.first().and_then(|reply| elements(reply)).unwrap_or_default();
+    if moved.is_empty() {
+        return Ok(nothing);
+    }
+    if takes_left == adds_left && is(amount_index + 2, b"obo") {
+        moved.reverse();
+    }
+    let reply = array_reply(&moved);
+    if adds_left {
+        moved.reverse();
+    }
+    let mut push: Vec<&[u8]> = vec![if adds_left { b"LPUSH" } else { b"RPUSH" }, target];
+    push.extend(moved.iter().filter_map(|element| bulk(element)));
+    let pop = plan.write(&[if takes_left { b"LPOP" } else { b"RPOP" }, source, count.to_string().as_bytes()]);
+    Err(Stop::Write(vec![pop, plan.write(&push)], reply))
 }
 
 /// SMOVE.

@@ -114,7 +114,7 @@ fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'
             return operands.iter().min_by_key(|(_, bytes)| *bytes).copied();
         }
         Id::Sdiff => 1,
-        Id::Sdiffstore | Id::Zdiff => 2,
+        Id::Sdiffstore | Id::Sdiffcard | Id::Zdiff => 2,
         Id::Zdiffstore => 3,
         _ => return None,
     };

@@ -4,10 +4,10 @@ use super::{Plan, PlanRun, Planned, check, integer};
 use crate::attempt::Call;
 use crate::message::SlotCommand;
 use crate::words::{Words, parse};
-use shoal_protocol::CommandId;
 use shoal_protocol::encoded::is_null;
-use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::scanner::{ReplyScanner, bulk, elements};
 use shoal_protocol::slot::key_slot;
+use shoal_protocol::{CommandId, ErrorCode};
 
 /// The time between two checks for idle entries, if none is known to become idle.
 /// XCLAIM can make one idle at any time.
@@ -22,8 +22,12 @@ pub(super) fn read(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     } else if let Some(wrong) = find_wrong_stream(plan_run)? {
         return Ok(plan_run.last(|| vec![of_stream(plan, wrong)])?.concat());
     }
-    let replies = plan_run.last(|| plan.keys.iter().map(|&index| of_stream(plan, index)).collect())?;
-    let replies = replies.iter().filter(|reply| !plan.ignores(reply));
+    let replies = if option_index(plan, b"maxcount").or(option_index(plan, b"maxsize")).is_some() {
+        read_in_turn(plan_run)?
+    } else {
+        Vec::from_iter(plan_run.last(|| plan.keys.iter().map(|&index| of_stream(plan, index)).collect())?)
+    };
+    let replies = replies.into_iter().filter(|reply| !plan.ignores(reply));
     check(replies.clone())?;
     // Each reply with entries is an array or a map with one stream.
     let found: Vec<&[u8]> = replies.filter(|reply| !is_null(reply)).map(Vec::as_slice).collect();
@@ -62,6 +66,48 @@ pub(super) fn option_index(plan: &Plan, name: &[u8]) -> Option<usize> {
 fn of_stream(plan: &Plan, index: usize) -> Call {
     let indexes = (0..plan.keys[0]).chain([index, index + plan.keys.len()]);
     plan.part(key_slot(plan.word(index)), indexes)
+}
+
+/// Reads one stream after the other, each with the part of MAXCOUNT and MAXSIZE that is left.
+fn read_in_turn<'a>(plan_run: &mut PlanRun<'a, '_>) -> Result<Vec<&'a Vec<u8>>, super::Stop> {
+    let plan = plan_run.plan;
+    check([&plan_run.without_keys(&plan.step)].into_iter().filter(|reply| !is_without_group(reply)))?;
+    let option = |name: &[u8]| option_index(plan, name).and_then(|index| parse::<i64>(plan.word(index)));
+    let count = option(b"count").filter(|count| *count > 0).unwrap_or(i64::MAX);
+    let mut entries_left = option(b"maxcount").unwrap_or(i64::MAX);
+    let mut bytes_left = option(b"maxsize").unwrap_or(i64::MAX);
+    let mut replies = Vec::new();
+    for &index in &plan.keys {
+        if entries_left <= 0 || bytes_left <= 0 {
+            break;
+        }
+        let call = || {
+            let limits =
+                format!("COUNT {} MAXCOUNT {entries_left} MAXSIZE {bytes_left}", count.min(entries_left));
+            // The last of two equal options counts.
+            let options =
+                plan.step.words.iter().take(plan.keys[0] - 1).chain(limits.split(' ').map(str::as_bytes));
+            let stream = [b"STREAMS".as_slice(), plan.word(index), plan.word(index + plan.keys.len())];
+            vec![plan.variant(key_slot(plan.word(index)), Words::new(Vec::from_iter(options.chain(stream))))]
+        };
+        for reply in plan_run.ask(call)? {
+            let entries = entries_in(reply).unwrap_or_default();
+            entries_left -= entries.len() as i64;
+            bytes_left -= entries.iter().map(|entry| entry.len() as i64).sum::<i64>();
+            replies.push(reply);
+        }
+    }
+    Ok(replies)
+}
+
+fn is_without_group(reply: &[u8]) -> bool {
+    ErrorCode::of_reply(reply) == Some(ErrorCode::NoGroup)
+}
+
+/// The entries in the reply for one stream.
+fn entries_in(reply: &[u8]) -> Option<Vec<&[u8]>> {
+    let pair = reply.strip_prefix(b"*1\r\n*2\r\n").or(reply.strip_prefix(b"%1\r\n"))?;
+    elements(pair.get(ReplyScanner::default().end(pair).ok()??..)?)
 }
 
 /// Replaces `$` for the next attempt, so that it finds the entries of the meantime.

@@ -48,8 +48,11 @@ struct Timeout {
 
 impl Wait {
     pub fn new(now: Monotonic, command: Option<CommandId>, request: &Request<'_>) -> Self {
-        let streams =
-            if command == Some(CommandId::Xread) { StreamEnds::new(request) } else { StreamEnds::default() };
+        let streams = match command {
+            Some(CommandId::Xread) => StreamEnds::new(request),
+            Some(CommandId::TsRead) => StreamEnds::of_series(request),
+            _ => StreamEnds::default(),
+        };
         Self {
             timeout: timeout_of(now, command, request),
             failures: None,
@@ -109,6 +112,10 @@ fn timeout_of(now: Monotonic, command: Option<CommandId>, request: &Request<'_>)
     let (place, unit_ms) = match command? {
         CommandId::Blmpop | CommandId::Bzmpop => (1, 1000.0),
         CommandId::Xread | CommandId::Xreadgroup => (block_place(request)?, 1.0),
+        CommandId::TsRead => {
+            ((3..request.len()).find(|&at| request.argument(at).eq_ignore_ascii_case(b"block"))? + 1, 1.0)
+        }
+        CommandId::Blmovem => (5, 1000.0),
         _ => (request.len() - 1, 1000.0),
     };
     let ms = str::from_utf8(request.argument(place)).ok()?.parse::<f64>().ok()? * unit_ms;

@@ -75,7 +75,7 @@ impl Route {
             _ if command.parent == Some(Id::Pubsub) => Self::Channels,
             _ if let Some(route) = Self::to_several(command) => route,
             Id::Migrate => return None,
-            Id::Xread | Id::Xreadgroup => Self::Keys,
+            Id::Xread | Id::Xreadgroup | Id::TsRead => Self::Keys,
             _ if command.flags.contains(Flags::ADMIN) => return None,
             _ if command.key_specs.iter().any(|spec| !spec.flags.contains(KeyFlags::NOT_KEY)) => {
                 if command.flags.contains(Flags::BLOCKING) { Self::Waiting } else { Self::Keys }
@@ -125,7 +125,7 @@ impl Routes {
     /// The route of a request for this command.
     #[inline]
     pub fn find(&self, command: &Command, request: &Request<'_>) -> Option<Route> {
-        let waits = matches!(command.id, CommandId::Xread | CommandId::Xreadgroup)
+        let waits = matches!(command.id, CommandId::Xread | CommandId::Xreadgroup | CommandId::TsRead)
             && request.iter().any(|word| word.eq_ignore_ascii_case(b"block"));
         if waits { Some(Route::Waiting) } else { self.0[command.id as usize] }
     }

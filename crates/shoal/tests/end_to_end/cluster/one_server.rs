@@ -628,6 +628,33 @@ fn a_reader_of_the_last_entry_gets_only_that_one_after_its_wait() {
 }
 
 #[test]
+fn a_move_across_shards_waits_for_all_its_elements() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut pair = block(&nodes, 1, &["BLMOVEM", &a, &b, "LEFT", "RIGHT", "0", "EXACTLY", "2", "BULK"]);
+    let mut any = block(&nodes, 2, &["BLMOVEM", &a, &c, "LEFT", "RIGHT", "0", "COUNT", "9", "OBO"]);
+    let mut client = nodes.connect(0);
+    client.text(&["RPUSH", &a, "1"]);
+    assert_eq!(text_of(&any.read()), "1");
+    ["2", "3", "4"].into_iter().for_each(|element| drop(client.text(&["RPUSH", &a, element])));
+    assert_eq!(text_of(&pair.read()), "2\n3");
+    assert_eq!([&a, &b].map(|key| client.text(&["LRANGE", key, "0", "-1"])), ["4", "2\n3"]);
+}
+
+#[test]
+fn readers_on_other_nodes_get_only_new_data() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    client.text(&["TS.ADD", &a, "1", "10"]);
+    let mut samples = block(&nodes, 1, &["TS.READ", &a, "$", "BLOCK", "0", "2"]);
+    let mut entries =
+        block(&nodes, 0, &["XREAD", "MAXCOUNT", "1", "BLOCK", "0", "STREAMS", &b, &c, "$", "$"]);
+    let [first, second] = [&b, &c].map(|key| format!("XADD {key} 1-1 f v"));
+    client.pipeline(&requests(&["MULTI", &first, &second, "EXEC", &format!("TS.MADD {a} 2 20 {a} 3 30")]));
+    assert_eq!(text_of(&samples.read()), "2\n20\n3\n30");
+    assert_eq!(text_of(&entries.read()), format!("{b}\n1-1\nf\nv"));
+}
+
+#[test]
 fn a_pause_of_writes_begins_after_a_running_script() {
     let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
     let script =

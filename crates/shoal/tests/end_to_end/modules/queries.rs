@@ -108,6 +108,7 @@ fn a_user_gets_no_series_that_the_rights_forbid() {
         let replies =
             connection.pipeline(&requests("AUTH few x; TS.QUERYINDEX open=yes; TS.MGET FILTER kind=heat"));
         assert!(replies[1] == "s1\ns2" && replies[2].contains("NOPERM TSDB"), "{replies:?}");
+        assert!(connection.text(&["TS.QUERYLABELS", "VALUES", "kind"]).contains("NOPERM TSDB"));
     }
 }
 

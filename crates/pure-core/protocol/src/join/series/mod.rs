@@ -1,4 +1,4 @@
-//! The queries of time series by their labels: TS.MRANGE, TS.MREVRANGE, TS.MGET and TS.QUERYINDEX.
+//! The queries of time series by their labels, such as TS.MRANGE, TS.MGET and TS.QUERYINDEX.
 //!
 //! ```text
 //!  client's words ─▶ part_words ─▶ each shard, without GROUPBY ─▶ join: sorts by key, then forms the groups
@@ -15,7 +15,9 @@ pub use aggregate::{Accumulator, Aggregator};
 pub use filter::Filter;
 pub use query::{AGGREGATORS_MAX, Aggregation, Grouping, Kind, Query, Range, Shown, parse_bounds};
 pub use query::{BAD_AGGREGATION, parse_bucket};
-pub use write::{Member, begin_item, begin_list, write_groups, write_labels, write_row, write_rows};
+pub use write::{
+    Member, begin_item, begin_list, write_groups, write_labels, write_row, write_rows, write_value,
+};
 
 use crate::encoded::{integer, is_null};
 use crate::number::parse_i64;
@@ -36,7 +38,7 @@ pub fn part_words(words: &[&[u8]]) -> Vec<Vec<u8>> {
 /// the protocol version of those replies. Returns `None` if they do not fit the request.
 pub fn join(words: &[&[u8]], replies: &[&[u8]]) -> Option<Vec<u8>> {
     let (kind, query) = parse(words)?;
-    let resp3_mark = if kind == Kind::Index { b'~' } else { b'%' };
+    let resp3_mark = if kind.lists_words() { b'~' } else { b'%' };
     let mark = *replies.first()?.first().filter(|mark| [b'*', resp3_mark].contains(mark))?;
     let mut found = BTreeMap::new();
     for reply in replies {
@@ -61,9 +63,9 @@ pub fn join(words: &[&[u8]], replies: &[&[u8]]) -> Option<Vec<u8>> {
     Some(output.to_vec())
 }
 
-/// The keys in the reply of a shard to [`part_words`].
+/// The keys in the reply of a shard to [`part_words`]. The reply to TS.QUERYLABELS does not name them.
 pub fn keys_in<'a>(words: &[&[u8]], reply: &'a [u8]) -> Option<Vec<&'a [u8]>> {
-    let kind = Kind::of_command(words.first()?)?;
+    let kind = Kind::of_command(words.first()?).filter(|kind| *kind != Kind::Labels)?;
     let mark = *reply.first()?;
     let key = |element| Reported::read(element, kind, mark == b'%').map(|series| series.key);
     elements(reply, mark)?.into_iter().map(key).collect()
@@ -86,7 +88,7 @@ struct Reported<'a> {
 
 impl<'a> Reported<'a> {
     fn read(encoded: &'a [u8], kind: Kind, is_pair: bool) -> Option<Self> {
-        if kind == Kind::Index {
+        if kind.lists_words() {
             return Some(Self { key: text(encoded)?, encoded, fields: Vec::new() });
         }
         let (key, fields) = named_fields(encoded, is_pair)?;

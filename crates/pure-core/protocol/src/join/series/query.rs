@@ -23,6 +23,8 @@ const RANGE_KEYWORDS: &[&str] = &[
     "EMPTY",
 ];
 const LABEL_KEYWORDS: &[&str] = &["WITHLABELS", "SELECTED_LABELS", "FILTER"];
+/// The options that can follow the expressions of FILTER.
+const LATE_KEYWORDS: &[&str] = &["GROUPBY", "EXCLUDEEMPTY"];
 
 /// The commands that find series by their labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,17 +33,23 @@ pub enum Kind {
     ReverseRange,
     Get,
     Index,
+    Labels,
 }
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Range, Self::ReverseRange, Self::Get, Self::Index];
+    const ALL: [Self; 5] = [Self::Range, Self::ReverseRange, Self::Get, Self::Index, Self::Labels];
 
     pub fn of_command(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.command().as_bytes().eq_ignore_ascii_case(name))
     }
 
     fn command(self) -> &'static str {
-        ["ts.mrange", "ts.mrevrange", "ts.mget", "ts.queryindex"][self as usize]
+        ["ts.mrange", "ts.mrevrange", "ts.mget", "ts.queryindex", "ts.querylabels"][self as usize]
+    }
+
+    /// Whether the reply is a set of words.
+    pub(super) fn lists_words(self) -> bool {
+        matches!(self, Self::Index | Self::Labels)
     }
 }
 
@@ -93,6 +101,8 @@ pub struct Query<'a> {
     pub shown: Shown<'a>,
     pub filters: Vec<Filter<'a>>,
     pub grouping: Option<Grouping<'a>>,
+    /// EXCLUDEEMPTY: the reply omits the series without a row.
+    pub omits_empty: bool,
     /// The options of `range`, and then FILTER with its expressions.
     pub(super) ungrouped_words: Vec<&'a [u8]>,
 }
@@ -118,8 +128,11 @@ impl<'a> Query<'a> {
         let mut parser = Parser { rest: words, command: kind.command(), ..Parser::default() };
         match kind {
             Kind::Index => return Ok(Self { filters: Filter::parse_all(words)?, ..Self::default() }),
+            Kind::Labels => return Self::of_labels(words),
             Kind::Get => parser.options(&[&["LATEST"], LABEL_KEYWORDS])?,
-            _ => parser.range(&[RANGE_KEYWORDS, LABEL_KEYWORDS, &["GROUPBY"]], kind == Kind::ReverseRange)?,
+            _ => {
+                parser.range(&[RANGE_KEYWORDS, LABEL_KEYWORDS, LATE_KEYWORDS], kind == Kind::ReverseRange)?;
+            }
         }
         let Parser { mut query, filter_words, .. } = parser;
         query.filters = match filter_words {
@@ -131,8 +144,26 @@ impl<'a> Query<'a> {
         if has_columns && query.grouping.is_some() {
             return Err("ERR TSDB: GROUPBY is not allowed when multiple aggregators are specified".into());
         }
+        if query.omits_empty && query.grouping.is_some() {
+            return Err("ERR TSDB: EXCLUDEEMPTY is not allowed with GROUPBY".into());
+        }
         query.ungrouped_words.extend(filter_words);
         Ok(query)
+    }
+
+    /// TS.QUERYLABELS shows all names, or the values of one selected label. It needs no filter.
+    fn of_labels(words: &'a [&'a [u8]]) -> Result<Self, ErrorReply> {
+        let (shown, rest) = match words {
+            [kind, rest @ ..] if is_one_of(kind, &["LABELS"]) => (Shown::All, rest),
+            [kind, _, rest @ ..] if is_one_of(kind, &["VALUES"]) => (Shown::Selected(&words[1..2]), rest),
+            _ => return Err("ERR TSDB: expected LABELS, or VALUES and a label".into()),
+        };
+        let filters = match rest {
+            [] => Vec::new(),
+            [word, _, ..] if is_one_of(word, &["FILTER"]) => Filter::parse_all(&rest[1..])?,
+            _ => return Err("ERR TSDB: expected FILTER and at least one expression".into()),
+        };
+        Ok(Self { shown, filters, ..Self::default() })
     }
 }
 
@@ -233,10 +264,13 @@ impl<'a> Parser<'a> {
                     names => self.show(Shown::Selected(names))?,
                 },
                 "FILTER" => {
-                    let count = self.take_while(|word| keyword_of(word) != Some("GROUPBY")).len();
+                    let count = self
+                        .take_while(|word| keyword_of(word).is_none_or(|own| !LATE_KEYWORDS.contains(&own)))
+                        .len();
                     self.filter_words = &words[..=count];
                 }
                 "GROUPBY" => self.grouping()?,
+                "EXCLUDEEMPTY" => self.query.omits_empty = true,
                 _ => {
                     self.range_option(keyword)?;
                     self.query.ungrouped_words.extend(&words[..words.len() - self.rest.len()]);

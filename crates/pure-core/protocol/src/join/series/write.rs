@@ -24,9 +24,12 @@ pub struct Member<'a, I> {
 pub fn write_row(reply: &mut Reply<'_>, time_ms: i64, values: &[f64]) {
     reply.array(1 + values.len());
     reply.integer(time_ms);
-    for &value in values {
-        if reply.is_resp3() { reply.double(value) } else { write_simple(reply, value) }
-    }
+    values.iter().for_each(|value| write_value(reply, *value));
+}
+
+/// Writes the value of a sample.
+pub fn write_value(reply: &mut Reply<'_>, value: f64) {
+    if reply.is_resp3() { reply.double(value) } else { write_simple(reply, value) }
 }
 
 /// Writes an array of rows. It ends early if more than `max_bytes` are pending, unless that is 0. The server

@@ -244,3 +244,23 @@ fn replies_beyond_the_output_limit_end_early() {
         assert!(fixture.run_words(line).len() < 1100, "{line:?}");
     }
 }
+
+#[test]
+fn an_import_reaches_replicas_as_hset() {
+    let line = r#"HIMPORT SET k "\x00fields\x00\x01\x00\x00\x00f" v"#;
+    Fixture::default().check_effects(&[
+        (line, &["HSET k f v"], &["new 0 k", "hset 0 k"]),
+        (line, &["UNLINK k", "HSET k f v"], &["hset 0 k"]),
+    ]);
+}
+
+/// Redis 8.10 sends HIMPORT SET to its replicas as RESTORE, with a template in the payload.
+#[test]
+fn an_import_of_redis_replaces_the_hash() {
+    let mut payload = b"\x1f\x01\x02\x01a\x01b\x011\x012\x0f\x00".to_vec();
+    payload.extend(shoal_formats::crc64::crc64(&payload).to_le_bytes());
+    let mut fixture = Fixture::after(&["HSET k old 1"]);
+    fixture.access.from_primary = true;
+    assert_eq!(fixture.run_words(&[b"RESTORE".as_slice(), b"k", b"0", &payload, b"REPLACE"]), b"+OK\r\n");
+    fixture.check("HGETALL k", r#"["a" "1" "b" "2"]"#);
+}

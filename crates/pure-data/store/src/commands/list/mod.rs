@@ -2,6 +2,7 @@
 
 pub(super) mod blocking;
 pub(super) mod edit;
+pub(super) mod move_many;
 pub(super) mod pop;
 pub(super) mod push;
 pub(super) mod read;
@@ -33,6 +34,13 @@ impl End {
         match self {
             Self::Head => b"LPOP",
             Self::Tail => b"RPOP",
+        }
+    }
+
+    const fn push_command(self) -> &'static [u8] {
+        match self {
+            Self::Head => b"LPUSH",
+            Self::Tail => b"RPUSH",
         }
     }
 
@@ -68,5 +76,7 @@ fn shrink(list: &mut List, limits: &EncodingLimits) {
     }
 }
 
+#[cfg(test)]
+mod move_many_tests;
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
 use crate::hasher::Hasher;
 use crate::long_read::sets_aside;
-use crate::types::draft::Drafted;
+use crate::types::draft::{Draft, Drafted};
 use crate::types::{Collection, Set, Settings, Type};
 use shoal_formats::intset::Intset;
 use shoal_formats::listpack::Element;
@@ -34,14 +34,8 @@ pub(crate) fn sinter(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
     })
 }
 
-pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let key_count = arguments.take_count(1, NO_KEYS)?;
-    let keys = arguments.take_many(key_count).map_err(|_| TOO_MANY_KEYS)?;
-    let mut limit = 0;
-    while arguments.take_option("LIMIT") {
-        limit = arguments.take_count(0, NEGATIVE_LIMIT)?;
-    }
-    arguments.finish()?;
+pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    let Counting { keys, limit } = Counting::take(arguments, false)?;
     let hasher = context.settings().hasher;
     read_sets(context, keys.into_iter(), usize::min, |sets, reply| {
         let mut count = 0;
@@ -49,6 +43,52 @@ pub(crate) fn sintercard(context: &mut KeyContext<'_, '_>, mut arguments: Argume
             count += 1;
             count != limit
         });
+        reply.integer(count as i64);
+    })
+}
+
+/// The count is exact even with APPROX.
+pub(crate) fn sunioncard(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    let Counting { keys, limit } = Counting::take(arguments, true)?;
+    let hasher = context.settings().hasher;
+    // Members are visited only if each set is below the limit.
+    let work = |sum: usize, length| sum.saturating_add(length).min(limit.saturating_mul(keys.len()));
+    read_sets(context, keys.iter().copied(), work, |sets, reply| {
+        let mut sets: Vec<_> = sets.into_iter().flatten().collect();
+        sets.sort_by_key(|set| set.len());
+        let Some(largest) = sets.pop() else { return reply.integer(0) };
+        let mut finder = Finder::new(Operand::Set(largest), hasher);
+        let mut others = Draft::with_capacity(0, hasher);
+        let mut count = largest.len();
+        for member in sets.iter().flat_map(|set| set.iter()) {
+            if count >= limit {
+                break;
+            }
+            if finder.score(member).is_none() && others.score(member).is_none() {
+                others.insert(member, SET_SCORE, |score, _| score);
+                count += 1;
+            }
+        }
+        reply.integer(count.min(limit) as i64);
+    })
+}
+
+pub(crate) fn sdiffcard(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    let Counting { keys, limit } = Counting::take(arguments, false)?;
+    let settings = context.settings();
+    let of_first = |first, _| first;
+    read_sets(context, keys.iter().copied(), of_first, |sets, reply| {
+        let count = match Subtraction::of(keys.iter().copied(), sets) {
+            Subtraction::Empty => 0,
+            Subtraction::Each(first, others) => {
+                let mut others =
+                    Vec::from_iter(others.iter().map(|set| Finder::new(Operand::Set(set), settings.hasher)));
+                let is_left =
+                    |member: &Element<'_>| others.iter_mut().all(|set| set.score(*member).is_none());
+                first.iter().filter(is_left).take(limit).count()
+            }
+            Subtraction::Whole(first, others) => subtract_whole(first, &others, settings).len().min(limit),
+        };
         reply.integer(count as i64);
     })
 }
@@ -132,6 +172,30 @@ pub(crate) fn sdiffstore(context: &mut KeyContext<'_, '_>, arguments: Arguments<
             Subtraction::Whole(first, others) => subtract_whole(first, &others, settings),
         }
     })
+}
+
+/// The arguments of the commands that only count a result.
+struct Counting<'q> {
+    keys: Vec<&'q [u8]>,
+    /// The highest count; `usize::MAX` for none.
+    limit: usize,
+}
+
+impl<'q> Counting<'q> {
+    fn take(mut arguments: Arguments<'q>, allows_estimate: bool) -> Result<Self, ErrorReply> {
+        let key_count = arguments.take_count(1, NO_KEYS)?;
+        let keys = arguments.take_many(key_count).map_err(|_| TOO_MANY_KEYS)?;
+        let mut limit = 0;
+        loop {
+            if arguments.take_option("LIMIT") {
+                limit = arguments.take_count(0, NEGATIVE_LIMIT)?;
+            } else if !(allows_estimate && arguments.take_keyword("APPROX")) {
+                break;
+            }
+        }
+        arguments.finish()?;
+        Ok(Self { keys, limit: if limit == 0 { usize::MAX } else { limit } })
+    }
 }
 
 fn reply_with_set(reply: &mut Reply<'_>, set: &Set) {

@@ -429,3 +429,27 @@ fn copies_and_digests_are_independent_of_the_encoding() {
     let found = database.find(b"s").unwrap();
     assert!(matches!(database.entry(found).value(), Value::Set(set) if set.table().is_some()));
 }
+
+#[test]
+fn unions_and_differences_are_counted() {
+    let mut fixture = Fixture::after(&["SADD a 1 2 3 4 x", "SADD b 3 4 5", "SADD c x y 5", "SET text v"]);
+    fixture.check_all(&[
+        ("SUNIONCARD 3 a b c", ":7"),
+        ("SUNIONCARD 3 b b none APPROX", ":3"),
+        ("SUNIONCARD 3 a b c LIMIT 6 APPROX", ":6"),
+        ("SUNIONCARD 3 a b c LIMIT 2", ":2"),
+        ("SUNIONCARD 1 none LIMIT 0", ":0"),
+        ("SDIFFCARD 3 a b c", ":2"),
+        ("SDIFFCARD 2 a b LIMIT 1", ":1"),
+        ("SDIFFCARD 2 a none LIMIT 0", ":5"),
+        ("SDIFFCARD 3 a b a", ":0"),
+        ("SDIFFCARD 2 none a", ":0"),
+        ("SDIFFCARD 1 a APPROX", "-ERR syntax error"),
+        ("SDIFFCARD 2 none text", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("SUNIONCARD 0 a", "-ERR numkeys should be greater than 0"),
+        ("SUNIONCARD 1 a LIMIT -1", "-ERR LIMIT can't be negative"),
+    ]);
+    // With many small operands, the command removes their members from a copy.
+    fixture.run("SADD one 1");
+    fixture.check("SDIFFCARD 7 a one one one one one one LIMIT 9", ":4");
+}

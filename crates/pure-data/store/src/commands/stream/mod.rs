@@ -1,6 +1,7 @@
 //! Stream commands. `commands.json` lists them in the group `stream`.
 
 pub(super) mod append;
+mod caps;
 pub(super) mod claim;
 pub(super) mod delete;
 pub(super) mod give_back;
@@ -84,6 +85,8 @@ fn at_most(count: u64) -> usize {
     if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) }
 }
 
+#[cfg(test)]
+mod caps_tests;
 #[cfg(test)]
 mod delete_tests;
 #[cfg(test)]

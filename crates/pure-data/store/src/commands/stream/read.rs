@@ -1,5 +1,6 @@
 //! XREAD and XREADGROUP.
 
+use super::caps::{Caps, deleted_bytes, entry_bytes};
 use super::group_change::without_reply_if_long;
 use super::{GroupTarget, Parts, at_most, ids, now_ms, reply_entries, reply_entry, reply_id_and_fields};
 use crate::Found;
@@ -45,6 +46,7 @@ struct Options<'q> {
     timeout_ms: Option<u64>,
     /// The maximum number of entries per stream, or 0 for all.
     count: u64,
+    caps: Caps,
     no_ack: bool,
     /// `CLAIM`: pending entries that are idle for this time come before the new ones.
     min_idle_ms: Option<i64>,
@@ -68,6 +70,12 @@ impl<'q> Options<'q> {
                 position += 1;
                 let count = number::parse_i64(request.argument(position)).ok_or(errors::NOT_AN_INTEGER)?;
                 options.count = count.max(0) as u64;
+            } else if is("MAXCOUNT") && more > 0 {
+                position += 1;
+                options.caps.set_count(request.argument(position))?;
+            } else if is("MAXSIZE") && more > 0 {
+                position += 1;
+                options.caps.set_size(request.argument(position))?;
             } else if is("CLAIM") && more > 0 {
                 if !in_group {
                     return Err(CLAIM_OF_XREAD);
@@ -100,6 +108,7 @@ impl<'q> Options<'q> {
             }
             position += 1;
         }
+        options.count = options.caps.bound(options.count)?;
         match options.reader {
             _ if options.first_key == 0 => Err(errors::SYNTAX),
             None if in_group => Err(NO_GROUP_OPTION),
@@ -156,15 +165,20 @@ pub(crate) fn xread(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
     if sets_aside(context, entries, (0..options.stream_count).map(|index| options.key(request, index))) {
         return Ok(());
     }
-    let mut replies = Replies::default();
+    let mut replies = Replies { caps: options.caps, ..Replies::default() };
     for (index, after) in after.iter().enumerate() {
         let key = options.key(request, index);
         let Some(found) = context.find_for_read(key) else { continue };
         let stream = context.keyspace.collection::<Stream>(context.database_index, found);
         let has_more = stream.log().last_entry_id().is_some_and(|last| last > *after);
-        if let (true, Some(start)) = (has_more, after.next()) {
+        if let Some(start) = after.next()
+            && has_more
+            && !replies.caps.is_reached()
+        {
+            let entries = || stream.log().entries(start, StreamId::MAX);
+            let count = replies.caps.take(options.count, || entries().map(|entry| entry_bytes(&entry)));
             replies.begin(context.reply, key);
-            reply_entries(context.reply, stream.log().entries(start, StreamId::MAX), options.count);
+            reply_entries(context.reply, entries(), count);
         }
     }
     if !replies.finish(context) {
@@ -223,6 +237,7 @@ fn wait(
         timeout_ms,
         on_timeout,
         retry,
+        last_try: None,
         until_key_goes,
         retry_after_ms,
     });
@@ -233,6 +248,7 @@ fn wait(
 struct Replies {
     length: Option<Deferred>,
     count: usize,
+    caps: Caps,
 }
 
 impl Replies {
@@ -286,9 +302,12 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     sets_aside(context, entries, (0..options.stream_count).map(|index| options.key(request, index)));
     context.effects.propagate_effects_only();
     without_reply_if_long(context, |context| {
-        let mut replies = Replies::default();
+        let mut replies = Replies { caps: options.caps, ..Replies::default() };
         let mut retry_after_ms = CLAIM_RETRY_MAX_MS;
         for (index, after) in after.into_iter().enumerate() {
+            if replies.caps.is_reached() {
+                break;
+            }
             let key = options.key(request, index);
             let Some(found) = context.find_for_read(key) else { continue };
             let target = GroupTarget { key, name: reader.group, found };
@@ -344,10 +363,17 @@ fn read_in_group(
             let start = id.next()?;
             parts.dirty += 1;
             replies.begin(parts.reply, parts.key);
-            reply_with_history(parts, start, options.count, consumer, now_ms);
+            let count = replies.caps.take(options.count, || {
+                let mut seeker = Seeker::new(parts.log);
+                let pending = parts.group.consumer(consumer).pending_from(start);
+                pending.map(move |id| {
+                    seeker.find(id).map_or_else(|| deleted_bytes(id), |entry| entry_bytes(&entry))
+                })
+            });
+            reply_with_history(parts, start, count, consumer, now_ms);
             return None;
         }
-        let (idle, idle_in_ms) = find_idle(parts, options, now_ms);
+        let (mut idle, idle_in_ms) = find_idle(parts, options, now_ms);
         let has_new =
             !parts.log.is_empty() && parts.log.last_entry_id().is_some_and(|last| last > parts.group.last_id);
         if idle.is_empty() && !has_new {
@@ -355,9 +381,15 @@ fn read_in_group(
         }
         parts.dirty += 1;
         replies.begin(parts.reply, parts.key);
+        let count = at_most(replies.caps.take(options.count, || {
+            let start = parts.group.last_id.next();
+            let new = start.into_iter().flat_map(|start| parts.log.entries(start, StreamId::MAX));
+            idle.iter().map(|(entry, _)| entry_bytes(entry)).chain(new.map(|entry| entry_bytes(&entry)))
+        }));
+        idle.truncate(count);
         let length = parts.reply.deferred();
         idle.iter().for_each(|(entry, pending)| take_over(parts, entry, *pending, consumer, now_ms));
-        let room = if has_new { at_most(options.count) - idle.len() } else { 0 };
+        let room = if has_new { count - idle.len() } else { 0 };
         let new = deliver(parts, room, options, consumer, now_ms);
         parts.reply.finish_array(length, idle.len() + new);
         None

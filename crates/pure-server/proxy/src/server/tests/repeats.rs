@@ -7,10 +7,11 @@ const MOVED: &str = "-MOVED 12706 127.0.0.1:7003\r\n";
 const LOADING: &str = "-LOADING Redis is loading the dataset in memory\r\n";
 const DEMOTED: &str =
     "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n";
-const BLOCKED_WRITES: [&str; 9] = [
+const BLOCKED_WRITES: [&str; 10] = [
     "BLPOP k1 0",
     "BRPOP k1 0",
     "BLMOVE k1 k1 LEFT RIGHT 0",
+    "BLMOVEM k1 k1 LEFT RIGHT 0 COUNT 2 OBO",
     "BRPOPLPUSH k1 k1 0",
     "BLMPOP 0 1 k1 LEFT",
     "BZPOPMIN k1 0",
@@ -78,6 +79,40 @@ fn a_reader_of_streams_keeps_its_place() {
             Some(ids) => assert_eq!(fixture.received(7003).pop(), Some(format!("{start} {ids}"))),
             None => assert!(fixture.output(client).starts_with("-UNBLOCKED ")),
         }
+    }
+}
+
+#[test]
+fn a_reader_of_a_series_keeps_its_place() {
+    let sample = "*1\r\n*2\r\n:5\r\n+1\r\n";
+    for (cursor, end, time) in [("$", sample, 6), ("+", sample, 5), ("$", "*0\r\n", 0)] {
+        let (mut fixture, client) = cluster("");
+        fixture.ask(client, &format!("TS.READ k1 {cursor} BLOCK 0 2"));
+        fixture.answer(7002, &[end, MOVED].concat());
+        assert_eq!(fixture.received(7003).pop(), Some(format!("TS.READ k1 {time} BLOCK 0 2")));
+    }
+}
+
+#[test]
+fn a_redirected_request_waits_only_for_the_rest_of_its_timeout() {
+    for (request, repeated) in [
+        ("BLMOVEM k1 k1 LEFT LEFT 2 COUNT 7 OBO", "BLMOVEM k1 k1 LEFT LEFT 1.5 COUNT 7 OBO"),
+        ("TS.READ k1 3 BLOCK 2000 7", "TS.READ k1 3 BLOCK 1500 7"),
+    ] {
+        let (mut fixture, client) = cluster("");
+        fixture.ask(client, request);
+        fixture.wait_ms(500);
+        fixture.answer(7002, MOVED);
+        assert_eq!(fixture.received(7003).pop().as_deref(), Some(repeated));
+    }
+}
+
+#[test]
+fn a_pool_of_several_servers_refuses_imports() {
+    let (mut fixture, client) = cluster("");
+    for request in ["HIMPORT PREPARE f a", "HIMPORT SET k1 f 1"] {
+        fixture.ask(client, request);
+        assert!(fixture.output(client).contains("Use HSET"), "{request}");
     }
 }
 

@@ -23,11 +23,12 @@ pub(super) struct Kind {
     pub request: &'static str,
 }
 
-pub(super) const KINDS: [Kind; 10] = [
+pub(super) const KINDS: [Kind; 11] = [
     Kind { container: Container::List, request: "BLPOP <keys> <seconds>" },
     Kind { container: Container::List, request: "BRPOP <keys> <seconds>" },
     Kind { container: Container::List, request: "BLMPOP <seconds> <count> <keys> LEFT" },
     Kind { container: Container::Move, request: "BLMOVE <keys> LEFT RIGHT <seconds>" },
+    Kind { container: Container::Move, request: "BLMOVEM <keys> LEFT RIGHT <seconds> EXACTLY 1 BULK" },
     Kind { container: Container::Move, request: "BRPOPLPUSH <keys> <seconds>" },
     Kind { container: Container::SortedSet, request: "BZPOPMIN <keys> <seconds>" },
     Kind { container: Container::SortedSet, request: "BZPOPMAX <keys> <seconds>" },

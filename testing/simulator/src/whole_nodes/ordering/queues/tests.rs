@@ -57,6 +57,8 @@ fn workers_use_every_blocking_command() {
     let used: BTreeSet<String> =
         KINDS.iter().map(|kind| kind.request.split(' ').next().unwrap().to_lowercase()).collect();
     let blocking = Command::top_level().filter(|command| command.flags.contains(Flags::BLOCKING));
+    // A time series holds no jobs.
+    let blocking = blocking.filter(|command| command.name != "ts.read");
     assert_eq!(used, blocking.map(|command| command.name.to_owned()).collect());
 }
 
