@@ -184,7 +184,7 @@ class Run:
             cwd = self.cache / "go" / GO_MODULE
             words = [str(self.cache / "go/go-redis.test"), "-ginkgo.no-color", "-ginkgo.seed=1", f"-ginkgo.json-report={report}"]
             # RE_CLUSTER omits the Sentinels and clusters that other specs need.
-            env |= {"REDIS_VERSION": "8.8", "RE_CLUSTER": "true"}
+            env |= {"REDIS_VERSION": "8.10", "RE_CLUSTER": "true"}
         else:
             cwd = next((self.cache / "python/sources").glob(f"{self.suite.source}-*/"))
             words = [str(self.cache / "python/bin/python"), "-m", "pytest", "-q", "--tb=short", "-pno:cacheprovider"]

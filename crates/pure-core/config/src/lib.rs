@@ -68,7 +68,7 @@ pub use reconfigure::{Consequence, Reconfigure, Reconfigured};
 pub use rewrite::SentinelText;
 
 /// The Redis version that the server reports to clients and tools.
-pub const REDIS_VERSION: &str = "8.8.0";
+pub const REDIS_VERSION: &str = "8.10.0";
 
 /// The default of `backup-backlog-size`. Only this size yields to the budget of memory.
 pub const BACKUP_BACKLOG_DEFAULT_BYTES: u64 = 64 << 20;

@@ -24,8 +24,8 @@ use std::fs;
 
 /// The first version of Redis that has these commands built in.
 const SINCE: &str = "8.0.0";
-/// The version of most modules in Redis 8.8.
-const MODULE_VERSION: i64 = 80800;
+/// The version of most modules in Redis 8.10.
+const MODULE_VERSION: i64 = 81000;
 
 /// A file. Its name is that of the crate with the handlers.
 pub struct Family {

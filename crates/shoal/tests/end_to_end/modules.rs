@@ -174,8 +174,8 @@ fn tools_and_probes_know_the_types() {
     let checked = Command::new(SHOAL).arg("check-rdb").arg(server.path("dump.rdb")).output().unwrap();
     assert!(checked.status.success(), "{}", text(&checked));
     for (line, part) in [
-        ("MODULE LIST", "name\nReJSON\nver\n80800"),
-        ("INFO modules", "module:name=timeseries,ver=80800"),
+        ("MODULE LIST", "name\nReJSON\nver\n81000"),
+        ("INFO modules", "module:name=timeseries,ver=81000"),
         ("COMMAND INFO json.set", "@json"),
         ("ACL CAT topk", "topk.add"),
         ("ACL SETUSER u on nopass allkeys +@bloom; AUTH u x; BF.ADD new a; CF.ADD other a", "NOPERM"),
