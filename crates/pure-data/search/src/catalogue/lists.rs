@@ -1,6 +1,6 @@
 //! The replies that show the catalogue.
 
-use super::{Catalogue, not_found};
+use super::Catalogue;
 use shoal_formats::catalogue::Kind;
 use shoal_protocol::{CommandId, Outcome, Reply};
 
@@ -20,9 +20,7 @@ impl Catalogue {
                 return Ok(());
             }
             CommandId::FtDictdump => self.names(Kind::Word, Some(name)).map(|name| &name.part).collect(),
-            // As in Redis, this command does not accept an alias.
-            CommandId::FtAliaslist if self.resolve(name)? != name => return Err(not_found(name)),
-            CommandId::FtAliaslist => self.aliases_of(name).map(|name| &name.owner).collect(),
+            CommandId::FtAliaslist => self.aliases_of(self.resolve(name)?).map(|name| &name.owner).collect(),
             _ => self.names(Kind::Index, None).map(|name| &name.owner).collect(),
         };
         reply.set(names.len());
