@@ -2,13 +2,15 @@
 
 use super::change::{Cost, Verdict, change_each, check_size, event, reply_each, reply_length};
 use super::formats::{NEEDS_RESP3, reply_nested, take_format};
-use super::{NO_ARRAY, OUT_OF_BOUNDS, clamp, finish, parse_value, take_optional_i64};
+use super::{NO_ARRAY, clamp, last_path, parse_value, take_index};
 use crate::limits::Budget;
 use crate::path::Path;
 use crate::value::{Key, Kind, Node, Trash, Value};
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, Outcome, OwnedRequest};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest};
 use shoal_store::{Change, KeyContext};
+
+const OUT_OF_BOUNDS: ErrorReply = ErrorReply::new("ERR index out of bounds");
 
 pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
@@ -19,7 +21,7 @@ pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
 pub(super) fn insert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
-    let index = arguments.take_i64()?;
+    let index = take_index(&mut arguments)?;
     add(context, key, &path, arguments, event("json.arrinsert"), |length| {
         let position = if index < 0 { index + length as i64 } else { index };
         usize::try_from(position).ok().filter(|position| *position <= length)
@@ -36,9 +38,12 @@ pub(super) fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         return Err(NEEDS_RESP3);
     }
     let after_format = arguments.rest();
-    let path = arguments.take_optional().map_or(Ok(Path::OLD_ROOT), Path::parse)?;
-    let index = take_optional_i64(&mut arguments, -1)?;
-    finish(&arguments, "json.arrpop")?;
+    let path = last_path(&mut arguments)?;
+    // Redis takes an invalid index for the last one, and passes that command on.
+    let index = match take_index(&mut arguments) {
+        Err(error) if after_format.len() > 1 && !context.access.from_primary => return Err(error),
+        index => index.unwrap_or(-1),
+    };
     let judge = |node: Node<'_>| {
         Ok(match node.find(Key::Index(clamp(index, node.count()) as i64)) {
             Some((_, element)) => {
@@ -75,8 +80,8 @@ pub(super) fn pop(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
 pub(super) fn trim(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
-    let start = arguments.take_i64()?;
-    let stop = arguments.take_i64()?;
+    let start = take_index(&mut arguments)?;
+    let stop = take_index(&mut arguments)?;
     let judge = |node: Node<'_>| {
         Ok(if node.kind() == Kind::Array { Verdict::Change(Cost::default()) } else { Verdict::Skip })
     };

@@ -64,6 +64,8 @@ pub fn plan<R>(
     let mut results = Vec::new();
     let mut error = None;
     let depth_max = limits(context).depth;
+    let clamped = context.access.from_primary.then(|| path.clamped(root)).flatten();
+    let path = clamped.as_ref().unwrap_or(path);
     path.walk(root, &mut budget, &mut |route, node| {
         match judge(node) {
             Ok(Verdict::Skip) => results.push(None),

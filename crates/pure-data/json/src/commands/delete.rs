@@ -1,23 +1,27 @@
 //! JSON.DEL and JSON.CLEAR. They do not count a match that is inside another one.
 
 use super::change::{Cost, Verdict, commit, event, plan, reply_length, with_root};
-use super::{NO_KEY, find_for_write, last_path};
+use super::{NO_KEY, find_for_write, finish, last_path};
 use crate::path::Path;
 use crate::value::{Kind, Node, Value, packed};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_store::{Found, KeyContext};
 
-pub(super) fn delete(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    delete_as(context, arguments, "json.del")
-}
-
-pub(super) fn forget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    delete_as(context, arguments, "json.forget")
+pub(super) fn delete(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+    let key = arguments.take()?;
+    let path = last_path(&mut arguments)?;
+    let count = match find_for_write(context, key)? {
+        Some(found) => delete_matches(context, key, found, &path)?,
+        None => 0,
+    };
+    reply_length(context.reply, count);
+    Ok(())
 }
 
 pub(super) fn clear(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let path = last_path(&mut arguments, "json.clear")?;
+    let path = last_path(&mut arguments)?;
+    finish(&arguments, "json.clear")?;
     let found = find_for_write(context, key)?.ok_or(NO_KEY)?;
     let judge = |node: Node<'_>| {
         let is_set = node.count() > 0 || node.number().is_some_and(|number| number.to_f64() != 0.0);
@@ -38,17 +42,6 @@ pub(super) fn clear(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         })?;
     }
     reply_length(context.reply, targets.len());
-    Ok(())
-}
-
-fn delete_as(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, command: &str) -> Outcome {
-    let key = arguments.take()?;
-    let path = last_path(&mut arguments, command)?;
-    let count = match find_for_write(context, key)? {
-        Some(found) => delete_matches(context, key, found, &path)?,
-        None => 0,
-    };
-    reply_length(context.reply, count);
     Ok(())
 }
 

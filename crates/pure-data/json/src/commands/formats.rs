@@ -18,7 +18,7 @@ pub enum Nesting {
     Marked,
     /// The arrays and maps of RESP3, for FORMAT EXPAND.
     Expanded,
-    /// A JSON text, for FORMAT EXPAND1.
+    /// A JSON text, for FORMAT EXPAND1. A string is one too, so that a client can tell it from a container.
     Text,
 }
 
@@ -58,7 +58,7 @@ pub fn reply_nested(
         (Content::Boolean(value), Nesting::Marked) => reply.simple(if value { "true" } else { "false" }),
         (Content::Boolean(value), _) => reply.boolean(value),
         (Content::Number(number), _) => reply_number(reply, &number),
-        (Content::String(text), _) => reply.bulk(text),
+        (Content::String(text), Nesting::Marked | Nesting::Expanded) => reply.bulk(text),
         (_, Nesting::Text) => {
             return reply_json(reply, Style::default(), budget, |writer| writer.node(node));
         }

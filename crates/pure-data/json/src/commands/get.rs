@@ -1,13 +1,13 @@
 //! The commands that reply with values: JSON.GET, JSON.MGET and JSON.RESP.
 
 use super::formats::{NEEDS_RESP3, Nesting, reply_json, reply_nested, take_format};
-use super::{NO_PATH, find, finish, read_document, read_keys, reply_text};
+use super::{NO_PATH, find, read_document, read_keys, reply_text};
 use crate::document::Document;
 use crate::limits::{Budget, Stop};
 use crate::path::{PlainKeys, Selection, is_old};
 use crate::text::{Style, Writer, write_packed};
 use crate::value::{Form, Node, packed};
-use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 use shoal_store::{Found, KeyContext};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -72,7 +72,6 @@ pub(super) fn mget(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
 pub(super) fn resp(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = arguments.take_optional().map_or(Ok(Selection::OLD_ROOT), Selection::parse)?;
-    finish(&arguments, "json.resp")?;
     let Some(found) = find(context, key)? else {
         context.reply.null();
         return Ok(());
@@ -149,7 +148,7 @@ impl<'a> Options<'a> {
             if let Some(text) =
                 arguments.take_choice([("INDENT", indent), ("NEWLINE", newline), ("SPACE", space)])
             {
-                *text = arguments.take()?;
+                *text = arguments.take_optional().ok_or_else(|| errors::wrong_arity("json.get"))?;
             } else if arguments.take_option("FORMAT") {
                 options.nesting = take_format(&mut arguments, "STRING")?;
             } else if !arguments.take_keyword("NOESCAPE") {

@@ -1,8 +1,8 @@
 //! The commands that reply with a property of each match.
 
 use super::{
-    NO_ARRAY, NO_KEY, NO_PATH, clamp, find, finish, last_path, parse_value, read_document, take_optional_i64,
-    wrong_kind,
+    NO_ARRAY, NO_KEY, NO_PATH, clamp, find, finish, last_path, parse_value, read_document, take_index,
+    with_prefix, wrong_kind,
 };
 use crate::limits::{Budget, Stop};
 use crate::path::{Path, are_equal};
@@ -42,7 +42,7 @@ impl Rules {
 
 pub(super) fn kind(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let path = last_path(&mut arguments, "json.type")?;
+    let path = last_path(&mut arguments)?;
     let without_key = |reply: &mut Reply<'_>, _| null_if_old(reply, true);
     let rules = Rules { without_key, is_wrapped: context.reply.is_resp3(), ..Rules::ANY };
     inspect(context, key, &path, &rules, |node, reply, _| {
@@ -53,18 +53,18 @@ pub(super) fn kind(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 
 pub(super) fn string_length(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let rules = Rules { needs_match: true, ..Rules::of(Kind::String) };
-    measure(context, arguments, "json.strlen", &rules, |node| node.string().map_or(0, <[u8]>::len))
+    measure(context, arguments, &rules, |node| node.string().map_or(0, <[u8]>::len))
 }
 
 pub(super) fn array_length(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let rules = Rules { other_kind: Some(NO_ARRAY), needs_match: true, ..Rules::of(Kind::Array) };
-    measure(context, arguments, "json.arrlen", &rules, |node| node.count())
+    measure(context, arguments, &rules, |node| node.count())
 }
 
 pub(super) fn object_length(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     let without_key = |reply: &mut Reply<'_>, is_old| null_if_old(reply, is_old).or(Err(NO_OBJECT));
     let rules = Rules { without_key, ..Rules::of(Kind::Object) };
-    measure(context, arguments, "json.objlen", &rules, |node| node.count())
+    measure(context, arguments, &rules, |node| node.count())
 }
 
 pub(super) fn memory(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
@@ -77,7 +77,7 @@ pub(super) fn memory(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>)
         Ok(())
     };
     let rules = Rules { without_key, needs_match: true, ..Rules::ANY };
-    measure(context, arguments, "json.debug|memory", &rules, |node| node.size_bytes())
+    measure(context, arguments, &rules, |node| node.size_bytes())
 }
 
 pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
@@ -87,7 +87,7 @@ pub(super) fn help(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcom
 
 pub(super) fn names(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let path = last_path(&mut arguments, "json.objkeys")?;
+    let path = last_path(&mut arguments)?;
     let rules = Rules { other_kind: Some(NO_OBJECT), ..Rules::of(Kind::Object) };
     inspect(context, key, &path, &rules, |node, reply, budget| {
         reply.array(node.count());
@@ -102,11 +102,12 @@ pub(super) fn names(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 pub(super) fn index(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
-    let wanted = parse_value(context, arguments.take()?, None)?.value;
-    let start = take_optional_i64(&mut arguments, 0)?;
-    let stop = take_optional_i64(&mut arguments, 0)?;
+    let wanted = parse_value(context, arguments.take()?, None).map_err(|error| with_prefix(&error))?.value;
+    let mut take_bound = || if arguments.is_empty() { Ok(0) } else { take_index(&mut arguments) };
+    let start = take_bound()?;
+    let stop = take_bound()?;
     finish(&arguments, "json.arrindex")?;
-    let rules = Rules { without_key: |_, _| Err(NO_KEY), needs_match: true, ..Rules::of(Kind::Array) };
+    let rules = Rules { without_key: |_, _| Err(NO_PATH), needs_match: true, ..Rules::of(Kind::Array) };
     inspect(context, key, &path, &rules, |node, reply, budget| {
         let start = clamp(start, node.count());
         let end = match stop {
@@ -132,12 +133,11 @@ fn null_if_old(reply: &mut Reply<'_>, is_old: bool) -> Outcome {
 fn measure(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,
-    command: &str,
     rules: &Rules,
     size: fn(Node<'_>) -> usize,
 ) -> Outcome {
     let key = arguments.take()?;
-    inspect(context, key, &last_path(&mut arguments, command)?, rules, |node, reply, _| {
+    inspect(context, key, &last_path(&mut arguments)?, rules, |node, reply, _| {
         reply.integer(size(node) as i64);
         Ok(())
     })
@@ -168,7 +168,7 @@ fn inspect(
         for node in nodes {
             match rules.kind.filter(|kind| *kind != node.kind()) {
                 Some(kind) if path.is_old() => {
-                    return Err(rules.other_kind.clone().unwrap_or_else(|| wrong_kind(kind.name(), node)));
+                    return Err(rules.other_kind.clone().unwrap_or_else(|| wrong_kind(kind)));
                 }
                 Some(_) => reply.null(),
                 None => answer(node, reply, budget)?,

@@ -17,7 +17,7 @@ use crate::number::Number;
 use crate::path::Path;
 use crate::precision::Precision;
 use crate::text::{Parsed, Parser};
-use crate::value::{Limits, Node};
+use crate::value::{Kind, Limits, Node};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, errors};
 use shoal_store::commands::Handler;
 use shoal_store::long_read::{many_elements, sets_aside};
@@ -31,7 +31,7 @@ const NO_KEY: ErrorReply =
     ErrorReply::new("ERR could not perform this operation on a key that doesn't exist");
 const NO_PATH: ErrorReply = ErrorReply::new("ERR Path does not exist");
 const NO_ARRAY: ErrorReply = ErrorReply::new("ERR Path does not exist or not an array");
-const OUT_OF_BOUNDS: ErrorReply = ErrorReply::new("ERR index out of bounds");
+const BAD_INDEX: ErrorReply = ErrorReply::new("Couldn't parse as integer");
 
 /// A larger buffer is not kept for the next reply.
 const KEPT_MAX_BYTES: usize = 32 * 1024;
@@ -69,18 +69,22 @@ fn parse_value(
     if context.access.from_primary { parser.parse_bytes() } else { parser.parse() }
 }
 
-/// Reads the optional path at the end of a command.
-fn last_path(arguments: &mut Arguments<'_>, command: &str) -> Result<Path, ErrorReply> {
-    let path = arguments.take_optional().map_or(Ok(Path::OLD_ROOT), Path::parse)?;
-    finish(arguments, command).map(|()| path)
+/// Reads the optional path at the end of a command. As in Redis, most commands ignore the words after it.
+fn last_path(arguments: &mut Arguments<'_>) -> Result<Path, ErrorReply> {
+    arguments.take_optional().map_or(Ok(Path::OLD_ROOT), Path::parse)
 }
 
 fn finish(arguments: &Arguments<'_>, command: &str) -> Outcome {
     arguments.finish().map_err(|_| errors::wrong_arity(command))
 }
 
-fn take_optional_i64(arguments: &mut Arguments<'_>, default: i64) -> Result<i64, ErrorReply> {
-    if arguments.is_empty() { Ok(default) } else { arguments.take_i64() }
+fn take_index(arguments: &mut Arguments<'_>) -> Result<i64, ErrorReply> {
+    arguments.take_i64().map_err(|_| BAD_INDEX)
+}
+
+/// Redis reads some values only when it has found their use, and its errors then have a prefix.
+fn with_prefix(error: &ErrorReply) -> ErrorReply {
+    [b"ERR ", error.reason()].concat().into()
 }
 
 /// The nearest position for an index, which counts from the end if it is negative. An empty array gives 0.
@@ -89,9 +93,8 @@ fn clamp(index: i64, length: usize) -> usize {
     if index < 0 { index + length } else { index.min(length - 1) }.max(0) as usize
 }
 
-fn wrong_kind(expected: &str, found: Node<'_>) -> ErrorReply {
-    format!("WRONGTYPE wrong type of path value - expected {expected} but found {}", found.kind().name())
-        .into()
+fn wrong_kind(expected: Kind) -> ErrorReply {
+    format!("WRONGTYPE wrong type of path value - expected {}", expected.name()).into()
 }
 
 /// Runs a read. If it takes longer than a slice, its reply is dropped, and another thread runs the command

@@ -2,7 +2,7 @@
 
 use super::change::{Cost, Verdict, change_each, event, reply_each, reply_length};
 use super::get::reply_packed;
-use super::{NO_KEY, find_for_write, finish, parse_value, reply_number, reply_text, wrong_kind};
+use super::{NO_KEY, find_for_write, parse_value, reply_number, reply_text, with_prefix, wrong_kind};
 use crate::document::Document;
 use crate::number::{Number, Operation};
 use crate::path::{Path, PlainKeys, is_old};
@@ -12,7 +12,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply};
 use shoal_store::{Change, KeyContext};
 
-const BAD_NUMBER: ErrorReply = ErrorReply::new("ERR bad input number");
+const BAD_NUMBER: ErrorReply = ErrorReply::new("bad input number");
 const NO_NUMBER: ErrorReply = ErrorReply::new("ERR Path does not exist or does not contains a number");
 const NO_STRING: ErrorReply = ErrorReply::new("ERR Path does not exist or not a string");
 const NO_BOOLEAN: ErrorReply = ErrorReply::new("ERR Path does not exist or not a bool");
@@ -32,12 +32,18 @@ pub(super) fn raise(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) 
 pub(super) fn append(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = if arguments.remaining() > 1 { Path::parse(arguments.take()?)? } else { Path::OLD_ROOT };
-    let suffix = parse_value(context, arguments.take()?, None)?.value;
-    finish(&arguments, "json.strappend")?;
-    let suffix = suffix.node().string().ok_or_else(|| wrong_kind("string", suffix.node()))?;
+    let parsed = parse_value(context, arguments.take()?, None).map_err(|error| with_prefix(&error));
+    let checked = match &parsed {
+        Ok(parsed) => parsed.value.node().string().ok_or_else(|| wrong_kind(Kind::String)),
+        Err(error) => Err(error.clone()),
+    };
+    let suffix = checked.clone().unwrap_or_default();
     let cost = Cost { growth_bytes: suffix.len(), ..Cost::default() };
-    let judge =
-        |node: Node<'_>| Ok(if node.kind() == Kind::String { Verdict::Change(cost) } else { Verdict::Skip });
+    // As in Redis, an invalid operand is an error only for a match of the right type.
+    let judge = |node: Node<'_>| match node.kind() {
+        Kind::String => checked.clone().map(|_| Verdict::Change(cost)),
+        _ => Ok(Verdict::Skip),
+    };
     let results = change_each(context, key, &path, event("json.strappend"), judge, |string, _| {
         string.append_text(suffix);
         string.node().string().map_or(0, <[u8]>::len)
@@ -73,22 +79,24 @@ fn calculate(
     let operand = arguments.take()?;
     let parsed;
     let operand = match parse_i64(operand) {
-        Some(integer) => Number::Integer(integer),
+        Some(integer) => Ok(Number::Integer(integer)),
         None => {
-            parsed = parse_value(context, operand, None)?.value;
-            parsed.node().number().ok_or(BAD_NUMBER)?
+            parsed = parse_value(context, operand, None);
+            parsed.as_ref().map_err(with_prefix).and_then(|own| own.value.node().number().ok_or(BAD_NUMBER))
         }
     };
     let found = find_for_write(context, key)?.ok_or(NO_KEY)?;
     let mut is_done = false;
     context.edit_module(found, key, |document: &mut Document, editor| {
-        is_done = calculate_in_place(&mut document.0, path, operation, &operand, editor.reply).is_some();
+        is_done = operand.as_ref().is_ok_and(|operand| {
+            calculate_in_place(&mut document.0, path, operation, operand, editor.reply).is_some()
+        });
         Ok(if is_done { change } else { Change::NONE })
     })?;
     if is_done {
         Ok(())
     } else {
-        calculate_each(context, key, &Path::parse(path)?, operation, &operand, change)
+        calculate_each(context, key, &Path::parse(path)?, operation, operand.as_ref(), change)
     }
 }
 
@@ -122,17 +130,19 @@ fn calculate_in_place(
     Some(())
 }
 
+/// As in Redis, an invalid operand is an error only if a number matches.
 #[inline(never)]
 fn calculate_each(
     context: &mut KeyContext<'_, '_>,
     key: &[u8],
     path: &Path,
     operation: Operation,
-    operand: &Number<'_>,
+    operand: Result<&Number<'_>, &ErrorReply>,
     change: Change,
 ) -> Outcome {
-    let result_of =
-        |node: Node<'_>| node.number().map(|number| operation.apply(&number, operand)).transpose();
+    let result_of = |node: Node<'_>| {
+        node.number().map(|number| operation.apply(&number, operand.map_err(Clone::clone)?)).transpose()
+    };
     let judge = |node: Node<'_>| {
         Ok(match result_of(node)? {
             None => Verdict::Skip,

@@ -1,7 +1,7 @@
 //! JSON.SET, JSON.MSET and JSON.MERGE.
 
 use super::change::{Cost, Verdict, check_size, commit, event, plan, with_root};
-use super::{NO_PATH, OUT_OF_BOUNDS, find_for_write, parse_value};
+use super::{NO_PATH, find_for_write, parse_value};
 use crate::document::Document;
 use crate::limits::PATH_MAX_BYTES;
 use crate::path::{Path, member_path};
@@ -14,7 +14,9 @@ use shoal_store::{Change, Found, KeyContext};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NOT_AT_ROOT: ErrorReply = ErrorReply::new("ERR new objects must be created at the root");
-const NOT_STATIC: ErrorReply = ErrorReply::new("ERR wrong static path");
+const NOT_STATIC: ErrorReply = ErrorReply::new("Err wrong static path");
+const OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR array index out of range");
+const WRONG_FORMAT: ErrorReply = ErrorReply::new("ERR wrong format");
 const BAD_NAME: ErrorReply = ErrorReply::new("ERR The name of a new member must be UTF-8");
 const BAD_PRECISION: ErrorReply = ErrorReply::new("ERR invalid FPHA type");
 
@@ -64,6 +66,8 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         if arguments.take_keyword("FPHA") {
             arguments.peek().ok_or_else(|| errors::wrong_arity("json.set"))?;
             precision = Some(arguments.take_choice(Precision::KEYWORDS).ok_or(BAD_PRECISION)?);
+        } else if arguments.take_keyword("FORMAT") {
+            take_input_format(&mut arguments, "json.set")?;
         } else {
             let choice = arguments.take_choice([("NX", Mode::IfMissing), ("XX", Mode::IfPresent)]);
             if mode != Mode::Always {
@@ -79,7 +83,12 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
 pub(super) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let path = Path::parse(arguments.take()?)?;
-    let parsed = parse_value(context, arguments.take()?, None)?;
+    let text = arguments.take()?;
+    while arguments.take_keyword("FORMAT") {
+        take_input_format(&mut arguments, "json.merge")?;
+    }
+    arguments.finish()?;
+    let parsed = parse_value(context, text, None)?;
     set_one(context, key, &path, parsed, Mode::Merge, event("json.merge"))
 }
 
@@ -93,11 +102,16 @@ pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
         let path_text = arguments.take()?;
         triples.push(Triple { key, path: Path::parse(path_text)?, path_text, text: arguments.take()? });
     }
-    let updates = plan_all(context, &triples)?;
-    if updates.iter().any(|(_, update)| !update.static_paths().is_empty()) {
+    let overlapping = keys_with_overlaps(&triples);
+    let updates = plan_all(context, &triples, &overlapping)?;
+    if !overlapping.is_empty() || updates.iter().any(|(_, update)| !update.static_paths().is_empty()) {
         let list =
             Vec::from_iter(updates.iter().map(|(triple, update)| (triple.key, triple.path_text, update)));
-        propagate_static(context, &list)?;
+        // Redis evaluates all paths before the first change. So dependent paths need commands of their own.
+        let size = if overlapping.is_empty() { list.len() } else { 1 };
+        let requests: Result<Vec<_>, _> =
+            list.chunks(size).map(|part| static_request(context, part)).collect();
+        requests?.into_iter().for_each(|request| context.propagate_request_instead(request));
     }
     let change = event("json.mset");
     for (Triple { key, path, .. }, update) in updates {
@@ -113,12 +127,18 @@ pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     Ok(())
 }
 
+/// Reads the word after FORMAT. Both words mean JSON text. Shoal lacks the third format of Redis, BSON.
+fn take_input_format(arguments: &mut Arguments<'_>, command: &str) -> Outcome {
+    arguments.peek().ok_or_else(|| errors::wrong_arity(command))?;
+    arguments.take_choice([("JSON", ()), ("STRING", ())]).ok_or(WRONG_FORMAT)
+}
+
 /// Checks all updates. If they can depend on each other, a copy of the document shows the earlier ones.
 fn plan_all<'a>(
     context: &mut KeyContext<'_, '_>,
     triples: &'a [Triple<'a>],
+    overlapping: &BTreeSet<&[u8]>,
 ) -> Result<Vec<(&'a Triple<'a>, Update)>, ErrorReply> {
-    let overlapping = keys_with_overlaps(triples);
     let mut copies = BTreeMap::<&[u8], Value>::new();
     let mut sizes = BTreeMap::new();
     let mut growth_bytes = 0;
@@ -127,16 +147,18 @@ fn plan_all<'a>(
         let parsed = parse_value(context, text, None)?;
         let found = find_for_write(context, key)?;
         let update = match copies.get(key) {
-            Some(copy) => Update::plan(context, Some(copy.node()), path, parsed, Mode::Always)?,
-            None => Update::plan_stored(context, found, path, parsed, Mode::Always)?,
+            Some(copy) => Update::plan(context, Some(copy.node()), path, parsed, Mode::Always),
+            None => Update::plan_stored(context, found, path, parsed, Mode::Always),
         };
-        let Some(update) = update else {
-            // Redis can skip such a path, and its replica must get the other values.
-            if context.access.from_primary {
-                continue;
-            }
-            return Err(NO_PATH);
+        // Redis skips a path without a parent, and one whose match an earlier value has removed.
+        let is_skipped = match &update {
+            Ok(update) => update.is_none(),
+            Err(error) => copies.contains_key(key) && [OUT_OF_RANGE, NOT_STATIC].contains(error),
         };
+        if is_skipped && context.access.from_primary {
+            continue;
+        }
+        let update = update?.ok_or(NO_PATH)?;
         growth_bytes += update.growth_bytes() as u64;
         context.require_room(growth_bytes)?;
         if overlapping.contains(key) {
@@ -183,7 +205,8 @@ fn set_one(
     match Update::plan_stored(context, found, path, parsed, mode)? {
         Some(update) => {
             if !update.static_paths().is_empty() {
-                propagate_static(context, &[(key, &[], &update)])?;
+                let request = static_request(context, &[(key, &[], &update)])?;
+                context.propagate_request_instead(request);
             }
             update.commit(context, key, found, change)?;
             context.reply.ok();
@@ -193,8 +216,11 @@ fn set_one(
     Ok(())
 }
 
-/// Propagates one JSON.MSET for these keys, paths and updates. Static paths replace the original one.
-fn propagate_static(context: &mut KeyContext<'_, '_>, updates: &[(&[u8], &[u8], &Update)]) -> Outcome {
+/// The JSON.MSET for these keys, paths and updates that replicas get. Static paths replace the original one.
+fn static_request(
+    context: &KeyContext<'_, '_>,
+    updates: &[(&[u8], &[u8], &Update)],
+) -> Result<OwnedRequest, ErrorReply> {
     let mut request = OwnedRequest::new(["JSON.MSET"]);
     let mut size_bytes = 0;
     for &(key, path, update) in updates {
@@ -206,8 +232,7 @@ fn propagate_static(context: &mut KeyContext<'_, '_>, updates: &[(&[u8], &[u8], 
             [key, path, &text].into_iter().for_each(|word| request.push(word));
         }
     }
-    context.propagate_request_instead(request);
-    Ok(())
+    Ok(request)
 }
 
 impl Update {
@@ -325,7 +350,7 @@ impl Action {
     ) -> Result<Option<Self>, ErrorReply> {
         let (parent, key) = path.split_last().ok_or(NOT_STATIC)?;
         let Key::Name(name) = key else {
-            return Err(if path.is_static() { OUT_OF_BOUNDS } else { NOT_STATIC });
+            return Err(if path.is_static() { OUT_OF_RANGE } else { NOT_STATIC });
         };
         if str::from_utf8(name).is_err() && !context.access.from_primary {
             return Err(BAD_NAME);

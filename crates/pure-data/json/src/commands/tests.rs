@@ -123,12 +123,12 @@ fn properties_of_matches() {
         &[
             ("JSON.ARRLEN k $..a", "[:3 nil :0]"),
             ("JSON.STRLEN k b.a", ":1"),
-            ("JSON.STRLEN k n", "-WRONGTYPE wrong type of path value - expected string but found number"),
+            ("JSON.STRLEN k n", "-WRONGTYPE wrong type of path value - expected string"),
             ("JSON.STRLEN k none", "-ERR Path does not exist"),
             ("JSON.OBJLEN k none", "nil"),
             ("JSON.OBJLEN none", "nil"),
             ("JSON.OBJLEN none $", "-ERR Path does not exist or not an object"),
-            ("JSON.OBJLEN k a", "-WRONGTYPE wrong type of path value - expected object but found array"),
+            ("JSON.OBJLEN k a", "-WRONGTYPE wrong type of path value - expected object"),
             ("JSON.ARRLEN k none", "-ERR Path does not exist"),
             ("JSON.ARRLEN k .a[7]", "-ERR Path does not exist"),
             ("JSON.ARRLEN k n", "-ERR Path does not exist or not an array"),
@@ -144,7 +144,6 @@ fn properties_of_matches() {
             ("JSON.ARRINDEX k a 3 99", ":2"),
             ("JSON.DEBUG MEMORY k $.a", "[:9]"),
             ("JSON.DEBUG MEMORY none", ":0"),
-            ("JSON.TYPE k $ more", "-ERR wrong number of arguments for 'json.type' command"),
         ],
     );
 }
@@ -181,8 +180,8 @@ fn set_creates_only_the_last_member() {
             ("JSON.SET k $.b {} NX", "+OK"),
             ("JSON.SET k $.x.y 1", "nil"),
             ("JSON.SET k $.a.y 1", "nil"),
-            ("JSON.SET k $.a[1] 1", "-ERR index out of bounds"),
-            ("JSON.SET k $..z 1", "-ERR wrong static path"),
+            ("JSON.SET k $.a[1] 1", "-ERR array index out of range"),
+            ("JSON.SET k $..z 1", "-Err wrong static path"),
             ("JSON.SET k $.a 1 NX XX", "-ERR syntax error"),
             ("JSON.SET k $.a [1,]", "-trailing comma at line 1 column 4"),
             ("JSON.SET new $.a 1", "-ERR new objects must be created at the root"),
@@ -225,7 +224,7 @@ fn numbers_keep_their_type_and_their_digits() {
             ("JSON.NUMPOWBY k $[1] -2", "[0.25]"),
             ("JSON.NUMPOWBY k $[3] -2", "-ERR numeric overflow"),
             ("JSON.NUMMULTBY k $[0] 1e300", "-ERR result is not a number"),
-            ("JSON.NUMINCRBY k $[0] true", "-ERR bad input number"),
+            ("JSON.NUMINCRBY k $[0] true", "-bad input number"),
             ("JSON.NUMINCRBY k [4] 1", "-ERR Path does not exist or does not contains a number"),
             ("JSON.NUMINCRBY none $ 1", NO_KEY),
         ],
@@ -498,14 +497,16 @@ fn members_are_added_behind_wildcards_and_filters() {
             panic!("{line}")
         };
         assert!(!primary.propagated(line).concat().contains(['*', '?']));
-        assert_eq!(replica.run_request(&requests[0]), b"+OK\r\n");
+        for request in requests {
+            assert_eq!(replica.run_request(request), b"+OK\r\n");
+        }
     }
     assert_eq!(run(&mut replica, &["JSON.GET", "k"]), run(&mut primary, &["JSON.GET", "k"]));
     check(
         &mut primary,
         &[
             ("JSON.SET k $.*[*].b 4", "+OK"),
-            ("JSON.SET k $.none[*].b 4", "-ERR wrong static path"),
+            ("JSON.SET k $.none[*].b 4", "-Err wrong static path"),
             ("JSON.GET k $.*[:3]", r#"[{"id":1,"a":1,"c":3},0,{"id":2,"a":1,"b":4}]"#),
         ],
     );
@@ -524,4 +525,69 @@ fn short_commands_rebuild_a_large_document() {
         assert_ne!(fixture.run_unchecked(&OwnedRequest::new(words))[0], b'-');
     }));
     assert!(run(&mut fixture, &["JSON.GET", "k"]) == text);
+}
+
+#[test]
+fn odd_words_are_read_as_in_redis() {
+    check(
+        &mut with_document(r#"{"a":[1,2],"s":"x","n":1}"#),
+        &[
+            ("JSON.ARRLEN k $.a more", "[:2]"),
+            ("JSON.TYPE k n more", "integer"),
+            ("JSON.RESP k n more", ":1"),
+            (r#"JSON.STRAPPEND k $.s "y" "z""#, "[:2]"),
+            ("JSON.ARRPOP k $.a 0 more", r#"["1"]"#),
+            ("JSON.CLEAR k $.a more", "-ERR wrong number of arguments for 'json.clear' command"),
+            ("JSON.NUMINCRBY k $.s x", "[null]"),
+            ("JSON.NUMINCRBY k $.n x", "-ERR expected value at line 1 column 1"),
+            ("JSON.NUMINCRBY none $ x", NO_KEY),
+            ("JSON.STRAPPEND k $.n 1", "[nil]"),
+            ("JSON.STRAPPEND k $.s 1", "-WRONGTYPE wrong type of path value - expected string"),
+            ("JSON.ARRTRIM k $.a 0 x", "-Couldn't parse as integer"),
+            ("JSON.ARRINDEX none $ 1", "-ERR Path does not exist"),
+            (r#"JSON.SET k $.s "\ud800""#, "-unexpected end of hex escape at line 1 column 8"),
+            ("JSON.SET k $.n 2 FORMAT JSON XX", "+OK"),
+            ("JSON.SET k $.n 2 FORMAT other", "-ERR wrong format"),
+            ("JSON.MERGE k $.n 3 FORMAT STRING", "+OK"),
+            ("JSON.MERGE k $.n 4 more", "-ERR syntax error"),
+            ("JSON.DEL k $.s $.n", ":1"),
+            ("JSON.GET k", r#"{"a":[2],"n":3}"#),
+        ],
+    );
+}
+
+#[test]
+fn expand1_gives_strings_as_json_text() {
+    let mut fixture = with_document(r#"["[]",[],1]"#);
+    fixture.resp3 = true;
+    check(&mut fixture, &[("JSON.GET k FORMAT EXPAND1 $.*", r#"[[""[]"" "[]" :1]]"#)]);
+}
+
+/// Redis 8.8 passes each of these commands on, and then has the document beside it.
+#[test]
+fn a_replica_gets_the_document_of_redis() {
+    for (line, document) in [
+        ("JSON.MSET k $.a [] k $.a[1] 9 k $.n 2", r#"{"a":[],"n":2}"#),
+        ("JSON.MSET k $.a 0 k $.a[*] 9 k $.n 2", r#"{"a":0,"n":2}"#),
+        ("JSON.MSET k $.x.y 1 k $.n 2", r#"{"a":[1,2],"n":2}"#),
+        ("JSON.SET k $.a[-9] 5", r#"{"a":[5,2],"n":1}"#),
+        ("JSON.DEL k $.a[-9]", r#"{"a":[2],"n":1}"#),
+        ("JSON.ARRPOP k $.a x", r#"{"a":[1],"n":1}"#),
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        let mut fixture = with_document(r#"{"a":[1,2],"n":1}"#);
+        run(&mut fixture, &words);
+        assert_eq!(fixture.effects.dirty, 0, "a client changes nothing with {line}");
+        fixture.access.from_primary = true;
+        assert!(!run(&mut fixture, &words).starts_with('-'), "{line}");
+        assert_eq!(run(&mut fixture, &["JSON.GET", "k"]), document, "{line}");
+    }
+}
+
+#[test]
+fn dependent_paths_reach_replicas_one_by_one() {
+    let mut fixture = with_document("{}");
+    let line = "JSON.MSET k $.a {} k $.a.b 1";
+    fixture.check(line, "+OK");
+    assert_eq!(fixture.propagated(line), ["JSON.MSET k $.a {}", "JSON.MSET k $.a.b 1"]);
 }

@@ -34,7 +34,7 @@ pub(crate) use selection::Selection;
 use crate::limits::{Budget, Stop};
 use crate::value::{Key, Kind, Node};
 use shoal_protocol::ErrorReply;
-use syntax::{Expression, PathSegment};
+use syntax::{Expression, PathSegment, Selector};
 use walk::Walk;
 
 const COMPUTES: ErrorReply = ErrorReply::new(
@@ -132,6 +132,22 @@ impl Path {
     /// The keys of a static path without negative indexes. No other such keys lead to the same value.
     pub(crate) fn unique_keys(&self) -> Option<Vec<Key<'_>>> {
         self.steps.iter().map(|step| step.key().filter(|key| !matches!(key, Key::Index(..0)))).collect()
+    }
+
+    /// For Redis, an index before the start of an array means the first element. Returns the path that Redis
+    /// follows, if this one is static and has such an index. Shoal passes on no write with such a path.
+    pub(crate) fn clamped(&self, root: Node<'_>) -> Option<Self> {
+        let mut clamped = None;
+        let mut node = Some(root);
+        for (at, step) in self.steps.iter().enumerate() {
+            let mut key = step.key()?;
+            if matches!(key, Key::Index(..0)) && node.is_some_and(|array| array.find(key).is_none()) {
+                key = Key::Index(0);
+                clamped.get_or_insert_with(|| self.clone()).steps[at].selector = Selector::Index(0);
+            }
+            node = node.and_then(|parent| parent.find(key)).map(|(_, child)| child);
+        }
+        clamped
     }
 
     /// The path to the parent and the last key, if the last step is one name or index.

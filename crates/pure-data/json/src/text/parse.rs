@@ -266,8 +266,14 @@ pub fn unescape(text: &[u8], at: &mut usize, out: &mut Vec<u8>) -> Result<(), &'
         b'u' => {
             let first = hex_unit(text, at)?;
             let mut second = 0;
-            if (0xd800..0xdc00).contains(&first) && text[*at..].starts_with(b"\\u") {
-                *at += 2;
+            if (0xd800..0xdc00).contains(&first) {
+                for expected in b"\\u" {
+                    let byte = text.get(*at).ok_or("EOF while parsing a string")?;
+                    *at += 1;
+                    if byte != expected {
+                        return Err("unexpected end of hex escape");
+                    }
+                }
                 second = hex_unit(text, at)?;
             }
             let character = char::decode_utf16([first, second]).next().and_then(Result::ok);
