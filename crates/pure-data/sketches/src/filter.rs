@@ -16,8 +16,9 @@ pub(crate) const EXPANSION_MAX: u64 = 32768;
 /// The most bytes in one reply of SCANDUMP. LOADCHUNK also takes the larger chunks of Redis.
 const CHUNK_MAX_BYTES: usize = 1 << 20;
 
-const NO_LAYER: ErrorReply = ErrorReply::new("ERR invalid offset - no link found");
-const CHUNK_TOO_LONG: ErrorReply = ErrorReply::new("ERR invalid chunk - Too big for current filter");
+pub(crate) const NO_LAYER: ErrorReply = ErrorReply::new("ERR invalid offset - no link found");
+pub(crate) const CHUNK_TOO_LONG: ErrorReply =
+    ErrorReply::new("ERR invalid chunk - Too big for current filter");
 
 /// Checks the bytes that a filter is about to have, and the part of them that is new.
 pub(crate) type Room<'a> = &'a dyn Fn(u64, u64) -> Outcome;

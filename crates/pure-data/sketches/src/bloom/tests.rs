@@ -178,3 +178,22 @@ fn a_reservation_or_a_growth_must_fit_beside_the_other_keys() {
         assert!(!fixture.run(line).starts_with('-'), "{line}");
     }
 }
+
+#[test]
+fn options_are_known_by_their_first_letters_as_in_redis() {
+    fixture(&[]).check_all(&[
+        ("BF.INSERT k NOCR ITEM a", "-ERR not found"),
+        ("BF.INSERT k CAP 5 ERROR_RATE 0.1 E 3 ITEM a", "[:1]"),
+        ("BF.INFO k CAPACITY", "[:5]"),
+        ("BF.INFO k EXPANSION", "[:3]"),
+        ("BF.INSERT k other ITEMS a", "-Unknown argument received"),
+    ]);
+}
+
+#[test]
+fn a_replica_skips_the_item_that_a_full_filter_of_redis_has_refused() {
+    let mut fixture = fixture(&["BF.RESERVE k 0.001 1 NONSCALING", "BF.ADD k a"]);
+    fixture.check("BF.ADD k b", "-ERR non scaling filter is full");
+    fixture.access.from_primary = true;
+    fixture.check_all(&[("BF.ADD k b", ":0"), ("BF.CARD k", ":1")]);
+}

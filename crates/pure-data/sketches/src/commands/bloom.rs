@@ -29,10 +29,10 @@ pub(crate) fn reserve(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let capacity = bounded(arguments.take()?, 1..=CAPACITY_MAX, CAPACITY_ERRORS)?;
     let mut expansion = None;
     let mut is_fixed = false;
-    // Redis ignores other words.
+    // Redis ignores other words, and a repeated option.
     while let Some(word) = arguments.take_optional() {
         is_fixed |= word.eq_ignore_ascii_case(b"NONSCALING");
-        if word.eq_ignore_ascii_case(b"EXPANSION") {
+        if word.eq_ignore_ascii_case(b"EXPANSION") && expansion.is_none() {
             let word = arguments.take_optional().ok_or("ERR no expansion")?;
             expansion = Some(bounded(word, 0..=EXPANSION_MAX, EXPANSION_ERRORS)? as u32);
         }
@@ -56,8 +56,13 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     };
     let item = arguments.take()?;
     let room = context.room();
+    let is_from_primary = context.access.from_primary;
     context.edit_module(found, key, |filter: &mut Bloom, Editor { reply, .. }| {
-        let is_new = filter.add(item, &room)?;
+        let is_new = match filter.add(item, &room) {
+            // Redis passes on an item that its full filter has refused.
+            Err(_) if is_from_primary && filter.expansion().is_none() => false,
+            added => added?,
+        };
         reply.boolean(is_new);
         Ok(if is_new { Change::QUIET } else { Change::NONE })
     })
@@ -73,16 +78,20 @@ pub(crate) fn insert(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
     let mut settings = defaults(context);
     let mut is_fixed = false;
     let mut must_exist = false;
-    while !arguments.take_keyword("ITEMS") && !arguments.is_empty() {
-        if arguments.take_option("CAPACITY") {
-            settings.capacity = integer_in(arguments.take()?, 1..=CAPACITY_MAX).ok_or("Bad capacity")?;
-        } else if arguments.take_option("ERROR") {
-            settings.error_rate = fraction(arguments.take()?).ok_or("Bad error rate")?.min(ERROR_RATE_MAX);
-        } else if arguments.take_option("EXPANSION") {
-            settings.expansion =
-                integer_in(arguments.take()?, 0..=EXPANSION_MAX).ok_or("Bad expansion")? as u32;
-        } else if !arguments.take_flag([("NONSCALING", &mut is_fixed), ("NOCREATE", &mut must_exist)]) {
-            return Err("Unknown argument received".into());
+    while let Some(word) = arguments.take_optional() {
+        let mut value = || arguments.take_optional().ok_or_else(|| errors::wrong_arity("bf.insert"));
+        match &filter::initials(word) {
+            [b'i', ..] => break,
+            [b'c', ..] => settings.capacity = integer_in(value()?, 1..=CAPACITY_MAX).ok_or("Bad capacity")?,
+            [b'e', b'r', _] => {
+                settings.error_rate = fraction(value()?).ok_or("Bad error rate")?.min(ERROR_RATE_MAX);
+            }
+            [b'e', ..] => {
+                settings.expansion = integer_in(value()?, 0..=EXPANSION_MAX).ok_or("Bad expansion")? as u32;
+            }
+            [b'n', _, b'c'] => must_exist = true,
+            [b'n', ..] => is_fixed = true,
+            _ => return Err(filter::UNKNOWN_OPTION),
         }
     }
     if arguments.is_empty() {

@@ -1,9 +1,9 @@
 //! The commands `CF.*`.
 
 use super::filter::{self, NOT_FOUND};
-use super::{bounded, integer_in, read, store, write_count, write_map};
+use super::{bounded, integer_in, pairs, read, store, write_count, write_map};
 use crate::cuckoo::{Cuckoo, Settings};
-use crate::filter::{CAPACITY_MAX, EXPANSION_MAX, Filter};
+use crate::filter::{CAPACITY_MAX, CHUNK_TOO_LONG, EXPANSION_MAX, Filter, NO_LAYER};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_store::context::Editor;
 use shoal_store::{Change, Found, KeyContext};
@@ -13,6 +13,7 @@ const FILTER_BYTES: u64 = 40;
 const LAYER_BYTES: u64 = 16;
 
 const CAPACITY_RANGE: &str = "Capacity must be in the range [2 * BUCKETSIZE, 1073741824]";
+const INSERT_CAPACITY_RANGE: &str = "Capacity must be in the range [cf-bucket-size * 2, 1073741824]";
 const CAPACITY_ERRORS: [&str; 2] = ["Bad capacity", CAPACITY_RANGE];
 const BUCKET_ERRORS: [&str; 2] =
     ["Couldn't parse BUCKETSIZE", "BUCKETSIZE: value must be in the range [1, 255]"];
@@ -37,19 +38,16 @@ pub(crate) fn reserve(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     if !arguments.remaining().is_multiple_of(2) {
         return Err(errors::wrong_arity("cf.reserve"));
     }
-    while !arguments.is_empty() {
-        if arguments.take_keyword("BUCKETSIZE") {
-            options.bucket_size = bounded(arguments.take()?, 1..=u8::MAX.into(), BUCKET_ERRORS)?;
-        } else if arguments.take_keyword("MAXITERATIONS") {
-            options.iterations_max = bounded(arguments.take()?, 1..=u16::MAX.into(), ITERATION_ERRORS)?;
-        } else if arguments.take_keyword("EXPANSION") {
-            options.expansion = bounded(arguments.take()?, 0..=EXPANSION_MAX, EXPANSION_ERRORS)?;
-        } else {
-            // Redis ignores other options.
-            arguments.take_many(2)?;
-        }
-    }
-    filter::reserve(context, key, |context| options.create(context))?;
+    // Redis ignores other options, and a repeated one.
+    let option = |name: &[u8], range, errors, default| {
+        let pair = pairs(&arguments).find(|(word, _)| word.eq_ignore_ascii_case(name));
+        pair.map_or(Ok(default), |(_, value)| bounded(value, range, errors))
+    };
+    options.iterations_max =
+        option(b"MAXITERATIONS", 1..=u16::MAX.into(), ITERATION_ERRORS, options.iterations_max)?;
+    options.bucket_size = option(b"BUCKETSIZE", 1..=u8::MAX.into(), BUCKET_ERRORS, options.bucket_size)?;
+    options.expansion = option(b"EXPANSION", 0..=EXPANSION_MAX, EXPANSION_ERRORS, options.expansion)?;
+    filter::reserve(context, key, |context| options.create(context, CAPACITY_RANGE))?;
     options.propagate(context, key);
     Ok(())
 }
@@ -79,7 +77,7 @@ pub(crate) fn exist_many(context: &mut KeyContext<'_, '_>, arguments: Arguments<
 }
 
 pub(crate) fn count(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let found = context.find_module::<Cuckoo>(arguments.take()?)?;
+    let found = context.find_module::<Cuckoo>(arguments.take()?).unwrap_or_default();
     let item = arguments.take()?;
     let count = found.map_or(0, |found| context.read_module(found, |filter: &Cuckoo, _| filter.count(item)));
     write_count(context.reply, count);
@@ -89,7 +87,7 @@ pub(crate) fn count(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
 pub(crate) fn delete(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let item = arguments.take()?;
-    let found = context.find_module_for_write::<Cuckoo>(key)?.ok_or("Not found")?;
+    let found = context.find_module_for_write::<Cuckoo>(key).unwrap_or_default().ok_or("Not found")?;
     context.edit_module(found, key, |filter: &mut Cuckoo, Editor { reply, .. }| {
         let is_deleted = filter.delete(item);
         reply.boolean(is_deleted);
@@ -155,7 +153,9 @@ pub(crate) fn scan_dump(context: &mut KeyContext<'_, '_>, mut arguments: Argumen
 }
 
 pub(crate) fn load_chunk(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    filter::load_chunk::<Cuckoo>(context, arguments, parse_iterator)
+    filter::load_chunk::<Cuckoo>(context, arguments, parse_iterator).map_err(|error| {
+        if [NO_LAYER, CHUNK_TOO_LONG].contains(&error) { "Couldn't load chunk!".into() } else { error }
+    })
 }
 
 fn parse_iterator(word: &[u8]) -> Result<u64, ErrorReply> {
@@ -212,7 +212,7 @@ fn add_many(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, only
                 if only_new { reply.integer(1) } else { reply.boolean(true) }
             } else {
                 refused.push(number);
-                reply.integer(-1);
+                if only_new || !reply.is_resp3() { reply.integer(-1) } else { reply.boolean(false) }
             }
         }
         Ok(Change::QUIET.times(added))
@@ -233,11 +233,15 @@ fn parse_insert_options(
 ) -> Result<Option<ReserveOptions>, ErrorReply> {
     let mut options = ReserveOptions::defaults(context);
     let mut must_exist = false;
-    while !arguments.take_keyword("ITEMS") && !arguments.is_empty() {
-        if arguments.take_option("CAPACITY") {
-            options.capacity = bounded(arguments.take()?, 1..=CAPACITY_MAX, CAPACITY_ERRORS)?;
-        } else if !arguments.take_flag([("NOCREATE", &mut must_exist)]) {
-            return Err("Unknown argument received".into());
+    while let Some(word) = arguments.take_optional() {
+        match filter::initials(word)[0] {
+            b'i' => break,
+            b'c' => {
+                let Some(value) = arguments.take_optional() else { break };
+                options.capacity = bounded(value, 1..=CAPACITY_MAX, ["Bad capacity", INSERT_CAPACITY_RANGE])?;
+            }
+            b'n' => must_exist = true,
+            _ => return Err(filter::UNKNOWN_OPTION),
         }
     }
     Ok((!must_exist).then_some(options))
@@ -264,10 +268,10 @@ impl ReserveOptions {
         }
     }
 
-    fn create(self, context: &KeyContext<'_, '_>) -> Result<Cuckoo, ErrorReply> {
+    fn create(self, context: &KeyContext<'_, '_>, too_small: &'static str) -> Result<Cuckoo, ErrorReply> {
         // Redis omits the bucket size if it is its default, and ours can be larger.
         if self.capacity < 2 * self.bucket_size && !context.access.from_primary {
-            return Err(CAPACITY_RANGE.into());
+            return Err(too_small.into());
         }
         let settings = Settings {
             buckets: (self.capacity / self.bucket_size).next_power_of_two(),
@@ -281,7 +285,7 @@ impl ReserveOptions {
     /// Stores a filter for a command that adds items. The caller must then propagate that command.
     #[cold]
     fn store(self, context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, ErrorReply> {
-        let filter = self.create(context)?;
+        let filter = self.create(context, INSERT_CAPACITY_RANGE)?;
         self.propagate(context, key);
         Ok(store(context, None, key, filter))
     }

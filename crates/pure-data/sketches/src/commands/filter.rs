@@ -8,7 +8,14 @@ use shoal_store::module::Module;
 use shoal_store::{Change, KeyContext};
 
 pub(super) const NOT_FOUND: ErrorReply = ErrorReply::new("ERR not found");
+pub(super) const UNKNOWN_OPTION: ErrorReply = ErrorReply::new("Unknown argument received");
 const EXISTS: ErrorReply = ErrorReply::new("ERR item exists");
+
+/// The first letters of a word in lower case, filled with zeros. Redis knows the options of INSERT by them,
+/// so its clients and its replication stream can have a word such as `ITEM`.
+pub(super) fn initials(word: &[u8]) -> [u8; 3] {
+    std::array::from_fn(|at| word.get(at).map_or(0, u8::to_ascii_lowercase))
+}
 
 /// Stores a new filter, unless the key exists.
 pub(super) fn reserve<T: Filter>(

@@ -79,10 +79,16 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let mut names = arguments.take_many(count).map_err(|_| errors::wrong_arity("tdigest.merge"))?;
     let mut compression = None;
     let mut overrides = false;
+    let has_options = !arguments.is_empty();
     while !arguments.is_empty() {
-        if !arguments.take_flag([("OVERRIDE", &mut overrides)]) {
-            compression = Some(take_compression(&mut arguments)?.ok_or(WRONG_KEYWORD)?);
+        match take_compression(&mut arguments)? {
+            None => overrides |= arguments.take()?.eq_ignore_ascii_case(b"OVERRIDE"),
+            chosen => compression = chosen,
         }
+    }
+    // Redis ignores other words beside a known option.
+    if has_options && !overrides && compression.is_none() {
+        return Err(WRONG_KEYWORD);
     }
     if !overrides && let Some(own) = own_compression {
         names.insert(0, key);

@@ -114,7 +114,7 @@ fn replies_have_the_forms_of_redis() {
     ]);
     fixture.resp3 = true;
     fixture.check_all(&[
-        ("CF.INSERT new ITEMS 1 1 1 1", "[#true #true :-1 :-1]"),
+        ("CF.INSERT new ITEMS 1 1 1 1", "[#true #true #false #false]"),
         ("CF.ADD new 1", "-Filter is full"),
         ("CF.INSERTNX k ITEMS a b", "[:0 :1]"),
         ("CF.MEXISTS k b c", "[#true #false]"),
@@ -184,4 +184,17 @@ fn an_emptied_large_filter_has_one_layer() {
     assert_eq!(restore(&mut fixture, "k", &saved), "+OK");
     (0..12).for_each(|_| fixture.check("CF.DEL k same", ":1"));
     assert!(fixture.run("CF.DEBUG k").contains("filters:1 "));
+}
+
+#[test]
+fn odd_requests_have_the_reply_of_redis() {
+    let mut fixture = fixture(&["SET text x", "CF.RESERVE k 8 BUCKETSIZE 4 BUCKETSIZE 0"]);
+    fixture.check_all(&[
+        ("CF.DEBUG k", "\"bktsize:4 buckets:2 items:0 deletes:0 filters:1 max_iterations:20 expansion:1\""),
+        ("CF.INSERT k no ITEM a", "[:1]"),
+        ("CF.INSERT new CAP 2 ITEMS a", "-Capacity must be in the range [cf-bucket-size * 2, 1073741824]"),
+        ("CF.LOADCHUNK k 100000 x", "-Couldn't load chunk!"),
+        ("CF.COUNT text a", ":0"),
+        ("CF.DEL text a", "-Not found"),
+    ]);
 }
