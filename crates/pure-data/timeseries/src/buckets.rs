@@ -21,6 +21,8 @@ pub(crate) struct Buckets<'a> {
     unreported: Option<(i64, i64)>,
     neighbours: Option<Neighbours<'a>>,
     accumulators: Vec<Accumulator>,
+    /// The last number so far in a forward query. Without EMPTY, `last` shows it for a bucket of NaN values.
+    carried: Option<Sample>,
 }
 
 /// The samples that are not NaN, with rising times.
@@ -40,6 +42,7 @@ impl<'a> Buckets<'a> {
             unreported: aggregation.reports_empty.then(|| view.extent()).flatten(),
             neighbours: needs_neighbours.then(|| Neighbours::new(view)),
             accumulators: Vec::new(),
+            carried: None,
         }
     }
 
@@ -80,12 +83,16 @@ impl<'a> Buckets<'a> {
             .extend(self.aggregation.aggregators.iter().map(in_scan_order).map(Accumulator::new));
         while let Some(sample) = self.samples.next_if(|sample| span.contains(sample.time_ms)) {
             self.accumulators.iter_mut().for_each(|accumulator| accumulator.add(sample.value));
+            if !is_reverse && !sample.value.is_nan() {
+                self.carried = Some(sample);
+            }
         }
         if !self.aggregation.reports_empty && self.accumulators.iter().all(|own| own.count == 0) {
             return None;
         }
         let around = self.neighbours.as_mut().map(|neighbours| neighbours.pass(span, self.range));
         let (average, earlier) = around.unwrap_or((f64::NAN, None));
+        let earlier = if self.aggregation.reports_empty { earlier } else { self.carried };
         let value = |(aggregator, accumulator): (&Aggregator, &Accumulator)| match aggregator {
             Aggregator::Twa => average,
             Aggregator::Last if accumulator.count == 0 => earlier.map_or(f64::NAN, |sample| sample.value),

@@ -13,6 +13,7 @@ errors! {
     NO_KEY = "ERR TSDB: the key does not exist";
     KEY_EXISTS = "ERR TSDB: key already exists";
     NOT_A_SERIES = "ERR TSDB: the key is not a TSDB key";
+    WRONG_TYPE = "ERR WRONGTYPE Operation against a key holding the wrong kind of value";
     BAD_TIME = "ERR TSDB: invalid timestamp";
     NEGATIVE_TIME = "ERR TSDB: invalid timestamp, must be a nonnegative integer";
     BAD_VALUE = "ERR TSDB: invalid value";
@@ -22,11 +23,12 @@ errors! {
     TOO_OLD = "ERR TSDB: Timestamp is older than retention";
     DUPLICATE = "ERR TSDB: Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK \
         mode, or either current or new value is NaN and DUPLICATE_POLICY is MAX/MIN/SUM";
-    EXPIRED_BUCKET = "ERR TSDB: Can't delete an event which is older than retention time, in such case no \
-        valid way to update the downsample";
+    EXPIRED_BUCKET = "ERR TSDB: When a series has compactions, deleting samples or compaction buckets beyond \
+        the series retention period is not possible";
     PARTLY_EXPIRED = "ERR TSDB: A compaction rule cannot correct the bucket of this late sample, because it \
         lacks other samples of that bucket. Choose a retention above the bucket's duration, or delete its aggregate";
     BAD_RETENTION = "ERR TSDB: Couldn't parse RETENTION";
+    NEGATIVE_RETENTION = "TSDB: Couldn't parse RETENTION";
     BAD_ENCODING = "ERR TSDB: unknown ENCODING parameter";
     BAD_CHUNK_SIZE = "ERR TSDB: Couldn't parse CHUNK_SIZE";
     WRONG_CHUNK_SIZE = "ERR TSDB: CHUNK_SIZE value must be a multiple of 8 in the range [48 .. 1048576]";

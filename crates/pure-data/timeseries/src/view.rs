@@ -83,10 +83,15 @@ impl<'a> View<'a> {
     }
 
     /// The part of the query's bounds that has samples on both sides. EMPTY reports all its buckets.
+    /// As in Redis 8.10, it reaches a bound only if there are numbers on both sides of that bound.
     pub fn extent(self) -> Option<(i64, i64)> {
         let Range { from_ms, to_ms, .. } = *self.range;
-        let first_ms = self.scan(0, to_ms, false).next()?.time_ms.max(from_ms);
-        let last_ms = self.scan(from_ms, i64::MAX, true).next()?.time_ms.min(to_ms);
+        let has_number = |from_ms, to_ms| self.scan(from_ms, to_ms, false).any(|own| !own.value.is_nan());
+        let is_enclosed =
+            |last_ms: i64| last_ms < i64::MAX && has_number(0, last_ms) && has_number(last_ms + 1, i64::MAX);
+        let outermost_ms = |is_reverse| Some(self.scan(from_ms, to_ms, is_reverse).next()?.time_ms);
+        let first_ms = if is_enclosed(from_ms - 1) { from_ms } else { outermost_ms(false)? };
+        let last_ms = if is_enclosed(to_ms) { to_ms } else { outermost_ms(true)? };
         (first_ms <= last_ms).then_some((first_ms, last_ms))
     }
 

@@ -1,7 +1,7 @@
 //! The commands that add, change and delete samples.
 
 use super::create::create_for_sample;
-use super::numbers::{NOW, parse_sample, parse_time};
+use super::numbers::{NOW, parse_sample, parse_time, respelled};
 use super::options::Spelling;
 use super::{Lookup, change, edit, options, partners, require_for_write};
 use crate::rule::{Rule, Update};
@@ -75,20 +75,23 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     let time = arguments.take()?;
     let value = arguments.take()?;
     let sample = parse_sample(context, time, value)?;
-    let chosen = Spelling::read(context, |spelling| options::policy(arguments, "ON_DUPLICATE", spelling))?;
+    let chosen = Spelling::read(context, |spelling| options::policy(arguments, "ON_DUPLICATE", spelling));
     // A replica could take a label for ON_DUPLICATE and its policy.
     let may_have_labels = arguments.remaining() > 2;
     let existing = context.find_for_write(key);
+    // Redis does not read ON_DUPLICATE for a new series.
+    let chosen = if existing.is_some() { chosen? } else { chosen.unwrap_or_default() };
     let found = match existing {
         Some(found) => found,
         None => create_for_sample(context, key, arguments)?,
     };
     prepare(context, found, key, sample)?;
     let written = write(context, found, key, sample, chosen, "ts.add")?;
+    let text = if context.effects.skip_propagation { None } else { respelled(value) };
     if let Written::Stored(policy) = written
-        && (existing.is_none() || time == NOW || policy != chosen || may_have_labels)
+        && (existing.is_none() || time == NOW || policy != chosen || may_have_labels || text.is_some())
     {
-        propagate_add(context, key, sample.time_ms, value, policy);
+        propagate_add(context, key, sample.time_ms, text.as_ref().map_or(value, String::as_bytes), policy);
     }
     written.reply(context.reply, sample, time);
     Ok(())
@@ -116,6 +119,8 @@ pub(crate) fn madd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
             Ok((sample, written)) => written.reply(context.reply, *sample, time),
             Err(error) => context.reply.error(error),
         }
+        let text = if context.effects.skip_propagation { None } else { respelled(value) };
+        let value = text.as_ref().map_or(value, String::as_bytes);
         match result {
             Ok((sample, Written::Stored(None))) if !context.effects.skip_propagation => {
                 let request = stored.get_or_insert_with(|| OwnedRequest::new([b"TS.MADD"]));
@@ -155,7 +160,7 @@ fn increment(
     let chosen = Spelling::read(context, |spelling| Ok(options::after(arguments, "TIMESTAMP", spelling)))?;
     let time = chosen.map_or(Some(NOW), |rest| rest.peek()).ok_or(errors::BAD_TIME)?;
     let time_ms = parse_time(context, time)?;
-    let found = match context.find_module_for_write::<Series>(key)? {
+    let found = match context.find_module_for_write::<Series>(key).map_err(|_| errors::WRONG_TYPE)? {
         Some(found) => found,
         None => create_for_sample(context, key, arguments)?,
     };

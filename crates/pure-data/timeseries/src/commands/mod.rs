@@ -46,12 +46,12 @@ pub(crate) fn unnamed_keys(
 
 /// Finds a series that must exist, for a write.
 fn require_for_write(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, ErrorReply> {
-    context.find_module_for_write::<Series>(key)?.ok_or(errors::NO_KEY)
+    context.find_module_for_write::<Series>(key).map_err(|_| errors::WRONG_TYPE)?.ok_or(errors::NO_KEY)
 }
 
 /// Finds a series that must exist, for a read.
 fn require(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, ErrorReply> {
-    context.find_module::<Series>(key)?.ok_or(errors::NO_KEY)
+    context.find_module::<Series>(key).map_err(|_| errors::WRONG_TYPE)?.ok_or(errors::NO_KEY)
 }
 
 /// Changes a series in a way that cannot fail. The labels must stay the same.

@@ -21,9 +21,25 @@ pub(super) fn parse_sample(
     let value = match parse_f64(value) {
         Some(number) if number.is_finite() => number,
         _ if NAN_WORDS.iter().any(|nan| value.eq_ignore_ascii_case(nan)) => f64::NAN,
-        _ => return Err(errors::BAD_VALUE),
+        _ => parse_tiny(value).ok_or(errors::BAD_VALUE)?,
     };
     Ok(Sample { time_ms: parse_time(context, time)?, value })
+}
+
+/// The text of a valid value for replicas, if Redis would refuse the client's text, such as `.5` or `+1`.
+#[inline]
+pub(super) fn respelled(word: &[u8]) -> Option<String> {
+    let unsigned = word.strip_prefix(b"-").unwrap_or(word);
+    let has_odd_start = matches!(unsigned, [b'+' | b'.', ..] | [b'0', b'0'..=b'9' | b'x' | b'X', ..]);
+    let has_bare_point = |at: usize| !unsigned.get(at + 1).is_some_and(u8::is_ascii_digit);
+    let is_odd = has_odd_start || unsigned.iter().position(|byte| *byte == b'.').is_some_and(has_bare_point);
+    is_odd.then(|| parse_f64(word).or_else(|| parse_tiny(word)))?.map(|number| format!("{number:e}"))
+}
+
+/// As in Redis, a value that is too small for a double becomes 0.
+#[cold]
+fn parse_tiny(word: &[u8]) -> Option<f64> {
+    str::from_utf8(word).ok()?.parse().ok().filter(|number| *number == 0.0)
 }
 
 /// Parses [`NOW`], or a time in the form in which a reply shows it.

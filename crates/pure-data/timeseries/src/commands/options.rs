@@ -85,7 +85,10 @@ pub(super) fn settings(
     spelling: Spelling,
 ) -> Result<Settings, ErrorReply> {
     if let Some(mut rest) = after(arguments, "RETENTION", spelling) {
-        settings.retention_ms = rest.take_i64().ok().filter(|own| *own >= 0).ok_or(errors::BAD_RETENTION)?;
+        settings.retention_ms = rest.take_i64().map_err(|_| errors::BAD_RETENTION)?;
+        if settings.retention_ms < 0 {
+            return Err(errors::NEGATIVE_RETENTION);
+        }
     }
     if let Some(mut rest) = after(arguments, "ENCODING", spelling) {
         let choice = rest.take_choice([("COMPRESSED", true), ("UNCOMPRESSED", false)]);

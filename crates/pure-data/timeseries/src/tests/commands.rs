@@ -3,7 +3,7 @@
 use super::{after, info, quickly, run_all};
 use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply};
 use shoal_store::long_read::Progress;
-use shoal_store::testing::{Fixture, WRONG_TYPE};
+use shoal_store::testing::Fixture;
 
 const DEFAULTS: &str = "RETENTION 0 ENCODING compressed CHUNK_SIZE 4096 DUPLICATE_POLICY block IGNORE 0 0";
 
@@ -25,7 +25,7 @@ fn wrong_requests_change_nothing() {
     for (line, part) in [
         ("TS.CREATE text", "already exists"),
         ("TS.ADD text 1 1", "not a TSDB key"),
-        ("TS.INCRBY text 1", WRONG_TYPE),
+        ("TS.INCRBY text 1", "-ERR WRONGTYPE"),
         ("TS.ADD b -1 1", "nonnegative"),
         ("TS.ADD b 1 inf", "invalid value"),
         ("TS.ADD b 1 1 CHUNK_SIZE 50", "multiple of 8"),

@@ -83,7 +83,7 @@ fn replicas_learn_about_an_expired_partner_first() {
 fn a_deletion_needs_all_samples_of_its_buckets() {
     let mut fixture = linked();
     run_all(&mut fixture, &["TS.ALTER a RETENTION 10", "TS.MADD a 15 4 a 23 1"]);
-    assert!(fixture.run("TS.DEL a 15 15").contains("no valid way"));
+    assert!(fixture.run("TS.DEL a 15 15").contains("is not possible"));
     fixture.check("TS.RANGE b - +", "[[:0 +1] [:10 +6]]");
     fixture.access.from_primary = true;
     fixture.check("TS.DEL a 15 15", ":1");

@@ -4,6 +4,7 @@ mod commands;
 mod join;
 mod links;
 mod models;
+mod redis;
 mod stored;
 
 use crate::FAMILY;

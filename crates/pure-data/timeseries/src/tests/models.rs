@@ -197,15 +197,20 @@ impl Question {
         let (from, to) = self.bounds;
         all.retain(|(time, value)| match self.filter {
             0 => (0.0..=9.0).contains(value),
-            1 => time % 3 == 0 && (from..=to).contains(time),
+            1 => time % 3 == 0 && *time < 300,
             _ => true,
         });
+        let points = numbers(&all);
+        let is_enclosed =
+            |time| points.iter().any(|own| own.0 <= time) && points.iter().any(|own| own.0 > time);
         let mut rows = Rows::new();
         if let Some((name, bucket, alignment, is_empty)) = self.aggregation {
             for start in bucket_starts(bucket, alignment, to) {
                 let first = start.max(from);
                 let last = (start + bucket - 1).min(to);
-                let is_covered = all.iter().any(|own| own.0 <= last) && all.iter().any(|own| own.0 >= first);
+                let has = |from, to| all.iter().any(|own| (from..=to).contains(&own.0));
+                let is_covered =
+                    (is_enclosed(from - 1) || has(from, last)) && (is_enclosed(to) || has(first, to));
                 if first <= last && is_covered {
                     let (value, has_samples) = aggregate(name, &all, first, last, (start + bucket).min(to));
                     rows.extend((has_samples || is_empty).then(|| (start.max(0), vec![value])));

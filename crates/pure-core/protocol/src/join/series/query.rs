@@ -53,7 +53,7 @@ pub struct Range {
     pub to_ms: i64,
     pub is_reverse: bool,
     pub is_latest: bool,
-    /// The times of FILTER_BY_TS within the bounds, in order.
+    /// The times of FILTER_BY_TS, in order. Those outside the bounds can be the neighbours of a bucket.
     pub times_ms: Option<Vec<i64>>,
     pub values: Option<RangeInclusive<f64>>,
     /// The most rows.
@@ -123,7 +123,8 @@ impl<'a> Query<'a> {
         }
         let Parser { mut query, filter_words, .. } = parser;
         query.filters = match filter_words {
-            [] => return Err(errors::wrong_arity(kind.command())),
+            [] if kind == Kind::Get => return Err(errors::wrong_arity(kind.command())),
+            [] => return Err("ERR TSDB: missing FILTER argument".into()),
             [_] => return Err("ERR TSDB: missing labels for filter argument".into()),
             [_, expressions @ ..] => Filter::parse_all(expressions)?,
         };
@@ -272,11 +273,9 @@ impl<'a> Parser<'a> {
                 if words.is_empty() {
                     return Err("ERR TSDB: FILTER_BY_TS one or more arguments are missing".into());
                 }
-                let range = &mut self.query.range;
                 let mut times_ms: Vec<_> = words.iter().filter_map(|word| parse_time(word)).collect();
-                times_ms.retain(|time_ms| (range.from_ms..=range.to_ms).contains(time_ms));
                 times_ms.sort_unstable();
-                range.times_ms = Some(times_ms);
+                self.query.range.times_ms = Some(times_ms);
             }
             _ => {
                 let [names, duration] = self.take().ok_or(BAD_AGGREGATION)?;

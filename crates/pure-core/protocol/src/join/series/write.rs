@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::io::Write as _;
 
 /// RESP2 shows values of these magnitudes without an exponent.
-const PLAIN_MAGNITUDES: std::ops::Range<f64> = 1.0..1e17;
+const PLAIN_MAGNITUDES: std::ops::Range<f64> = 1.0..1e16;
+/// It shows these in the same way only if they need all 17 digits.
+const LONG_MAGNITUDES: std::ops::Range<f64> = 1e16..1e17;
 
 /// A series of a group.
 #[derive(Debug)]
@@ -165,6 +167,9 @@ fn write_simple(reply: &mut Reply<'_>, value: f64) {
         f64::INFINITY => write!(text, "Infinity"),
         f64::NEG_INFINITY => write!(text, "-Infinity"),
         _ if is_plain || value == 0.0 => write!(text, "{value}"),
+        _ if LONG_MAGNITUDES.contains(&value.abs()) && !value.to_string().ends_with('0') => {
+            write!(text, "{value}")
+        }
         _ => write!(text, "{value:E}"),
     };
     reply.simple_bytes(&text.get_ref()[..text.position() as usize]);
