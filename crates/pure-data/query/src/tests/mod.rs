@@ -4,6 +4,7 @@ mod aggregate;
 mod gaps;
 mod others;
 mod random;
+mod references;
 mod search;
 
 use crate::{
