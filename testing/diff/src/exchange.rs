@@ -20,6 +20,9 @@ use shoal_harness::Outcome;
 use shoal_protocol::value::Value;
 use std::path::Path;
 
+/// The options of a server that makes the data.
+pub const SOURCE_OPTIONS: &str =
+    "--appendonly yes --appendfsync no --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
 /// The number of commands between two comparisons.
 const COMPARE_EVERY: usize = 2000;
 const DATABASES: u8 = 16;
@@ -67,9 +70,7 @@ struct Direction<'a> {
 impl Direction<'_> {
     /// Returns the number of compared keys.
     fn run(&self, mut generator: Generator, operations: usize) -> Result<usize, Problem> {
-        let options =
-            "--appendonly yes --appendfsync no --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
-        let source: Vec<&str> = self.source.iter().copied().chain(options.split(' ')).collect();
+        let source: Vec<&str> = self.source.iter().copied().chain(SOURCE_OPTIONS.split(' ')).collect();
         let mut source = Peer::start("source", &source)?;
         let mut replicas = self.receivers(|program| Peer::start("replica", program))?;
         for replica in &mut replicas {
@@ -113,22 +114,8 @@ impl Direction<'_> {
         let has_expired = || members(&source.run(CONTROL, "KEYS exchange:clock")).is_empty().then_some(());
         wait_for("the end of the shortest times to live", LIMIT, has_expired)
             .map_err(|error| error.to_string())?;
-        // The reply to a write leaves when all earlier commands are in the file.
-        for line in ["CONFIG SET appendfsync always", "SET exchange:marker 1", "CONFIG SET appendfsync no"] {
-            source.expect_ok(line)?;
-        }
-        let offset = source.stream_offset()?;
-        for replica in &mut *replicas {
-            let has_all = || {
-                let is_up = replica.info("master_link_status").is_some_and(|status| status == "up");
-                (is_up && replica.stream_offset().is_ok_and(|own| own >= offset)).then_some(())
-            };
-            wait_for("the replica has the stream", LIMIT, has_all)
-                .map_err(|error| format!("{error}\n{}", replica.log()))?;
-            if replica.info("unexpected_error_replies").is_some_and(|count| count != "0") {
-                return Err(format!("a command of the stream has failed\n{}", replica.log()).into());
-            }
-        }
+        pass_on_all(source, replicas)?;
+        replicas.iter_mut().try_for_each(require_obedience)?;
         let mut keys = self.compare_data("the replica", source, replicas)?;
         source.wait_for_snapshots()?;
         source.expect_ok("SAVE")?;
@@ -193,8 +180,34 @@ impl Direction<'_> {
     }
 }
 
+/// Waits until the append-only file and the replicas have all commands so far.
+pub fn pass_on_all(source: &mut Peer, replicas: &mut [Peer]) -> Outcome<()> {
+    // The reply to a write leaves when all earlier commands are in the file.
+    for line in ["CONFIG SET appendfsync always", "SET exchange:marker 1", "CONFIG SET appendfsync no"] {
+        source.expect_ok(line)?;
+    }
+    let offset = source.stream_offset()?;
+    for replica in replicas {
+        let has_all = || {
+            let is_up = replica.info("master_link_status").is_some_and(|status| status == "up");
+            (is_up && replica.stream_offset().is_ok_and(|own| own >= offset)).then_some(())
+        };
+        wait_for("the replica has the stream", LIMIT, has_all)
+            .map_err(|error| format!("{error}\n{}", replica.log()))?;
+    }
+    Ok(())
+}
+
+/// Fails if a replica has refused a command of its primary.
+pub fn require_obedience(replica: &mut Peer) -> Outcome<()> {
+    if replica.info("unexpected_error_replies").is_some_and(|count| count != "0") {
+        return Err(format!("a command of the stream has failed\n{}", replica.log()));
+    }
+    Ok(())
+}
+
 /// Waits for the link, so that all replicas begin with the same snapshot.
-fn follow(replica: &mut Peer, source: &Peer) -> Outcome<()> {
+pub fn follow(replica: &mut Peer, source: &Peer) -> Outcome<()> {
     replica.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", source.port()))?;
     let is_up = || replica.info("master_link_status").filter(|status| status == "up").map(drop);
     wait_for("the link", LIMIT, is_up).map_err(|error| format!("{error}\n{}", replica.log()))

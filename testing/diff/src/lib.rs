@@ -15,6 +15,7 @@ mod data_versions;
 mod exchange;
 mod forwarding;
 mod generate;
+mod modules;
 mod pair;
 mod peer;
 mod proxied;
@@ -57,6 +58,11 @@ pub struct Options {
     /// Compare the data that snapshots, append-only files and replication carry in both directions
     #[arg(long, conflicts_with_all = ["proxied_servers", "is_forwarded", "is_cluster", "has_users", "tls"])]
     exchange: bool,
+    /// Load this module into Redis 8, and draw only the commands of modules.
+    /// Their groups are `json`, `sketches` and `timeseries`
+    #[arg(long = "module", value_name = "PATH")]
+    #[arg(conflicts_with_all = ["proxied_servers", "is_forwarded", "is_cluster", "has_users"])]
+    modules: Vec<PathBuf>,
     /// Encrypt all connections
     #[arg(long)]
     tls: bool,
@@ -70,7 +76,8 @@ pub struct Options {
 
 /// Compares the replies to random commands.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { seed, operations, choice, proxied_servers, exchange, tls, keep_going, binary } = options;
+    let Options { seed, operations, choice, proxied_servers, exchange, modules, tls, keep_going, binary } =
+        options;
     let certificates = tempfile::tempdir().map_err(|error| error.to_string())?;
     if tls {
         shoal_harness::trial::encrypt(certificates.path())?;
@@ -79,7 +86,14 @@ pub fn run(options: Options) -> Outcome<()> {
         Some(path) => path,
         None => workspace::program(false)?,
     };
+    if modules.is_empty() {
+        println!("skipped: the commands of JSON, sketches and time series, because they need --module");
+    }
     let summary = match proxied_servers {
+        None if !modules.is_empty() => {
+            let plan = modules::Plan { seed, operations, choice: &choice, exchange, keep_going };
+            plan.run(&binary, &modules)?
+        }
         Some(servers) => compare_proxy(seed, operations, &binary, &choice, servers, keep_going)?,
         None if exchange => exchange::exchange(seed, operations, &binary, &choice)?,
         None if choice.is_forwarded => compare_forwarding(seed, operations, &binary, &choice, keep_going)?,

@@ -208,7 +208,7 @@ impl Peer {
         text.as_text()?.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.to_owned()))
     }
 
-    fn wait_for_zeros(&mut self, names: &[&str]) -> Outcome<()> {
+    pub fn wait_for_zeros(&mut self, names: &[&str]) -> Outcome<()> {
         let are_zero =
             || names.iter().all(|name| self.info(name).is_some_and(|value| value == "0")).then_some(());
         wait_for(&names.join(", "), LIMIT, are_zero)

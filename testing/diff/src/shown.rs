@@ -33,7 +33,7 @@ pub fn short(answer: &Answer) -> String {
     text.chars().take(SHOWN_MAX).collect()
 }
 
-fn shown_value(value: &Value) -> String {
+pub fn shown_value(value: &Value) -> String {
     let list = |values: &[Value]| values.iter().map(shown_value).collect::<Vec<_>>().join(", ");
     match value {
         Value::Simple(text) => String::from_utf8_lossy(text).into_owned(),

@@ -16,11 +16,19 @@ const SUFFIX_FIRST: usize = 32;
 /// Returns the shortest failing sequence and its difference as text. Returns `None` if the failure does not occur again.
 /// `with_reload` says whether both servers had reloaded their data.
 pub fn shrink(pair: &mut Pair, history: &[Operation], with_reload: bool) -> Outcome<Option<String>> {
+    shrink_with(history, |operations| replay(pair, operations, with_reload))
+}
+
+/// Like [`shrink`], for any servers. `replay` has the contract of [`replay`].
+pub fn shrink_with(
+    history: &[Operation],
+    mut replay: impl FnMut(&[Operation]) -> Outcome<Option<(usize, String)>>,
+) -> Outcome<Option<String>> {
     let began = Instant::now();
     let mut length = SUFFIX_FIRST;
     let mut failing = loop {
         let suffix = history.get(history.len().saturating_sub(length)..).unwrap_or(history);
-        if let Some((end, _)) = replay(pair, suffix, with_reload)? {
+        if let Some((end, _)) = replay(suffix)? {
             break suffix.get(..end).unwrap_or(suffix).to_vec();
         }
         if length >= history.len() {
@@ -37,15 +45,14 @@ pub fn shrink(pair: &mut Pair, history: &[Operation], with_reload: bool) -> Outc
             let rest = failing.iter().enumerate().filter(|(index, _)| *index < at || *index >= at + chunk);
             let shorter: Vec<Operation> = rest.map(|(_, operation)| operation.clone()).collect();
             replays += 1;
-            match replay(pair, &shorter, with_reload)? {
+            match replay(&shorter)? {
                 Some((end, _)) => failing = shorter.get(..end).unwrap_or(&shorter).to_vec(),
                 None => at += chunk,
             }
         }
         chunk /= 2;
     }
-    let difference =
-        replay(pair, &failing, with_reload)?.map_or("(not in the last replay)".to_owned(), |(_, text)| text);
+    let difference = replay(&failing)?.map_or("(not in the last replay)".to_owned(), |(_, text)| text);
     let lines: Vec<String> = failing.iter().map(shown).collect();
     Ok(Some(format!("{}\n\n{difference}", lines.join("\n"))))
 }
