@@ -106,6 +106,16 @@ pub fn purge() {
     control(c"arena.4096.purge");
 }
 
+/// Returns the free memory of the C library's allocator, which zstd uses. Only glibc would keep it.
+#[allow(unsafe_code, reason = "a function of glibc")]
+pub fn purge_c_heap() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: the function has no preconditions, and locks the heaps that it changes.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Returns the pages to the system that have been unused for some time.
 /// The allocator does this itself, but only while the process allocates memory.
 pub fn purge_old() {

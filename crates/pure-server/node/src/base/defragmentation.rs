@@ -19,6 +19,9 @@ use shoal_store::mover::{DensePages, Mover};
 const CALM_INTERVAL_MS: u64 = 1000;
 /// The waste is far from `active-defrag-ignore-bytes` below this part of it.
 const CALM_SHARE: u64 = 8;
+/// The most waste that is ignored beside compressed values. Compression leaves a gap for each value, and its
+/// user wants the memory back.
+const COMPRESSED_IGNORE_BYTES: u64 = 1024 * 1024;
 /// A pass is useless if it moves fewer bytes than this part of the waste.
 /// The waste must then grow by `REGROWTH_SHARE` before the next run.
 const USEFUL_SHARE: u64 = 32;
@@ -113,7 +116,14 @@ impl Defragmentation {
         }
         let used_bytes = below.host.used_memory_bytes();
         let waste_bytes = active_bytes.saturating_sub(used_bytes);
-        let is_calm = waste_bytes < config.active_defrag_ignore_bytes / CALM_SHARE;
+        let has_compressed =
+            below.base.dataset.keys().compression().is_some_and(|own| own.usage().values > 0);
+        let ignore_bytes = config.active_defrag_ignore_bytes.min(if has_compressed {
+            COMPRESSED_IGNORE_BYTES
+        } else {
+            u64::MAX
+        });
+        let is_calm = waste_bytes < ignore_bytes / CALM_SHARE;
         self.next_look_at = now.plus_ms(if is_calm { CALM_INTERVAL_MS } else { 0 });
         self.stubborn_bytes = self.stubborn_bytes.min(waste_bytes);
 
@@ -122,7 +132,7 @@ impl Defragmentation {
             Some(_) => Some(config.active_defrag_cycle_max.into()),
             None => effort_percent(config, used_bytes, waste_bytes),
         };
-        let is_worth_a_run = (waste_bytes >= config.active_defrag_ignore_bytes || overflow.is_some())
+        let is_worth_a_run = (waste_bytes >= ignore_bytes || overflow.is_some())
             && waste_bytes > self.stubborn_bytes + self.stubborn_bytes / REGROWTH_SHARE;
         match (&mut self.run, percent) {
             (Some(run @ Run { pass: Some(_), .. }), _) => {

@@ -92,3 +92,17 @@ fn a_full_server_refuses_writes_although_each_new_value_shrinks() {
         number(&server, "used_memory") - number(&server, "mem_not_counted_for_evict") < (2 << 20) + 100_000
     );
 }
+
+#[test]
+fn the_gaps_of_compressed_values_are_closed() {
+    let server = Server::shoal("maxmemory-policy allkeys-lfu\nbusy-reply-threshold 0");
+    let script = "for n = 1, 10000 do
+        local parts = {}
+        for index = 1, 750 do parts[index] = n % 10 == 0 and math.random(0, 255) or 97 + index % 20 end
+        redis.call('SET', n, string.char(unpack(parts)))
+    end return 'done'";
+    assert_eq!(server.call(&["EVAL", script, "0"]), "done");
+    assert_eq!(server.call(&["CONFIG", "SET", "value-compression", "yes"]), "OK");
+    wait_for("the values are compressed", LATER, || number(&server, "compressed_values") >= 9000);
+    wait_for("the gaps are closed", LATER, || number(&server, "allocator_active") < 5 << 20);
+}
