@@ -67,7 +67,7 @@ enum Class {
     Evicted,
     /// Changes of consumer groups. They have no events.
     Groups,
-    /// Changes of filters, sketches, vector sets and suggestions. They have no events.
+    /// Changes of filters, sketches, vector sets, suggestions and the settings of streams. They have no events.
     Silent,
     Flush,
     /// All calls. A fall shows that a client has reset the counters.
@@ -123,10 +123,10 @@ impl Counters {
             let has_event = is_removal || matches!(class, Class::Write(_));
             let gap = match class {
                 Class::All => continue,
-                Class::Flush => Gap::AllKeys,
+                // Redis does not count a VADD that replaces a vector as a change.
+                Class::Flush | Class::Silent => Gap::AllKeys,
                 _ if is_quiet && !is_removal => continue,
                 Class::Groups => Gap::Groups,
-                Class::Silent => Gap::AllKeys,
                 // One event shows that the subscription works.
                 _ if is_configured && !heard.classes.is_empty() => continue,
                 // A user can turn the hidden setting off, so a former event does not suffice for a write.
@@ -190,7 +190,7 @@ fn classes_of_command(name: &str) -> [Option<Class>; 2] {
         return [None; 2];
     }
     if command.family.is_some_and(|family| matches!(family.module, "bf" | "vectorset"))
-        || matches!(command.id, CommandId::FtSugadd | CommandId::FtSugdel)
+        || matches!(command.id, CommandId::FtSugadd | CommandId::FtSugdel | CommandId::Xcfgset)
     {
         return [Some(Class::Silent), None];
     }
@@ -247,6 +247,7 @@ mod tests {
             ("xadd", true, "xadd", Gap::None),
             ("xreadgroup", true, "xadd", Gap::Groups),
             ("xack xclaim xautoclaim", true, "", Gap::Groups),
+            ("xcfgset", true, "xadd", Gap::AllKeys),
             ("BF.ADD", true, "set", Gap::AllKeys),
             ("flushall", true, "set", Gap::AllKeys),
         ] {
@@ -270,6 +271,8 @@ mod tests {
             later.since(&earlier, &Heard::default()).gap
         };
         assert_eq!([gap(7), gap(0)], [Gap::None, Gap::AllKeys]);
+        let [earlier, later] = [5, 6].map(|calls| counters("VADD", calls, 7, true));
+        assert_eq!(later.since(&earlier, &Heard::default()).gap, Gap::AllKeys);
     }
 
     #[test]

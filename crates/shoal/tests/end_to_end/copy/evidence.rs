@@ -120,3 +120,27 @@ fn a_switch_names_a_source_that_it_cannot_close() {
     assert!(copy.log().contains("for scripts"), "{}", copy.log());
     refuse(&format!("switch {}", destination.address()), "add --writers-stopped");
 }
+
+#[test]
+fn a_switch_repairs_a_large_key_that_keeps_changing() {
+    let source = Server::shoal(SOURCE_LINES);
+    let destination = Server::shoal("");
+    call(&source, "SETRANGE large 300000 x");
+    let copy = Copy::follow(&format!("{} {}", source.address(), destination.address()));
+    let script = "redis.set_repl(redis.REPL_NONE) return redis.call('SETRANGE', 'large', 0, 'unseen')";
+    source.call(&["EVAL", script, "0"]);
+    let has_ended = AtomicBool::new(false);
+    let outcome = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut connection = source.connect();
+            while !has_ended.load(Ordering::Relaxed) {
+                connection.call(&["APPEND", "large", "x"]);
+            }
+        });
+        let outcome = try_run(&format!("switch {}", destination.address()));
+        has_ended.store(true, Ordering::Relaxed);
+        outcome
+    });
+    assert!(outcome.is_ok(), "{outcome:?}\n{}", copy.log());
+    assert_eq!(call(&destination, "GETRANGE large 0 5"), "unseen");
+}

@@ -34,6 +34,8 @@ pub(super) enum Flaw {
     Missing,
     /// The bucket has all its samples, but the source shows another aggregate.
     Recomputed,
+    /// The bucket has all its samples, but the source does not show whether the rule has got them all.
+    Unchecked,
 }
 
 /// The scratch keys of one series.
@@ -68,7 +70,7 @@ pub(super) fn complete(name: &[u8], payload: &[u8], rules: &Rules) -> Outcome<Co
 
 impl Flaw {
     pub fn is_loss(self) -> bool {
-        self != Self::Recomputed
+        matches!(self, Self::Expired | Self::Missing)
     }
 
     pub fn describe(self, source: &[u8], destination: &[u8]) -> String {
@@ -76,6 +78,7 @@ impl Flaw {
             Self::Expired => "can lack samples, because the retention has removed them",
             Self::Missing => "lacks its samples, because it cannot be computed again",
             Self::Recomputed => "was computed from all its samples, but the source has another value",
+            Self::Unchecked => "was computed from all its samples, although the rule may be newer than some",
         };
         format!(
             "The open bucket of the rule from {} to {} {cause}. So the next aggregate can differ.",
@@ -130,6 +133,8 @@ impl<'a> Bench<'a> {
                 flaws.push((rule.destination.clone(), Flaw::Expired));
             } else if differs {
                 flaws.push((rule.destination.clone(), Flaw::Recomputed));
+            } else if rule.open == OpenBucket::Unknown {
+                flaws.push((rule.destination.clone(), Flaw::Unchecked));
             }
         }
         Ok(flaws)
@@ -289,7 +294,7 @@ mod tests {
                 for is_shown in [false, true] {
                     assert_eq!(
                         copy(aggregator, options, 0, is_shown),
-                        (true, None),
+                        (true, (!is_shown).then_some(Flaw::Unchecked)),
                         "{aggregator} {options}"
                     );
                 }
@@ -315,5 +320,6 @@ mod tests {
         assert_eq!(copy("avg", "RETENTION 250", 0, true), (false, Some(Flaw::Expired)));
         assert_eq!(copy("sum", "RETENTION 250", 0, false), (false, Some(Flaw::Expired)));
         assert_eq!(copy("avg", "RETENTION 0", 1500, true), (false, Some(Flaw::Recomputed)));
+        assert_eq!(copy("sum", "RETENTION 0", 1500, false), (false, Some(Flaw::Unchecked)));
     }
 }

@@ -323,23 +323,27 @@ impl Switcher<'_, '_> {
         self.writer().write(&repairs.steps, CopyState::Following, None)?;
         let count = count_text(different.len() as u64, "key");
         let rest = verification.differences(self, different)?;
-        if let Some(((_, key), _)) = rest.iter().find(|(_, difference)| *difference != Difference::OpenBucket)
+        let (buckets, others): (Vec<_>, Vec<_>) =
+            rest.into_iter().partition(|(_, difference)| *difference == Difference::OpenBucket);
+        if let Some(((_, key), _)) = others.first()
+            && !self.request.0.options.is_forced
         {
             let fault =
                 self.writer().position.fault.as_ref().map(|fault| format!(" The last failure was {fault}."));
             return Err(refusal(&format!(
-                "The key {} still differs after it was copied again.{}",
+                "The key {} still differs after it was copied again.{}\n--force switches despite that.",
                 quote(key),
                 fault.unwrap_or_default()
             )));
         }
         self.say(&format!("Copied {count} again because of a difference, such as {}.", quote(&example)));
-        if let Some(((_, key), _)) = rest.first() {
-            self.say(&format!(
-                "Warning: the open buckets of {}, such as {}, still differ. So will their next aggregates.",
-                count_text(rest.len() as u64, "key"),
-                quote(key)
-            ));
+        for (rest, text) in
+            [(buckets, "have other open buckets, so their next aggregates differ"), (others, "still differ")]
+        {
+            if let Some(((_, key), _)) = rest.first() {
+                let count = count_text(rest.len() as u64, "key");
+                self.say(&format!("Warning: {count}, such as {}, {text}.", quote(key)));
+            }
         }
         Ok(())
     }

@@ -56,10 +56,11 @@ pub(super) struct Verification {
 }
 
 /// The result of a comparison of all keys.
-#[derive(Default)]
 struct Found {
     compared: u64,
     different: BTreeSet<Key>,
+    /// The keys that kept changing, and were never seen equal. `None` if there are too many.
+    unproven: Option<Vec<Key>>,
 }
 
 /// The result of the comparison in the pause.
@@ -125,11 +126,11 @@ impl Verification {
         self.take_changed(copy);
         let is_exact = is_exact && !self.is_inexact;
         let mut found = self.found.take();
-        if !is_exact && self.has_unknown {
+        if !is_exact && self.has_unknown || found.as_ref().is_some_and(|found| found.unproven.is_none()) {
             found = None;
         }
         let choice = self.choice.clone();
-        let unsettled = Vec::from_iter(std::mem::take(&mut self.unsettled));
+        let unsettled = std::mem::take(&mut self.unsettled);
         let has_unknown = self.has_unknown;
         self.beside(copy, move |sides| {
             let began_at = Instant::now();
@@ -137,6 +138,12 @@ impl Verification {
             let found = found.map_or_else(|| compare_all(sides, choice, Duration::ZERO), Ok)?;
             let mut compared = if is_prepared { found.different.len() as u64 } else { found.compared };
             let mut different = Vec::from_iter(found.different);
+            // Nothing shows that these were ever right, so neither their size nor the time excuses them.
+            let unproven = Vec::from_iter(BTreeSet::from_iter(found.unproven.unwrap_or_default()));
+            different.extend(differing(sides, &unproven)?);
+            compared += if is_prepared { unproven.len() as u64 } else { 0 };
+            let unsettled =
+                Vec::from_iter(unsettled.into_iter().filter(|key| unproven.binary_search(key).is_err()));
             let mut has_skipped = is_prepared && has_unknown;
             let to_compare = if is_prepared { unsettled.as_slice() } else { &[] };
             let mut rest = to_compare.chunks(READ_TOGETHER).peekable();
@@ -220,11 +227,14 @@ impl Verification {
 /// Compares all keys. Differences of libraries are ignored, because the switch corrects them in any case.
 fn compare_all(sides: &mut [Side; 2], choice: Choice, wait: Duration) -> Outcome<Found> {
     let options = CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO };
-    let mut found = Found::default();
+    let mut found = Found { compared: 0, different: BTreeSet::new(), unproven: Some(Vec::new()) };
     let mut see = |Finding { database, name, difference, .. }| {
-        let is_kept = difference.is_some() && found.different.len() <= DIFFERENT_MAX;
-        if is_kept && let Some(database) = database {
+        let Some(database) = database else { return };
+        if difference.is_some() && found.different.len() <= DIFFERENT_MAX {
             found.different.insert((database, name));
+        } else if let Some(unproven) = &mut found.unproven {
+            unproven.push((database, name));
+            found.unproven.take_if(|unproven| unproven.len() > DIFFERENT_MAX);
         }
     };
     let summary = compare::everything(sides, &options, &Operator::default(), &mut see)?;
