@@ -3,11 +3,13 @@
 use crate::dictionary::{Dictionary, Usage};
 use crate::encoder::{Context, Encoder};
 use crate::learner::{Learner, Lesson};
+use crate::likeness::Likeness;
 use crate::training::Training;
 use std::sync::{Arc, Weak};
 
 /// The number of dictionaries that compress new values. A value that suits none of them is tried with each.
-const ENCODERS_MAX: usize = 6;
+/// While all of them have values, no further one is trained.
+const ENCODERS_MAX: usize = 16;
 /// [`looks_random`] reads this many bytes. Random ones have about 57 different values, and text has below 45.
 const PROBE_BYTES: usize = 64;
 const RANDOM_MIN_VALUES: u32 = 50;
@@ -20,6 +22,7 @@ pub struct Codec {
     /// These exist only as long as their values.
     retired: Vec<Weak<Dictionary>>,
     learner: Learner,
+    likeness: Likeness,
     best: Vec<u8>,
     attempt: Vec<u8>,
 }
@@ -29,6 +32,8 @@ pub struct Codec {
 pub struct Frame<'a> {
     pub dictionary: &'a Arc<Dictionary>,
     pub bytes: &'a [u8],
+    /// The number of dictionaries that were tried.
+    pub attempts: u64,
 }
 
 /// Whether a value seems to be encrypted or compressed already. This test is much cheaper than an attempt.
@@ -52,6 +57,7 @@ impl Default for Codec {
             encoders: vec![Encoder::untrained()],
             retired: Vec::new(),
             learner: Learner::new(),
+            likeness: Likeness::default(),
             best: Vec::new(),
             attempt: Vec::new(),
         }
@@ -62,7 +68,9 @@ impl Codec {
     /// The frame can be longer than the value. Returns `None` if zstd has no memory.
     pub fn compress(&mut self, plain: &[u8]) -> Option<Frame<'_>> {
         let mut best = 0;
+        let mut attempts = 0;
         for (index, encoder) in self.encoders.iter().enumerate() {
+            attempts += 1;
             encoder.compress(&mut self.context, plain, &mut self.attempt)?;
             if index == 0 || self.attempt.len() < self.best.len() {
                 std::mem::swap(&mut self.best, &mut self.attempt);
@@ -73,13 +81,12 @@ impl Codec {
             }
         }
         self.encoders[..=best].rotate_right(1);
-        let dictionary = &self.encoders[0].dictionary;
-        if !self.learner.is_young() && dictionary.is_poor(plain.len(), self.best.len()) {
-            self.learner.count(plain.len());
-            self.learner.add_sample(plain, self.best.len() as f32 / plain.len() as f32);
+        if !self.learner.is_young() && self.encoders[0].dictionary.is_poor(plain.len(), self.best.len()) {
+            self.add_sample(plain, self.best.len());
         }
+        let dictionary = &self.encoders[0].dictionary;
         debug_assert!(dictionary.decompress(&self.best, plain.len(), |bytes| bytes == plain));
-        Some(Frame { dictionary, bytes: &self.best })
+        Some(Frame { dictionary, bytes: &self.best, attempts })
     }
 
     /// Counts a value of the dataset, whether it is compressed or not.
@@ -106,7 +113,15 @@ impl Codec {
 
     /// `frame_bytes` is the size that the new dictionary must beat.
     pub fn add_sample(&mut self, plain: &[u8], frame_bytes: usize) {
-        self.learner.add_sample(plain, frame_bytes as f32 / plain.len() as f32);
+        let share = frame_bytes as f32 / plain.len() as f32;
+        if self.learner.is_young() {
+            return self.learner.add_sample(plain, share);
+        }
+        let has_room = self.encoders.iter().filter(|encoder| encoder.is_used()).count() < ENCODERS_MAX;
+        if has_room && self.likeness.promises_gain(plain, share) {
+            self.learner.count(plain.len());
+            self.learner.add_sample(plain, share);
+        }
     }
 
     /// The caller has shown all values of the dataset once.
@@ -124,8 +139,8 @@ impl Codec {
     /// Returns whether there is a new dictionary.
     pub fn learn(&mut self, waits: bool) -> bool {
         let Some(Lesson { encoder, replaces_others }) = self.learner.take_lesson(waits) else { return false };
-        self.encoders.sort_by_key(|encoder| std::cmp::Reverse(encoder.dictionary.plain_bytes()));
-        let used = self.encoders.partition_point(|encoder| encoder.dictionary.plain_bytes() > 0);
+        self.encoders.sort_by_key(|encoder| !encoder.is_used());
+        let used = self.encoders.partition_point(Encoder::is_used);
         self.retire_from(if replaces_others { 0 } else { used.min(ENCODERS_MAX - 1) });
         self.encoders.insert(0, encoder);
         true
@@ -149,7 +164,10 @@ impl Codec {
 
     /// The memory of the samples and buffers.
     pub fn size_bytes(&self) -> usize {
-        self.learner.size_bytes() + self.best.capacity() + self.attempt.capacity()
+        self.learner.size_bytes()
+            + self.likeness.size_bytes()
+            + self.best.capacity()
+            + self.attempt.capacity()
     }
 
     fn retire_from(&mut self, index: usize) {
@@ -183,7 +201,7 @@ mod tests {
             if codec.awaits_dictionary() {
                 codec.add_sample(&plain, plain.len());
             } else {
-                let Frame { dictionary, bytes } = codec.compress(&plain).unwrap();
+                let Frame { dictionary, bytes, .. } = codec.compress(&plain).unwrap();
                 assert_eq!(dictionary.decompress(bytes, plain.len(), <[u8]>::to_vec), plain);
                 dictionary.add_value(plain.len(), bytes.len());
                 percent = 100 * bytes.len() / plain.len();
@@ -214,6 +232,14 @@ mod tests {
         assert!(load(&mut codec, 600, || Vec::from_iter((0..4000).map(|_| rng.u8(..)))) >= 100);
         assert_eq!(codec.usage().dictionaries, 0);
         assert!(load(&mut Codec::default(), 600, || vec![0; 4000]) < 2);
+    }
+
+    #[test]
+    fn noise_does_not_keep_records_from_their_dictionary() {
+        let mut rng = fastrand::Rng::with_seed(4);
+        let mut codec = Codec::default();
+        assert!(load(&mut codec, 3000, || Vec::from_iter((0..2000).map(|_| rng.alphanumeric() as u8))) > 70);
+        assert!(load(&mut codec, 7000, || record(&mut rng, 1)) < 25);
     }
 
     #[test]

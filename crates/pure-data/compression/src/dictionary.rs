@@ -9,6 +9,8 @@ use zstd::zstd_safe::{DCtx, DDict};
 pub(crate) const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// A frame is *poor* if it is this much larger than the samples of its dictionary have promised.
 const POOR_FACTOR: f32 = 1.4;
+/// So is each frame above this part of its value. Otherwise a dictionary for noise would suit all values.
+const POOR_SHARE: f32 = 0.5;
 
 thread_local! {
     /// Each thread has its own, because a forked process could never get a lock that another thread has held.
@@ -80,7 +82,7 @@ impl Dictionary {
 
     /// Whether another dictionary might suit such a value better.
     pub fn is_poor(&self, plain_bytes: usize, frame_bytes: usize) -> bool {
-        frame_bytes as f32 > plain_bytes as f32 * self.usual_share * POOR_FACTOR
+        frame_bytes as f32 > plain_bytes as f32 * (self.usual_share * POOR_FACTOR).min(POOR_SHARE)
     }
 
     /// Whether its values should be compressed again, so that it can be freed.

@@ -50,6 +50,10 @@ impl Encoder {
         Some(())
     }
 
+    pub fn is_used(&self) -> bool {
+        self.dictionary.plain_bytes() > 0
+    }
+
     pub fn size_bytes(&self) -> usize {
         self.tables.sizeof()
     }

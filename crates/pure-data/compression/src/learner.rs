@@ -114,7 +114,7 @@ impl Learner {
             return None;
         }
         self.is_young &= *sample_bytes < SAMPLES_MAX_BYTES / 2;
-        self.wanted_bytes = if lesson.is_some() && !self.is_young {
+        self.wanted_bytes = if (lesson.is_some() || replaces_others) && !self.is_young {
             POOR_MIN_BYTES
         } else {
             (self.wanted_bytes.max(*sample_bytes) * GROWTH).min(POOR_MAX_BYTES)

@@ -12,6 +12,7 @@ mod codec;
 mod dictionary;
 mod encoder;
 mod learner;
+mod likeness;
 mod training;
 
 pub use codec::{Codec, Frame, looks_random};

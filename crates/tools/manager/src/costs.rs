@@ -80,7 +80,11 @@ pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcom
     let reply = cluster.members[transfer.target].call(&["INFO", "memory"]).ok();
     let info = reply.as_ref().and_then(|reply| reply.as_text()).unwrap_or_default();
     let bytes = |name| u64::try_from(info_number(&info, name)).unwrap_or(0);
-    if bytes("maxmemory") == 0 || !value_types::has_shoal(cluster, transfer.target) {
+    // A full target with compression can still make room, and refuses the first key that does not fit.
+    if bytes("maxmemory") == 0
+        || bytes("compression_enabled") == 1
+        || !value_types::has_shoal(cluster, transfer.target)
+    {
         return Ok(());
     }
     let free_bytes =

@@ -103,9 +103,6 @@ impl Compression {
 
     pub(crate) fn set_mode(&mut self, mode: Mode) {
         self.treatment.mode = mode;
-        if mode == Mode::Off {
-            self.treatment.forget();
-        }
         self.was_used = true;
         self.barren_keys = 0;
     }
@@ -192,10 +189,14 @@ impl Compression {
             self.open_values.close(databases, wanted_bytes, SLICE_WORK);
             return true;
         }
-        if self.relief_debt >= RELIEF_DEBT_MAX || self.barren_keys > key_count(databases) {
+        // A new dictionary can shrink the values that are compressed already, so it comes before any eviction.
+        let is_exhausted = self.relief_debt >= RELIEF_DEBT_MAX || self.barren_keys > key_count(databases);
+        if self.treatment.learn(is_exhausted || self.treatment.awaits_training()) {
+            self.relief_debt = 0;
+            self.barren_keys = 0;
+        } else if is_exhausted && !self.treatment.codec.is_sampling() {
             return false;
         }
-        self.treatment.learn(self.treatment.awaits_training());
         let mut demand = Demand { clock: None, room_bytes: 0, is_urgent: true };
         let effort = self.advance(databases, &mut demand, SLICE_WORK, wanted_bytes);
         self.relief_debt = (self.relief_debt + effort.work).saturating_sub(effort.earned_work);

@@ -153,6 +153,24 @@ fn a_relief_takes_hot_values_until_none_is_left() {
 
 #[test]
 #[ignore = "long"]
+fn a_relief_learns_each_new_shape_and_outlasts_the_setting() {
+    let mut fixture = compressed();
+    let first_bytes = size_bytes(&fixture);
+    let relieve =
+        |fixture: &mut Fixture| assert!((0..10_000).any(|_| !fixture.keyspace.compress_urgently(u64::MAX)));
+    for shape in 2..5 {
+        fill(&mut fixture, shape);
+        relieve(&mut fixture);
+    }
+    assert!(size_bytes(&fixture) < first_bytes * 9 / 2, "{} after {first_bytes}", size_bytes(&fixture));
+    fixture.keyspace.set_compression(Mode::Off);
+    run(&mut fixture, &["HDEL", "1:1", "absent"]);
+    relieve(&mut fixture);
+    assert_eq!(usage(&fixture).values, 4 * KEYS as u64);
+}
+
+#[test]
+#[ignore = "long"]
 fn data_of_a_new_shape_get_a_new_dictionary() {
     let mut fixture = compressed();
     let first_bytes = size_bytes(&fixture);

@@ -30,7 +30,8 @@ pub(super) struct Demand {
     pub clock: Option<Now>,
     /// The memory that values may still take in addition.
     pub room_bytes: u64,
-    /// Open values are closed even if they are in use.
+    /// The server is full. Open values are closed even if they are in use, and plain ones are compressed even
+    /// while the setting is being turned off.
     pub is_urgent: bool,
 }
 
@@ -108,7 +109,7 @@ impl Treatment {
         let value = Compressible::of(entry)?;
         let is_eager = self.mode == Mode::Eager;
         let is_hot = demand.clock.is_some_and(|now| lru_idle_s(entry.access(), now) < COLD_S);
-        if self.mode == Mode::Off || !is_eager && value.bytes.len() < PLAIN_MIN_BYTES {
+        if self.mode == Mode::Off && !demand.is_urgent || !is_eager && value.bytes.len() < PLAIN_MIN_BYTES {
             return None;
         }
         effort.work += 2;
@@ -169,10 +170,11 @@ impl Treatment {
     }
 
     fn encode(&mut self, database: usize, value: Compressible<'_>, effort: &mut Effort) -> Option<Entry> {
-        effort.work += work_for(value.bytes.len());
         // The codec takes poor values as samples.
         self.sampled_databases |= bit_of(database);
-        value.with_frame(self.codec.compress(value.bytes)?)
+        let frame = self.codec.compress(value.bytes)?;
+        effort.work += frame.attempts * work_for(value.bytes.len());
+        value.with_frame(frame)
     }
 
     fn add_sample(&mut self, database: usize, plain: &[u8], frame_bytes: usize, effort: &mut Effort) {
