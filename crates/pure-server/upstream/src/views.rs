@@ -155,6 +155,23 @@ mod tests {
     use super::*;
     use crate::fixture::Fixture;
 
+    /// After a redirection, an older view makes the new primary look replaced for a moment.
+    #[test]
+    fn a_request_keeps_its_connection_if_a_view_names_its_server_again() {
+        for (last_primary, is_ended) in [(2, false), (3, true)] {
+            let mut fixture = Fixture::new();
+            fixture.ask("GET k1");
+            fixture.view(3);
+            fixture.view(last_primary);
+            let Fixture { upstream, core, now, links, .. } = &mut fixture;
+            now.monotonic = now.monotonic.plus_ms(LAST_REPLIES_MS);
+            upstream.end_replaced_links(core, *now);
+            let end = Event::Disconnect(links[&2].0);
+            let mut events = std::iter::from_fn(|| upstream.state_mut().take_event());
+            assert_eq!(events.any(|event| event == end), is_ended);
+        }
+    }
+
     #[test]
     fn a_server_leaves_the_pool_after_its_last_reply() {
         let mut fixture = Fixture::new();

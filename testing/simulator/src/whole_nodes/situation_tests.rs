@@ -143,11 +143,6 @@ fn sentinels_wait_for_the_data_of_the_group_while_replicas_hold_those_of_a_stran
 }
 
 #[test]
-fn a_worker_that_is_redirected_before_the_views_keeps_its_connection() {
-    check_seed("a redirection names a new primary before the views do", 12_000_061);
-}
-
-#[test]
 fn a_replaced_primary_leaves_its_last_slot_to_its_successor() {
     check_seed("a replaced primary has an unconfirmed claim", 15_000_027);
 }
@@ -162,11 +157,6 @@ fn a_primary_that_has_handed_over_replaces_its_failed_successor() {
         plan.promise = Promise::Asynchronous;
         plan
     });
-}
-
-#[test]
-fn a_replica_takes_the_id_of_a_primary_that_was_promoted_during_a_dual_channel_sync() {
-    check_seed("a primary changes its ID between the two channels", 18_001_315);
 }
 
 #[test]

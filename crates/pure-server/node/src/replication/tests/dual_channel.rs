@@ -95,6 +95,25 @@ fn either_connection_may_break() {
 }
 
 #[test]
+#[ignore = "long"]
+fn a_replica_takes_the_id_of_a_primary_that_was_promoted_between_the_channels() {
+    let is_between = |steps: &u64| {
+        let mut net = Net::new(3, &DIRECTIVES, 1);
+        net.run(2, "SET a 1");
+        net.follow(0, 2);
+        net.check_at_once(1, "REPLICAOF 127.0.0.1 7000", "+OK");
+        net.pass_one_tick();
+        (0..*steps).for_each(|_| _ = net.step());
+        net.check_at_once(0, "REPLICAOF NO ONE", "+OK");
+        net.pass_s(5);
+        assert_eq!(net.info(1, "master_replid"), net.info(0, "master_replid"), "after {steps} steps");
+        shoal_state_machine::take_situations()
+            .any(|name| name == "a primary changes its ID between the two channels")
+    };
+    assert!((0..60).any(|steps| is_between(&steps)));
+}
+
+#[test]
 fn the_buffered_stream_is_limited() {
     let directives = [DIRECTIVES[0], DIRECTIVES[1], ("client-output-buffer-limit", "replica 100kb 0 0")];
     let mut net = begin(5, &directives);

@@ -269,7 +269,7 @@ impl Net {
     }
 
     /// Runs one step on every node and every connection. Returns false if there was nothing to do.
-    fn step(&mut self) -> bool {
+    pub fn step(&mut self) -> bool {
         let mut is_busy = false;
         for index in 0..self.members.len() {
             is_busy |= self.carry_out_actions(index);
