@@ -158,7 +158,7 @@ impl Records {
         words(["SET", &key(number), &self.lines[number as usize]])
     }
 
-    /// A line that is no object gives a request that the servers refuse.
+    /// A line that is not an object gives a request that the servers refuse.
     fn hset(&self, number: u64) -> Request {
         let object: Map<String, Value> =
             serde_json::from_str(&self.lines[number as usize]).unwrap_or_default();

@@ -246,7 +246,8 @@ mod tests {
     fn only_random_bytes_look_random() {
         let mut rng = fastrand::Rng::with_seed(3);
         let mut random = |count| Vec::from_iter((0..count).map(|_| rng.u8(..)));
-        assert!((0..1000).filter(|_| looks_random(&random(400))).count() > 980);
+        let values = std::iter::repeat_with(|| random(400)).take(1000);
+        assert!(values.filter(|value| looks_random(value)).count() > 980);
         assert!(!looks_random(&[vec![b'a'; 200], random(200)].concat()));
         assert!(!looks_random(&record(&mut rng, 1)) && !looks_random(b""));
     }

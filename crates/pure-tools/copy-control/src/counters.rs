@@ -67,7 +67,8 @@ enum Class {
     Evicted,
     /// Changes of consumer groups. They have no events.
     Groups,
-    /// Changes of filters, sketches, vector sets, suggestions and the settings of streams. They have no events.
+    /// Changes of filters, sketches, vector sets, suggestions and the settings of streams.
+    /// They have no events.
     Silent,
     Flush,
     /// All calls. A fall shows that a client has reset the counters.

@@ -189,7 +189,8 @@ impl Compression {
             self.open_values.close(databases, wanted_bytes, SLICE_WORK);
             return true;
         }
-        // A new dictionary can shrink the values that are compressed already, so it comes before any eviction.
+        // A new dictionary can shrink the values that are compressed already, so it comes before any
+        // eviction.
         let is_exhausted = self.relief_debt >= RELIEF_DEBT_MAX || self.barren_keys > key_count(databases);
         if self.treatment.learn(is_exhausted || self.treatment.awaits_training()) {
             self.relief_debt = 0;
@@ -205,8 +206,8 @@ impl Compression {
         true
     }
 
-    /// Compresses an entry of a file before it is inserted, so that data load within the memory that they had.
-    /// A training does not wait for a thread here.
+    /// Compresses an entry of a file before it is inserted, so that data load within the memory that they
+    /// had. A training does not wait for a thread here.
     pub(crate) fn load(&mut self, database: usize, entry: &mut Entry) {
         self.was_used = true;
         self.barren_keys = 0;

@@ -90,7 +90,8 @@ impl Histogram {
 #[derive(Debug, Default)]
 pub struct Tally {
     lengths: Histogram,
-    /// The memory of collections before any compression, if it is counted. An estimate can change without a change of the value.
+    /// The memory of collections before any compression, if it is counted.
+    /// An estimate can change without a change of the value.
     /// So each entry has the class in which it is counted.
     memory: Option<Histogram>,
     /// The number of values for each feature.

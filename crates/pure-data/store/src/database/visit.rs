@@ -96,9 +96,9 @@ impl Database {
         Some((slot + u16::from(next == 0), next))
     }
 
-    /// Visits the segment at a slot and hash, or the next one. It includes hidden keys. `visit` may give an entry
-    /// another form, but no other value. Returns the place to continue, which is that of the same segment if
-    /// `visit` has returned false.
+    /// Visits the segment at a slot and hash, or the next one. It includes hidden keys. `visit` may give an
+    /// entry another form, but no other value. Returns the place to continue, which is that of the same
+    /// segment if `visit` has returned false.
     pub(crate) fn reform_segment(
         &mut self,
         from: u16,

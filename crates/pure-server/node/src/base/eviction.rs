@@ -83,7 +83,8 @@ impl Housekeeping {
     }
 
     /// Compresses values until the counted memory is within `target_bytes`, or nothing more can be gained.
-    /// After `limit_us`, an excess below `earlier_bytes` suffices. Returns that excess if it has stopped early.
+    /// After `limit_us`, an excess below `earlier_bytes` suffices.
+    /// Returns that excess if it has stopped early.
     fn compress(
         &self,
         below: &mut Below<'_>,
@@ -268,7 +269,8 @@ impl Eviction {
             return false;
         }
         let limit_us = time_limit_us(config.maxmemory_eviction_tenacity);
-        // This measures the clients. With an older size of their buffers, eviction could find a larger excess.
+        // This measures the clients.
+        // With an older size of their buffers, eviction could find a larger excess.
         housekeeping.excess_bytes(below, own);
         let excess =
             housekeeping.compress(below, limit_bytes, limit_us, self.compressing_excess.unwrap_or(u64::MAX));

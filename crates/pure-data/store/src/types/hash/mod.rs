@@ -1,8 +1,8 @@
 //! Hashes. A small hash is a listpack of alternating fields and values, a larger one is a table.
 //! The directives `hash-max-…` set the limits.
 //!
-//! A small hash with long fields or values is *wide*. Redis makes a table of it, so it has the encoding and the
-//! stored form of a table. But it stays a listpack, which needs a third less memory.
+//! A small hash with long fields or values is *wide*. Redis makes a table of it, so it has the encoding and
+//! the stored form of a table. But it stays a listpack, which needs a third less memory.
 //!
 //! A table never becomes a listpack again. When the first field gets an expiry, the hash gets a separate list
 //! of expiries (`timed`) and keeps it. Source of the rules: Redis 7.2, and Redis 7.4 for expiries.
