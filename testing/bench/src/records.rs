@@ -23,6 +23,8 @@ const SKEWED_READS: u64 = 3_000_000;
 const COLD_READS: u64 = 100_000;
 
 type Request = Vec<Vec<u8>>;
+/// Gives the arguments of the command that creates the key with this number.
+type Arguments<'a> = &'a dyn Fn(u64) -> Request;
 
 struct Records {
     name: String,
@@ -43,7 +45,7 @@ pub fn measure_collections(binary: &str, _: Size) -> Outcome<Vec<Row>> {
     let tags = |number| {
         [words([key(number).as_str()]), Vec::from_iter((0..20).map(|tag| text(number + tag, 10)))].concat()
     };
-    let cases: [(&str, &str, &dyn Fn(u64) -> Request); 3] = [
+    let cases: [(&str, &str, Arguments<'_>); 3] = [
         ("sessions: four fields, one of 150 bytes, with a TTL", "HSET", &session),
         ("hashes of 20 fields, three of 120 bytes", "HSET", &profile),
         ("sets of 20 strings of 10 bytes", "SADD", &tags),

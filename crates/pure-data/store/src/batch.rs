@@ -36,6 +36,8 @@ enum SavedValue {
     /// The number of bytes, which follow those of the key.
     Bytes(usize),
     Copy(Object),
+    /// A copy without a key. The thread that writes the snapshot decompresses it.
+    Compressed(Entry),
 }
 
 #[derive(Debug)]
@@ -54,8 +56,6 @@ pub struct Batch {
     /// The keys and short strings, one after another.
     bytes: Vec<u8>,
     saved: Vec<Saved>,
-    /// The thread that writes the snapshot decompresses these copies.
-    compressed: Vec<Entry>,
     /// Large values, and the tables of emptied slots with the first hash that the walk has not passed.
     kept: Vec<(Arc<Kept>, u64)>,
     weight: u64,
@@ -71,7 +71,6 @@ impl Batch {
             database,
             bytes: Vec::new(),
             saved: Vec::new(),
-            compressed: Vec::new(),
             kept: Vec::new(),
             weight: 0,
             copied_bytes: 0,
@@ -128,22 +127,22 @@ impl Batch {
                 SavedValue::Copy(entry.value().to_object())
             }
         };
-        let key_bytes = entry.key().len();
-        self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
-        self.raise_claim();
+        self.add_saved(entry, value);
     }
 
     fn copy_compressed(&mut self, entry: &Entry, plain_bytes: usize) {
-        let mut copy = entry.copied(entry.key());
-        copy.set_access(entry.access());
-        self.copied_bytes += copy.size_bytes(0) + 2 * size_of::<Entry>();
+        let copy = entry.copied(&[]);
+        self.copied_bytes += copy.size_bytes(0);
         self.weight += (entry.key().len() + size_of::<Saved>() + plain_bytes) as u64;
-        self.compressed.push(copy);
-        self.raise_claim();
+        self.bytes.extend_from_slice(entry.key());
+        self.add_saved(entry, SavedValue::Compressed(copy));
     }
 
+    /// The key must be in `bytes` already.
     #[inline]
-    fn raise_claim(&mut self) {
+    fn add_saved(&mut self, entry: &Entry, value: SavedValue) {
+        let key_bytes = entry.key().len();
+        self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
         let list_bytes = block_bytes(self.saved.capacity() * size_of::<Saved>());
         self.claim.raise_to(
             size_of::<Self>() + block_bytes(self.bytes.capacity()) + list_bytes + self.copied_bytes,
@@ -162,14 +161,15 @@ impl Batch {
         let mut take = |count| rest.split_off(..count).unwrap_or_default();
         for Saved { key_bytes, value, expiry_ms, access } in &self.saved {
             let key = take(*key_bytes);
-            let value = match value {
-                SavedValue::Integer(integer) => Value::String(Text::Integer(*integer)),
-                SavedValue::Bytes(count) => Value::String(Text::Bytes(take(*count))),
-                SavedValue::Copy(object) => object.value(),
-            };
-            visit(Record { key, value, expiry_ms: *expiry_ms, access: *access });
+            let mut show =
+                |value: Value<'_>| visit(Record { key, value, expiry_ms: *expiry_ms, access: *access });
+            match value {
+                SavedValue::Integer(integer) => show(Value::String(Text::Integer(*integer))),
+                SavedValue::Bytes(count) => show(Value::String(Text::Bytes(take(*count)))),
+                SavedValue::Copy(object) => show(object.value()),
+                SavedValue::Compressed(copy) => copy.with_plain(|plain| show(plain.value())),
+            }
         }
-        self.compressed.iter().for_each(|entry| Record::visit(entry, &mut visit));
         for (kept, from) in &self.kept {
             let tables = match kept.contents() {
                 Garbage::Tables(tables, _) => tables,

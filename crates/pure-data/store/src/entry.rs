@@ -301,7 +301,7 @@ impl Entry {
             KIND_LIST.. => self.header_mut().string_length = class,
             // SAFETY: the entry owns its image, and is borrowed mutably.
             KIND_COMPRESSED_HASH => unsafe {
-                self.fixed_bytes(header).as_mut()[MEMORY_CLASS_AT] = class as u8
+                self.fixed_bytes(header).as_mut()[MEMORY_CLASS_AT] = class as u8;
             },
             _ => {}
         }

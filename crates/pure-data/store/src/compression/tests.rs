@@ -1,9 +1,10 @@
 //! Compression in a keyspace: what it saves, and that nothing else notices it.
 
 use super::*;
-use crate::data_digest::keyspace_digest;
+use crate::data_digest::{content_digest, keyspace_digest};
 use crate::database::assert_tally;
 use crate::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
+use crate::table::Item as _;
 use crate::testing::Fixture;
 use shoal_protocol::OwnedRequest;
 use shoal_state_machine::Rng;
@@ -130,10 +131,18 @@ fn a_snapshot_opens_nothing_and_loads_compressed() {
     fill(&mut fixture, 3);
     let options = SnapshotOptions::new(fixture.now(), fixture.options);
     let file = Snapshot::new(&fixture.keyspace, &options).to_vec();
-    let mut walked = 0;
+    let mut walked = std::collections::BTreeMap::new();
     fixture.keyspace.begin_walk(None);
-    fixture.keyspace.continue_walk(u64::MAX, &mut |batch| batch.for_each(|_| walked += 1));
-    assert_eq!((walked, usage(&fixture).open_bytes), (3 * KEYS, 0));
+    fixture.keyspace.continue_walk(u64::MAX, &mut |batch| {
+        batch.for_each(|record| {
+            _ = walked.insert(record.key.to_vec(), (content_digest(record.value), record.expiry_ms))
+        });
+    });
+    assert_eq!((walked.len(), usage(&fixture).open_bytes), (3 * KEYS, 0));
+    fixture.keyspace.database(0).for_each(|entry| {
+        let digest = entry.with_plain(|plain| content_digest(plain.value()));
+        assert_eq!(walked[entry.key()], (digest, entry.expiry_ms()));
+    });
     let mut loaded = fixture.keyspace.empty_like();
     let build = BuildOptions::new(&fixture.options, loaded.hasher());
     assert_eq!(Loader::new(LoadOptions::new(fixture.now(), build)).feed(&mut loaded, &file), Ok(true));

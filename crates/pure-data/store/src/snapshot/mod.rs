@@ -227,7 +227,7 @@ impl<'a> Snapshot<'a> {
                     }
                     for slot in slots() {
                         database.slot_entries(slot, usize::MAX, |entry| {
-                            Record::visit(entry, |record| out.record(record))
+                            Record::visit(entry, |record| out.record(record));
                         });
                     }
                 }

@@ -23,7 +23,7 @@ fn write(server: &Server, numbers: std::ops::Range<u64>) -> usize {
         let key = number.to_string();
         let value = record(*number);
         let words: &[&str] =
-            if number % 2 == 0 { &["SET", &key, &value] } else { &["HSET", &key, "body", &value] };
+            if number.is_multiple_of(2) { &["SET", &key, &value] } else { &["HSET", &key, "body", &value] };
         connection.text(words).contains("OOM")
     };
     numbers.filter(is_refused).count()
