@@ -135,7 +135,7 @@ fn a_snapshot_opens_nothing_and_loads_compressed() {
     fixture.keyspace.begin_walk(None);
     fixture.keyspace.continue_walk(u64::MAX, &mut |batch| {
         batch.for_each(|record| {
-            _ = walked.insert(record.key.to_vec(), (content_digest(record.value), record.expiry_ms))
+            _ = walked.insert(record.key.to_vec(), (content_digest(record.value), record.expiry_ms));
         });
     });
     assert_eq!((walked.len(), usage(&fixture).open_bytes), (3 * KEYS, 0));
