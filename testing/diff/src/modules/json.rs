@@ -168,8 +168,10 @@ fn has_same_floats(ours: &Value, theirs: &Value, separators: &str, slack: f64) -
     let [ours, theirs] =
         texts.each_ref().map(|text| Vec::from_iter(text.split(|own| separators.contains(own))));
     let is_close = |(ours, theirs): (&&str, &&str)| {
-        let numbers =
-            ours.parse::<f64>().ok().zip(theirs.parse::<f64>().ok()).filter(|_| ours.contains(['.', 'e']));
+        if !ours.contains(['.', 'e']) {
+            return ours == theirs;
+        }
+        let numbers = ours.parse::<f64>().ok().zip(theirs.parse::<f64>().ok());
         ours == theirs
             || numbers
                 .is_some_and(|(ours, theirs)| ours != theirs && (ours - theirs).abs() <= ours.abs() * slack)

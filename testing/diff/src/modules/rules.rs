@@ -90,7 +90,10 @@ pub fn judge(case: &mut Case<'_>, redis: &mut Peer, tally: &mut Tally) -> bool {
         Some(rule) => rule.name,
         None => {
             let errors = case.ours.error().and(case.theirs.error());
-            let Some(error) = errors.filter(|_| has_same_effect) else { return false };
+            if !has_same_effect {
+                return false;
+            }
+            let Some(error) = errors else { return false };
             *tally.replaced_errors.entry(without_digits(error)).or_default() += 1;
             ERROR_ORDER
         }
@@ -114,7 +117,7 @@ pub fn is_rounding(ours: &Value, theirs: &Value) -> bool {
         Value::Bulk(text) => text.len() > f64::DIGITS as usize,
         _ => false,
     };
-    let numbers = number(ours).zip(number(theirs)).filter(|_| !matches!(ours, Value::Integer(_)));
+    let numbers = if matches!(ours, Value::Integer(_)) { None } else { number(ours).zip(number(theirs)) };
     numbers.is_some_and(|(ours, theirs)| {
         (is_long || ours.to_bits() != theirs.to_bits()) && is_close(ours, theirs)
     })

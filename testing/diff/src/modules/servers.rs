@@ -30,7 +30,7 @@ pub struct Servers {
 
 impl Servers {
     pub fn start([ours, theirs]: &Programs<'_>, is_source: bool) -> Outcome<Self> {
-        let options = Vec::from_iter(SOURCE_OPTIONS.split(' ').filter(|_| is_source));
+        let options = if is_source { Vec::from_iter(SOURCE_OPTIONS.split(' ')) } else { Vec::new() };
         let start = |name, program: &[&str]| Peer::start(name, &[program, &options].concat());
         let mut servers = Self {
             peers: [start("shoal", ours)?, start("peer", theirs)?],
