@@ -17,6 +17,7 @@ pub mod info;
 pub mod join;
 pub mod keys;
 mod library;
+pub mod loss;
 pub mod module_defaults;
 pub mod modules;
 pub mod number;

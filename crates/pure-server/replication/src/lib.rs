@@ -23,7 +23,8 @@ pub use history::{Comparison, History};
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 pub use lineage::{
-    DataPoint, LINEAGE_PREFIX, Lineage, LineageRecord, Proof, ProofRule, Successor, Verdict, compare,
+    Basis, DataPoint, LINEAGE_PREFIX, Lineage, LineageRecord, Permit, Proof, ProofRule, Stake, Successor,
+    Verdict, compare, has_lost_most_keys, has_lost_nearly_all_keys, surplus,
 };
 pub use stream::Stream;
 pub use sync_buffer::announced_sync_buffer;

@@ -9,12 +9,16 @@
 //! A lineage only ever claims too little. Each bound, and each record that gets lost, turns "contains" into
 //! "unknown".
 
+mod permit;
 mod proof;
+mod stakes;
 #[cfg(test)]
 mod tests;
 mod text;
 
+pub use permit::{Basis, Permit};
 pub use proof::{DataPoint, Proof, ProofRule, Successor, Verdict, compare};
+pub use stakes::{Stake, has_lost_most_keys, has_lost_nearly_all_keys, surplus};
 pub use text::{LINEAGE_PREFIX, LineageRecord};
 
 use crate::id::ReplicationId;

@@ -27,7 +27,7 @@ pub struct Successor<'a> {
     pub lineage: &'a Lineage,
 }
 
-/// The permission to replace or delete the data that were compared.
+/// The evidence that later data contain the data that were compared. It gives a [`super::Permit`].
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Proof(());
