@@ -2,9 +2,9 @@
 
 use crate::common::Common;
 use crate::group::{Group, Server};
+use crate::identity::{GRACE_MS, Standing};
 use crate::info::{Membership, Role};
 use crate::interface::Address;
-use crate::lineage::{GRACE_MS, Standing};
 use crate::watch::is_due;
 use shoal_state_machine::record_situation;
 use std::fmt;
@@ -136,7 +136,7 @@ impl Group {
         if standing == Standing::Unproven
             && server.role == Role::Master
             && self.master.role == Role::Master
-            && !self.lineage.knows(report)
+            && !self.identity.knows(report)
         {
             return Some("is a master with data of unknown origin");
         }
@@ -152,8 +152,8 @@ impl Group {
         // Clients may have written its keys while it was a master without its files.
         let has_other_origin = standing == Standing::Unproven
             && report.dataset.keeps_prefix
-            && self.lineage.is_conclusive(false)
-            && !self.lineage.knows(report);
+            && self.identity.is_conclusive(false)
+            && !self.identity.knows(report);
         record_situation("a replica has only the writes of an empty master", || has_other_origin);
         ((!standing.has_data() || has_other_origin) && !is_next_best)
             .then_some("does not have the data of the group")

@@ -3,8 +3,8 @@
 use crate::common::Common;
 use crate::failover::Phase;
 use crate::group::{Group, Instance, Server};
+use crate::identity::Standing;
 use crate::info::Role;
-use crate::lineage::Standing;
 use crate::links::{Asked, LinkKey};
 use crate::settings::RefusalPolicy;
 use crate::watch::is_due;

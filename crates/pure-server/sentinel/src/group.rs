@@ -2,9 +2,9 @@
 
 use crate::common::Common;
 use crate::failover::Failover;
+use crate::identity::DatasetIdentity;
 use crate::info::{ReplicaReport, Role};
 use crate::interface::Address;
-use crate::lineage::Lineage;
 use crate::links::LinkKey;
 use crate::settings::{GroupSettings, GroupState};
 use crate::standing::Sighting;
@@ -136,7 +136,7 @@ pub(crate) struct Group {
     pub agreed_down_since: Option<Monotonic>,
     pub vote: Vote,
     pub failover: Failover,
-    pub lineage: Lineage,
+    pub identity: DatasetIdentity,
     /// The master before the last failover.
     pub replaced: Option<Address>,
 }
@@ -171,7 +171,7 @@ impl Group {
             vote: Vote { epoch: state.vote_epoch, leader: None, version: 0 },
             failover: Failover::new(now),
             replaced: None,
-            lineage: Lineage::new(state.history),
+            identity: DatasetIdentity::new(state.history),
         }
     }
 
@@ -187,7 +187,7 @@ impl Group {
             replicas: others.chain(old).cloned().collect(),
             sentinels: self.peers.iter().map(|(id, peer)| (id.clone(), peer.address.clone())).collect(),
             master: current,
-            history: self.lineage.ids().to_vec(),
+            history: self.identity.ids().to_vec(),
         }
     }
 

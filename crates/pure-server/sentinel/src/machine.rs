@@ -320,7 +320,7 @@ impl Sentinel {
         let Some(text) = value.as_text() else { return };
         let report = Report::read(&text);
         let is_claimed =
-            self.groups.values().any(|group| group.lineage.knows(&report) && group.member_of(key).is_none());
+            self.groups.values().any(|group| group.identity.knows(&report) && group.member_of(key).is_none());
         if let Some((group, member)) = owner_of(&mut self.groups, key) {
             group.take_info(&mut self.common, &member, text.into_owned(), report, is_claimed);
         }
@@ -439,7 +439,7 @@ impl Sentinel {
         };
         if group.config_epoch == 0 && !is_same && !group.replicas.contains_key(&hello.master) {
             // The first address of the group may belong to another server by now.
-            group.forget_lineage();
+            group.forget_identity();
         }
         group.config_epoch = hello.config_epoch;
         group.config_version = common.saves.record_change();
@@ -603,7 +603,7 @@ impl Sentinel {
             common.links.restart(group.master.link, &mut common.outputs);
             group.master.down_since = None;
             group.master.run_id = None;
-            group.forget_lineage();
+            group.forget_identity();
             group.master.info_at = None;
             group.forget_failure(common);
             common.saves.record_change();

@@ -3,9 +3,9 @@
 use crate::common::Common;
 use crate::failover::Phase;
 use crate::group::{Group, Instance, Reconfiguration, Server};
+use crate::identity::Standing;
 use crate::info::{Report, Role};
 use crate::interface::{Address, Level};
-use crate::lineage::Standing;
 use crate::links::Asked;
 
 /// The maximum number of replicas of a group. Further ones are ignored.

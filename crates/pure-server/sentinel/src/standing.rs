@@ -1,13 +1,13 @@
-//! Compares the servers with the [`Lineage`] of their group.
+//! Compares the servers with the [`DatasetIdentity`] of their group.
 //!
 //! A master without the data is down while a replica with the data can replace it. Without such a replica, it
 //! serves clients. When none can return any more, its data become those of the group.
 
 use crate::common::Common;
 use crate::group::{Group, Instance, Server};
+use crate::identity::{DatasetIdentity, Evidence, Standing};
 use crate::info::{Report, Role};
 use crate::interface::{Address, Level};
-use crate::lineage::{Evidence, Lineage, Standing};
 
 /// A difference of this many keys can come from the last writes before a crash.
 const FEW_KEYS: u64 = 10;
@@ -76,16 +76,16 @@ impl Group {
             }
         };
         let master = &self.master.sighting;
-        let follows_unknown_history = self.lineage.ids().is_empty()
+        let follows_unknown_history = self.identity.ids().is_empty()
             || master.standing.has_data()
                 && !master.report.dataset.has_backlog
                 && self.is_followed_by(common, report);
         let is_rival = *member != Instance::Master
             && report.role == Some(Role::Master)
             && master.standing == Standing::Own
-            && self.lineage.has_two_datasets(report, &master.report);
-        let is_known = self.lineage.knows(report) && !is_rival;
-        let is_conclusive = self.lineage.is_conclusive(*member == Instance::Master);
+            && self.identity.has_two_datasets(report, &master.report);
+        let is_known = self.identity.knows(report) && !is_rival;
+        let is_conclusive = self.identity.is_conclusive(*member == Instance::Master);
         let Some(Server { sighting, address, .. }) = self.server_mut(member) else { return };
         let old = sighting.standing;
         if sighting.report.run_id != report.run_id {
@@ -121,7 +121,7 @@ impl Group {
             common.log(Level::Warning, text);
         }
         let is_in_chain = standing == Standing::Own || standing == Standing::Unproven && is_known;
-        if is_in_chain && self.lineage.learn(report) {
+        if is_in_chain && self.identity.learn(report) {
             common.saves.record_change();
         }
         common.is_urgent |= standing != old;
@@ -136,18 +136,18 @@ impl Group {
             if report.role == Some(Role::Master) && self.review_prefixes() {
                 common.saves.record_change();
             }
-            return self.lineage.end_doubt();
+            return self.identity.end_doubt();
         }
         let is_up = common.links.get(self.master.link).is_some_and(|link| link.is_open());
         if standing == Standing::Unknown || !is_current || !is_up || report.role != Some(Role::Master) {
             return;
         }
-        let is_late = self.lineage.doubt(common.now.monotonic);
+        let is_late = self.identity.doubt(common.now.monotonic);
         if self.witness(common).is_some() {
             // It has a history of its own, and lacks most keys.
             if standing == Standing::Unproven
                 && report.dataset.previous_id.is_some()
-                && !self.lineage.knows(report)
+                && !self.identity.knows(report)
             {
                 self.master.sighting.standing = Standing::Foreign;
             }
@@ -160,7 +160,7 @@ impl Group {
         if standing != Standing::Unproven && self.replicas.values().any(is_keeper) {
             return;
         }
-        let is_first = self.lineage.ids().is_empty()
+        let is_first = self.identity.ids().is_empty()
             && (standing != Standing::Lacking
                 || self
                     .replicas
@@ -172,16 +172,16 @@ impl Group {
         {
             return;
         }
-        if standing != Standing::Unproven && !self.lineage.knows(report) {
+        if standing != Standing::Unproven && !self.identity.knows(report) {
             // A server that returns with the former data must keep them.
-            let is_conclusive = std::mem::take(&mut self.lineage).is_conclusive(false);
-            self.lineage.set_conclusive(false, is_conclusive);
+            let is_conclusive = std::mem::take(&mut self.identity).is_conclusive(false);
+            self.identity.set_conclusive(false, is_conclusive);
             for server in self.replicas.values_mut().filter(|server| server.sighting.has_own_keys()) {
                 server.sighting.was_own = false;
                 server.sighting.standing = Standing::Unknown;
             }
         }
-        self.lineage.learn(report);
+        self.identity.learn(report);
         self.master.sighting.standing = Standing::Own;
         self.master.sighting.was_own = true;
         self.review_prefixes();
@@ -190,7 +190,7 @@ impl Group {
 
     /// Records whether the members would be recognised after any restart. Returns whether that has changed.
     fn review_prefixes(&mut self) -> bool {
-        let was_for_all = self.lineage.is_conclusive(false);
+        let was_for_all = self.identity.is_conclusive(false);
         let for_all = self.replicas.values().chain([&self.master]).all(|Server { sighting, .. }| {
             if sighting.standing == Standing::Own {
                 sighting.report.dataset.keeps_prefix
@@ -200,7 +200,7 @@ impl Group {
         });
         // The files of a master without a backlog have no ID.
         let master = &self.master.sighting.report.dataset;
-        self.lineage.set_conclusive(master.keeps_prefix && master.has_backlog, for_all)
+        self.identity.set_conclusive(master.keeps_prefix && master.has_backlog, for_all)
     }
 
     /// Whether a doubted master must wait for the server at this address, or for one that may return there.
@@ -232,8 +232,8 @@ impl Group {
     }
 
     /// Forgets which data belong to the group.
-    pub fn forget_lineage(&mut self) {
-        self.lineage = Lineage::default();
+    pub fn forget_identity(&mut self) {
+        self.identity = DatasetIdentity::default();
         for server in self.replicas.values_mut().chain([&mut self.master]) {
             server.sighting = Sighting::default();
         }
@@ -246,10 +246,10 @@ impl Group {
             let report = &server.sighting.report;
             let is_better = match master.standing {
                 Standing::Unknown | Standing::Own => false,
-                Standing::Unproven if !self.lineage.knows(&master.report) => {
+                Standing::Unproven if !self.identity.knows(&master.report) => {
                     self.has_far_more_keys(common, server)
                 }
-                Standing::Unproven if self.lineage.has_two_datasets(report, &master.report) => {
+                Standing::Unproven if self.identity.has_two_datasets(report, &master.report) => {
                     shoal_state_machine::record_situation("a Sentinel knows the IDs of two datasets", || {
                         true
                     });
@@ -269,7 +269,7 @@ impl Group {
                 Standing::Lacking => true,
                 // A replica can supply the link of the chain that this Sentinel has missed.
                 Standing::Foreign => {
-                    server.sighting.standing == Standing::Own && !self.lineage.knows(&master.report)
+                    server.sighting.standing == Standing::Own && !self.identity.knows(&master.report)
                 }
             };
             is_better
@@ -311,7 +311,7 @@ impl Group {
         if server.is_same_process(master) || !own.is_current || !other.is_current {
             return false;
         }
-        if own.standing.has_data() && self.lineage.has_two_datasets(&own.report, &other.report) {
+        if own.standing.has_data() && self.identity.has_two_datasets(&own.report, &other.report) {
             shoal_state_machine::record_situation("a Sentinel knows the IDs of two datasets", || true);
             return false;
         }
@@ -324,7 +324,7 @@ impl Group {
                 is_trusted || other.standing != Standing::Foreign && !own_data.has_keys
             }
             Standing::Unproven => {
-                is_trusted && (!own_data.has_keys || other_data.has_keys || self.lineage.has_had_keys())
+                is_trusted && (!own_data.has_keys || other_data.has_keys || self.identity.has_had_keys())
             }
         }
     }
@@ -334,6 +334,6 @@ impl Group {
         let Some(Server { sighting, .. }) = self.server(member) else { return true };
         let is_member = sighting.standing.has_data()
             || *member == Instance::Master && sighting.standing == Standing::Lacking;
-        self.lineage.ids().is_empty() || sighting.is_current && is_member
+        self.identity.ids().is_empty() || sighting.is_current && is_member
     }
 }

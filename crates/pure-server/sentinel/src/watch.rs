@@ -4,8 +4,8 @@ use crate::common::Common;
 use crate::failover::Phase;
 use crate::group::{Group, HelloTimes, Instance};
 use crate::hello::Hello;
+use crate::identity::Standing;
 use crate::info::Role;
-use crate::lineage::Standing;
 use crate::links::{Asked, Channel, Kind, LinkKey};
 use shoal_state_machine::Monotonic;
 

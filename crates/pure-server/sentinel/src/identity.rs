@@ -20,7 +20,7 @@ const ALL_KEEP_PREFIX: &str = "000000000000000000000000000000ffffffffff";
 pub(crate) const GRACE_MS: u64 = 180_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Lineage {
+pub(crate) struct DatasetIdentity {
     /// The replication IDs of the members and the run IDs of the masters, the latest one last.
     ids: Vec<String>,
     /// A member has reported keys.
@@ -29,7 +29,7 @@ pub(crate) struct Lineage {
     doubted_since: Option<Monotonic>,
 }
 
-impl Lineage {
+impl DatasetIdentity {
     pub fn new(ids: Vec<String>) -> Self {
         Self { ids, ..Self::default() }
     }
@@ -138,7 +138,7 @@ pub(crate) struct Evidence {
     /// The last report at the master's address came from another process.
     pub is_restarted_master: bool,
     pub is_known: bool,
-    /// See [`Lineage::is_conclusive`].
+    /// See [`DatasetIdentity::is_conclusive`].
     pub is_conclusive: bool,
     pub is_known_to_other_group: bool,
     /// It follows an address outside the group, or all of its replicas are outside.
