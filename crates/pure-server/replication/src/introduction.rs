@@ -3,8 +3,8 @@
 //! An address does not identify a server. Another one may have taken it, or the primary may have returned
 //! without its data.
 
-use crate::history::{Comparison, History};
 use crate::id::ReplicationId;
+use crate::lineage::{Comparison, History};
 use std::fmt;
 
 /// The capability with which a replica asks for an [`Introduction`]. Other programs ignore it.

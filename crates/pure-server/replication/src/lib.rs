@@ -6,7 +6,6 @@
 mod choice;
 mod dual_channel;
 mod handshake;
-mod history;
 mod id;
 mod introduction;
 mod line;
@@ -19,12 +18,11 @@ mod transfer;
 pub use choice::{Choice, Continuable, Refusal, choose};
 pub use dual_channel::{MainChannel, SnapshotChannel, SnapshotEnd};
 pub use handshake::{Failure, Handshake, HandshakeSettings, LINE_MAX_BYTES, Note, Output, Resume};
-pub use history::{Comparison, History};
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 pub use lineage::{
-    Basis, DataPoint, LINEAGE_PREFIX, Lineage, LineageRecord, Permit, Proof, ProofRule, Stake, Successor,
-    Verdict, compare, has_lost_most_keys, has_lost_nearly_all_keys, surplus,
+    Basis, Comparison, DataPoint, History, LINEAGE_PREFIX, Lineage, LineageRecord, Permit, Proof, ProofRule,
+    Stake, Successor, Verdict, compare, has_lost_most_keys, has_lost_nearly_all_keys, surplus,
 };
 pub use stream::Stream;
 pub use sync_buffer::announced_sync_buffer;

@@ -9,6 +9,7 @@
 //! A lineage only ever claims too little. Each bound, and each record that gets lost, turns "contains" into
 //! "unknown".
 
+mod history;
 mod permit;
 mod proof;
 mod stakes;
@@ -16,6 +17,7 @@ mod stakes;
 mod tests;
 mod text;
 
+pub use history::{Comparison, History};
 pub use permit::{Basis, Permit};
 pub use proof::{DataPoint, Proof, ProofRule, Successor, Verdict, compare};
 pub use stakes::{Stake, has_lost_most_keys, has_lost_nearly_all_keys, surplus};
