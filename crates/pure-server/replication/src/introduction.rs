@@ -72,7 +72,7 @@ impl Consent {
             Self::None => false,
             Self::Next => true,
             Self::Process(process) => process == other.process,
-            Self::History(id) => other.history().end_of(id).is_some(),
+            Self::History(id) => other.history().has_stream(id),
         }
     }
 }
@@ -89,7 +89,7 @@ impl Expectation {
             None
         } else if self.node.is_some() {
             // In a cluster the primary decides which data count. It knows only the offset of this replica.
-            let own = History { id: None, second: None, ..self.own.history() };
+            let own = History::at_offset(self.own.end.saturating_sub(1), self.own.has_keys);
             (other.yields && own.compare(&other.history()) == Comparison::Lost).then_some(Objection::Empty)
         } else {
             self.own.loss_by_copying(other)
@@ -114,7 +114,7 @@ impl Introduction {
     }
 
     fn history(&self) -> History {
-        History { id: Some(self.id), end: self.end, second: self.second, has_keys: self.has_keys }
+        History::new(Some(self.id), self.end.saturating_sub(1), self.second, self.has_keys)
     }
 
     /// Parses the text of [`fmt::Display`]. Further words are ignored.

@@ -89,7 +89,7 @@ impl Dataset {
     pub(crate) fn history(&self) -> History {
         let parse = |id: &Option<String>| ReplicationId::parse(id.as_ref()?.as_bytes());
         let second = parse(&self.previous_id).map(|id| (id, self.previous_end));
-        History { id: parse(&self.id), second, ..History::at_offset(self.offset, self.has_keys) }
+        History::new(parse(&self.id), self.offset, second, self.has_keys)
     }
 
     fn read_field(&mut self, name: &str, value: &str) {

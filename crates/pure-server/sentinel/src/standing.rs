@@ -8,9 +8,7 @@ use crate::group::{Group, Instance, Server};
 use crate::identity::{DatasetIdentity, Evidence, Standing};
 use crate::info::{Report, Role};
 use crate::interface::{Address, Level};
-
-/// A difference of this many keys can come from the last writes before a crash.
-const FEW_KEYS: u64 = 10;
+use shoal_replication::has_lost_most_keys;
 
 /// The last report at an address, and the conclusions about the process behind it.
 #[derive(Debug, Default)]
@@ -289,7 +287,7 @@ impl Group {
             common.now.monotonic.ms_since(self.master.found_at).saturating_add(self.settings.down_after_ms);
         own.link_down_s >= Some(0)
             && server.link_down_ms <= outage_ms
-            && own.dataset.lasting_keys.saturating_sub(FEW_KEYS) / 2 > master.dataset.lasting_keys
+            && has_lost_most_keys(own.dataset.lasting_keys, master.dataset.lasting_keys)
     }
 
     pub fn is_followed_by(&self, common: &Common, report: &Report) -> bool {

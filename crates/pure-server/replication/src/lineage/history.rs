@@ -1,18 +1,18 @@
-//! Compares the data of two servers without `durability`. A replica, a restarted cluster primary and a
-//! Sentinel all decide with it whether one server may copy the other.
+//! The little that a server tells about its data before it sends any: two IDs, an offset, and whether it has
+//! keys. A replica, a restarted cluster primary and a Sentinel decide with it whether one server may copy
+//! another.
 
+use super::{DataPoint, Lineage, Successor, compare};
 use crate::id::ReplicationId;
+use shoal_protocol::SlotRanges;
 
-/// The stream that has led to the data of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A lineage of at most two streams, with the facts that describe a server if the lineages show nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
-    /// `None` if the ID is not known, as on the cluster bus.
-    pub id: Option<ReplicationId>,
-    /// The offset of the next byte.
-    pub end: u64,
-    /// The previous ID, and the first offset for which it is not valid.
-    pub second: Option<(ReplicationId, u64)>,
-    pub has_keys: bool,
+    lineage: Lineage,
+    /// The offset of the last byte.
+    offset: u64,
+    has_keys: bool,
 }
 
 /// The data of another server, seen from a server with keys.
@@ -33,34 +33,53 @@ pub enum Comparison {
 }
 
 impl History {
-    /// The history of a server whose IDs are not known. `offset` is that of the last byte.
+    /// `offset` is that of the last byte of the stream `id`. `second` has the previous ID, and the first
+    /// offset for which it is not valid.
+    pub fn new(
+        id: Option<ReplicationId>,
+        offset: u64,
+        second: Option<(ReplicationId, u64)>,
+        has_keys: bool,
+    ) -> Self {
+        Self { lineage: Lineage::of_ids(id, offset, second), offset, has_keys }
+    }
+
+    /// The history of a server whose IDs are not known, as on the cluster bus.
     pub fn at_offset(offset: u64, has_keys: bool) -> Self {
-        Self { id: None, end: offset.saturating_add(1), second: None, has_keys }
+        Self::new(None, offset, None, has_keys)
     }
 
     pub fn compare(&self, other: &Self) -> Comparison {
+        if self.is_contained_in(other) {
+            return Comparison::Complete;
+        }
         match (self.common_end(other), other.has_keys) {
-            (Some(common_end), _) if common_end < self.end => Comparison::Behind,
-            (Some(_), _) => Comparison::Complete,
-            (None, true) if other.end < self.end => Comparison::Shorter,
+            (Some(_), _) => Comparison::Behind,
+            (None, true) if other.offset < self.offset => Comparison::Shorter,
             (None, true) => Comparison::Unrelated,
-            (None, false) if other.end <= self.end => Comparison::Lost,
+            (None, false) if other.offset <= self.offset => Comparison::Lost,
             (None, false) => Comparison::Emptied,
         }
     }
 
     /// The first offset that the two streams do not share. `None` without a common ID.
     pub fn common_end(&self, other: &Self) -> Option<u64> {
-        self.ids().find_map(|(id, end)| Some(end.min(other.end_of(id)?)))
+        let (_, last) = self.lineage.last_common_offset(&other.lineage, &SlotRanges::all())?;
+        Some(last.saturating_add(1))
     }
 
-    /// The first offset for which an ID is not valid here.
-    pub(crate) fn end_of(&self, id: ReplicationId) -> Option<u64> {
-        self.ids().find(|&(known, _)| known == id).map(|(_, end)| end)
+    pub(crate) fn has_stream(&self, id: ReplicationId) -> bool {
+        self.lineage.streams().any(|known| known == id)
     }
 
-    fn ids(&self) -> impl Iterator<Item = (ReplicationId, u64)> {
-        self.id.map(|id| (id, self.end)).into_iter().chain(self.second)
+    /// Data that have not changed since their stream has branched have a place in both streams.
+    fn is_contained_in(&self, other: &Self) -> bool {
+        let slots = SlotRanges::all();
+        let successor = Successor { slots: &slots, lineage: &other.lineage };
+        let mut streams = self.lineage.ancestors.iter().filter(|stream| stream.last >= self.offset);
+        streams.any(|stream| {
+            compare(&[DataPoint::at(Some(stream.id), self.offset, slots.clone())], &[successor]).is_proof()
+        })
     }
 }
 
@@ -81,11 +100,11 @@ mod tests {
         let mut ids = text.split(' ').filter_map(|word| {
             let id =
                 if word.starts_with('?') { None } else { ReplicationId::parse(&[word.as_bytes()[0]; 40]) };
-            Some((id, word[1..].parse().ok()?))
+            Some((id, word[1..].parse::<u64>().ok()?))
         });
         let (id, end) = ids.next().unwrap();
         let second = ids.next().map(|(id, end)| (id.unwrap(), end));
-        History { id, end, second, has_keys: !text.ends_with("empty") }
+        History::new(id, end - 1, second, !text.ends_with("empty"))
     }
 
     #[test]
@@ -98,6 +117,8 @@ mod tests {
             ("the same, with new writes", "a100", "b500 a50", Behind),
             ("a file from before the last failover", "b100 a80", "c50 a50", Behind),
             ("a promoted replica that lagged", "a100", "b120 a90", Behind),
+            ("a promotion without later writes", "b80 a80", "a200", Complete),
+            ("a promotion with later writes", "b81 a80", "a200", Behind),
             ("a torn file", "a100", "b90", Shorter),
             ("a file without an offset", "?100", "?1", Shorter),
             ("the same offset on the bus", "?100", "?100", Unrelated),

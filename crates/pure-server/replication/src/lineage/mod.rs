@@ -9,6 +9,7 @@
 //! A lineage only ever claims too little. Each bound, and each record that gets lost, turns "contains" into
 //! "unknown".
 
+mod branch;
 mod history;
 mod permit;
 mod proof;
@@ -80,12 +81,19 @@ impl Lineage {
     /// That names only the present stream and the one before it.
     pub fn of_info(info: &str) -> Self {
         let id_in = |name| ReplicationId::parse(info_field(info, name)?.trim().as_bytes());
+        let second = id_in("master_replid2").map(|id| (id, info_count(info, "second_repl_offset")));
+        Self::of_ids(id_in("master_replid"), info_count(info, "master_repl_offset"), second)
+    }
+
+    /// The lineage of a server that names only two streams. `offset` is that of the last byte of the present
+    /// one. `second` has the previous ID, and the first offset for which it is not valid.
+    fn of_ids(id: Option<ReplicationId>, offset: u64, second: Option<(ReplicationId, u64)>) -> Self {
         let mut lineage = Self::default();
-        if let Some(id) = id_in("master_replid2").filter(|id| *id != ReplicationId::NONE) {
-            lineage.end_stream(id, info_count(info, "second_repl_offset").saturating_sub(1));
+        if let Some((id, end)) = second.filter(|(id, _)| *id != ReplicationId::NONE) {
+            lineage.end_stream(id, end.saturating_sub(1));
         }
-        if let Some(id) = id_in("master_replid") {
-            lineage.end_stream(id, info_count(info, "master_repl_offset"));
+        if let Some(id) = id {
+            lineage.end_stream(id, offset);
         }
         lineage
     }

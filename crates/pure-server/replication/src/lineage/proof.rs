@@ -95,7 +95,7 @@ impl Verdict {
 }
 
 impl Successor<'_> {
-    fn contained_slots(&self, point: &DataPoint) -> SlotRanges {
+    pub(super) fn contained_slots(&self, point: &DataPoint) -> SlotRanges {
         let mut slots = SlotRanges::default();
         for ancestor in self.lineage.ancestors.iter().filter(|ancestor| Some(ancestor.id) == point.id) {
             if ancestor.first <= point.offset && point.changed <= ancestor.last {

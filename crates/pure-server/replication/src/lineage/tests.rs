@@ -171,3 +171,18 @@ fn records_keep_their_texts() {
         assert_eq!(LineageRecord::parse(format!("{LINEAGE_PREFIX}{wrong}").as_bytes()), None, "{wrong}");
     }
 }
+
+#[test]
+fn lineages_branch_at_the_newest_place_that_both_have_for_all_slots() {
+    let common = Lineage::of_empty_server().with_stream(id('a'), 100);
+    let own = common.with_stream(id('b'), 170);
+    let mut other = common.with_stream(id('b'), 150).with_stream(id('c'), 300).with_stream(id('d'), 400);
+    let all = SlotRanges::all();
+    assert_eq!(own.last_common_offset(&other, &all), Some((id('b'), 150)));
+    assert_eq!(other.last_common_offset(&own, &all), Some((id('b'), 150)));
+    assert_eq!(own.last_common_offset(&common.with_stream(id('e'), 900), &all), Some((id('a'), 100)));
+    assert_eq!(own.last_common_offset(&Lineage::default().with_stream(id('e'), 900), &all), None);
+    other.forget_slots(&slots("5"), 400);
+    assert_eq!(own.last_common_offset(&other, &slots("0-9")), None);
+    assert_eq!(own.last_common_offset(&other, &slots("6-9")), Some((id('b'), 150)));
+}
