@@ -27,6 +27,7 @@ pub mod network;
 pub mod proxy;
 pub mod queues;
 pub mod run;
+mod site;
 pub mod strict;
 pub mod variety;
 

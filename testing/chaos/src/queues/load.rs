@@ -1,8 +1,8 @@
 //! The producer and the worker of each queue. Both change their node after an error.
 
 use super::history::{History, Taken};
-use super::site::{LIMIT, enter};
 use crate::Outcome;
+use crate::site::{LIMIT, enter};
 use shoal_bank::REFUSALS;
 use shoal_client::{Client, wait_for};
 use shoal_protocol::value::Value;

@@ -9,14 +9,13 @@
 
 mod history;
 mod load;
-mod site;
 
 use crate::Outcome;
+use crate::site::{LIMIT, Site};
 use history::Totals;
 use load::Queue;
 use shoal_client::wait_for;
 use shoal_state_machine::Rng;
-use site::{LIMIT, Site};
 use std::path::Path;
 
 /// The number of jobs that each worker must get between two kills.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-pub(super) const LIMIT: Duration = Duration::from_secs(180);
+pub(crate) const LIMIT: Duration = Duration::from_secs(180);
 const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
 const PORT: u16 = 7000;
 const FORWARDING_PORTS: [u16; 3] = [8000, 8001, 8002];
@@ -21,7 +21,7 @@ const PASSWORD: &str = "password";
 const REPLY_LIMIT: Duration = Duration::from_secs(60);
 const STATUS_INTERVAL: Duration = Duration::from_millis(300);
 
-pub(super) struct Site {
+pub(crate) struct Site {
     program: PathBuf,
     /// The directory and the `shoal up` of each machine.
     machines: Vec<(PathBuf, Daemon)>,
@@ -94,7 +94,7 @@ impl Site {
 }
 
 /// Connects to any forwarding port.
-pub(super) fn enter(rng: &mut Rng) -> Option<Client> {
+pub(crate) fn enter(rng: &mut Rng) -> Option<Client> {
     connect(rng.choose(&HOSTS)?, *rng.choose(&FORWARDING_PORTS)?)
 }
 
