@@ -25,10 +25,13 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = ["1", "2"], requires = "experiment")]
     replicas: Option<String>,
     /// Instead, kill the primaries of the cluster of docs/production.md, while workers wait for jobs. Does not need root
-    #[arg(long, conflicts_with_all = ["seconds", "durability", "spanning", "experiment", "proxy", "tls"])]
+    #[arg(long, group = "production", conflicts_with_all = ["seconds", "durability", "spanning", "experiment", "proxy", "tls"])]
     queues: bool,
-    /// The number of kills with --queues [default: 50]
-    #[arg(long, value_name = "N", requires = "queues")]
+    /// Instead, kill and freeze the nodes of that cluster, while a backup and a standby follow it. Does not need root
+    #[arg(long, group = "production", conflicts_with_all = ["seconds", "durability", "spanning", "experiment", "proxy", "tls"])]
+    tools: bool,
+    /// The number of faults [default: 50 with --queues, 30 with --tools]
+    #[arg(long, value_name = "N", requires = "production")]
     kills: Option<u64>,
     /// Let the clients use a proxy in front of the cluster
     #[arg(long)]
@@ -54,6 +57,7 @@ pub fn run(options: Options) -> Outcome<()> {
         experiment,
         replicas,
         queues,
+        tools,
         kills,
         proxy,
         tls,
@@ -73,6 +77,7 @@ pub fn run(options: Options) -> Outcome<()> {
         .args(experiment.then_some("--experiment"))
         .args(replicas.iter().flat_map(|count| ["--replicas", count]))
         .args(queues.then_some("--queues"))
+        .args(tools.then_some("--tools"))
         .args(kills.map(|count| ["--kills".to_owned(), count.to_string()]).into_iter().flatten())
         .args(proxy.then_some("--proxy"))
         .args(tls.then_some("--tls"))

@@ -16,7 +16,7 @@
 //! - No key is evicted. Each seed draws its [settings](variety), and the data always fit.
 //!
 //! The module [`strict`] has the runs for the directive `durability`, which allow no loss at a failover. The module
-//! [`queues`] has a run of its own, for workers on forwarding ports.
+//! [`queues`] has a run of its own, for workers on forwarding ports, and [`tools`] has one for a backup and a standby.
 
 pub mod client;
 pub mod cluster;
@@ -29,6 +29,7 @@ pub mod queues;
 pub mod run;
 mod site;
 pub mod strict;
+pub mod tools;
 pub mod variety;
 
 pub use shoal_harness::Outcome;

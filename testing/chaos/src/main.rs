@@ -4,10 +4,10 @@
 
 use shoal_chaos::cluster::Durability;
 use shoal_chaos::network::Network;
-use shoal_chaos::queues;
 use shoal_chaos::run::{Settings, run};
 use shoal_chaos::strict::porcupine;
 use shoal_chaos::variety::Variety;
+use shoal_chaos::{queues, tools};
 use shoal_state_machine::Rng;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const USAGE: &str = "Usage: shoal-chaos --program PATH [--seed S] [--seconds N] [--nodes N] [--clients N] [--proxy] [--tls] [--keep]
                    [--durability async|replicated|disk] [--spanning] [--experiment [--replicas 1|2]]
-       shoal-chaos --program PATH --queues [--kills N] [--seed S] [--keep]
+       shoal-chaos --program PATH --queues|--tools [--kills N] [--seed S] [--keep]
 
 Runs a cluster of PATH, each node in a network namespace, under faults and load, and compares in the end. Takes root's
 rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.
@@ -25,19 +25,29 @@ With --durability, each shard has three members and no failover may lose a write
 needs Go. --experiment only cuts a primary off with its client, and counts the lost writes. It needs redis-cli.
 --spanning adds transactions across shards to a run with durability, and checks that they are strictly serializable.
 --queues starts the cluster of docs/production.md instead, and kills a primary N times, by default 50. Workers with BLPOP, BLMOVE
-and XREADGROUP must lose no job without an error. It needs user namespaces, but not root.";
+and XREADGROUP must lose no job without an error. It needs user namespaces, but not root.
+--tools starts the same cluster with a following backup and a standby, and kills or freezes nodes N times, by default 30. No server
+may set data aside or list a loss, no tool may end, and both must have all confirmed writes.";
 
 const DEFAULT_KILLS: u64 = 50;
-/// The options of `unshare` for a run with queues. The end of its first process ends all others.
+const DEFAULT_FAULTS_WITH_TOOLS: u64 = 30;
+/// The options of `unshare` for a run on the production set-up. The end of its first process ends all others.
 const NAMESPACES: [&str; 7] =
     ["--user", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
 
 struct Arguments {
     settings: Settings,
-    /// The number of kills, in a run with queues.
+    /// `None` unless the run uses the production set-up.
+    workload: Option<Workload>,
     kills: Option<u64>,
     /// The prefix of the namespaces, and the directory. Set only in the inner process.
     inside: Option<(String, PathBuf)>,
+}
+
+#[derive(Clone, Copy)]
+enum Workload {
+    Queues,
+    Tools,
 }
 
 fn main() -> ExitCode {
@@ -49,11 +59,17 @@ fn main() -> ExitCode {
     let result = parse(&words).and_then(|arguments| {
         let Some((prefix, directory)) = &arguments.inside else { return outside(&words, &arguments) };
         let settings = &arguments.settings;
-        match arguments.kills {
-            Some(kills) => {
-                queues::run(&settings.program, directory, settings.seed, kills, |line| println!("{line}"))
+        let say = |line: &str| println!("{line}");
+        match arguments.workload {
+            Some(Workload::Queues) => {
+                let kills = arguments.kills.unwrap_or(DEFAULT_KILLS);
+                queues::run(&settings.program, directory, settings.seed, kills, say)
             }
-            None => run(settings, prefix, directory, |line| println!("{line}")),
+            Some(Workload::Tools) => {
+                let faults = arguments.kills.unwrap_or(DEFAULT_FAULTS_WITH_TOOLS);
+                tools::run(&settings.program, directory, settings.seed, faults, say)
+            }
+            None => run(settings, prefix, directory, say),
         }
     });
     match result {
@@ -82,6 +98,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             uses_tls: false,
             keep: false,
         },
+        workload: None,
         kills: None,
         inside: None,
     };
@@ -102,7 +119,8 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--clients" => clients = Some(number(value()?)? as usize),
             "--proxy" => settings.has_proxy = true,
             "--tls" => settings.uses_tls = true,
-            "--queues" => _ = arguments.kills.get_or_insert(DEFAULT_KILLS),
+            "--queues" => arguments.workload = Some(Workload::Queues),
+            "--tools" => arguments.workload = Some(Workload::Tools),
             "--kills" => arguments.kills = Some(number(value()?)?),
             "--keep" => settings.keep = true,
             "--inside" => arguments.inside = Some((value()?.clone(), value()?.into())),
@@ -173,13 +191,16 @@ fn outside(words: &[String], arguments: &Arguments) -> Result<(), String> {
     let directory =
         tempfile::Builder::new().prefix("shoal-chaos-").tempdir().map_err(|error| error.to_string())?;
     let settings = &arguments.settings;
-    let has_queues = arguments.kills.is_some();
-    if settings.durability.is_some() && !settings.is_experiment && !has_queues {
+    let is_production = arguments.workload.is_some();
+    if arguments.kills.is_some() && !is_production {
+        return Err("--kills needs --queues or --tools".to_owned());
+    }
+    if settings.durability.is_some() && !settings.is_experiment && !is_production {
         porcupine::build(directory.path())?;
     }
-    let network = (!has_queues).then(|| Network::create(&prefix, settings.nodes)).transpose()?;
+    let network = (!is_production).then(|| Network::create(&prefix, settings.nodes)).transpose()?;
     let itself = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut command = Command::new(if has_queues { "unshare" } else { "ip" });
+    let mut command = Command::new(if is_production { "unshare" } else { "ip" });
     match &network {
         Some(network) => command.args(["netns", "exec", &network.hub()]),
         None => command.args(NAMESPACES),

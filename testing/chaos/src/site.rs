@@ -6,6 +6,7 @@ use shoal_harness::{Daemon, process};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use shoal_state_machine::Rng;
+use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,10 +14,10 @@ use std::time::Duration;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(180);
 const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
-const PORT: u16 = 7000;
+const PORTS: [u16; 3] = [7000, 7001, 7002];
 const FORWARDING_PORTS: [u16; 3] = [8000, 8001, 8002];
 const OPTIONS: &str = "--shards 3 --replicas 2 --durable --forwarding --maxmemory 75% --metrics-port 9121";
-const PASSWORD: &str = "password";
+pub(crate) const PASSWORD: &str = "password";
 /// Longer than a forwarding node holds a request.
 const REPLY_LIMIT: Duration = Duration::from_secs(60);
 const STATUS_INTERVAL: Duration = Duration::from_millis(300);
@@ -27,11 +28,17 @@ pub(crate) struct Site {
     machines: Vec<(PathBuf, Daemon)>,
 }
 
+/// The address of a node for cluster clients.
+#[derive(Clone)]
+pub(crate) struct Node {
+    pub host: String,
+    pub port: u16,
+}
+
 /// A range of slots with its primary.
 struct Share {
     slots: RangeInclusive<i64>,
-    host: String,
-    port: u16,
+    primary: Node,
 }
 
 impl Site {
@@ -80,17 +87,42 @@ impl Site {
         };
         Ok(shares()?.iter().map(tags_in).collect())
     }
+}
 
-    /// Kills a primary, and waits until `shoal up` has started it again. Returns its address.
-    pub fn kill_primary(&self, rng: &mut Rng) -> Outcome<String> {
-        let shares = shares()?;
-        let Share { host, port, .. } = rng.choose(&shares).ok_or("the cluster has no primary")?;
-        let process_id = || connect(host, *port)?.info("process_id").ok()?.parse::<u32>().ok();
-        let killed = process_id().ok_or_else(|| format!("{host}:{port} does not answer"))?;
-        process::signal(killed, "KILL")?;
-        wait_for("the node runs again", LIMIT, || process_id().is_some_and(|id| id != killed))?;
-        Ok(format!("{host}:{port}"))
+impl Node {
+    pub fn connect(&self) -> Option<Client> {
+        connect(&self.host, self.port)
     }
+
+    pub fn process_id(&self) -> Outcome<u32> {
+        let id = self.connect().and_then(|mut client| client.info("process_id").ok()?.parse().ok());
+        id.ok_or_else(|| format!("{self} does not answer"))
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.host, self.port)
+    }
+}
+
+pub(crate) fn nodes() -> Vec<Node> {
+    let of_host = |host: &str| PORTS.map(|port| Node { host: host.to_owned(), port });
+    HOSTS.into_iter().flat_map(of_host).collect()
+}
+
+pub(crate) fn any_primary(rng: &mut Rng) -> Outcome<Node> {
+    Ok(rng.choose(&shares()?).ok_or("the cluster has no primary")?.primary.clone())
+}
+
+/// Kills nodes, and waits until `shoal up` has started them again.
+pub(crate) fn kill(nodes: &[Node]) -> Outcome<()> {
+    let processes = nodes.iter().map(Node::process_id).collect::<Outcome<Vec<_>>>()?;
+    processes.iter().try_for_each(|id| process::signal(*id, "KILL"))?;
+    for (node, killed) in nodes.iter().zip(processes) {
+        wait_for("the node runs again", LIMIT, || node.process_id().is_ok_and(|id| id != killed))?;
+    }
+    Ok(())
 }
 
 /// Connects to any forwarding port.
@@ -111,11 +143,10 @@ fn shares() -> Outcome<Vec<Share>> {
         let [host, port, ..] = primary.as_elements()? else { return None };
         Some(Share {
             slots: first.as_integer()?..=last.as_integer()?,
-            host: host.as_text()?.into_owned(),
-            port: port.as_integer()?.try_into().ok()?,
+            primary: Node { host: host.as_text()?.into_owned(), port: port.as_integer()?.try_into().ok()? },
         })
     };
-    let reply = connect(HOSTS[0], PORT).and_then(|mut client| client.run(&["CLUSTER", "SLOTS"]).ok());
+    let reply = connect(HOSTS[0], PORTS[0]).and_then(|mut client| client.run(&["CLUSTER", "SLOTS"]).ok());
     let shares = reply.and_then(|reply| reply.as_elements()?.iter().map(share).collect());
-    shares.ok_or_else(|| format!("{}:{PORT} does not name the primaries", HOSTS[0]))
+    shares.ok_or_else(|| format!("{}:{} does not name the primaries", HOSTS[0], PORTS[0]))
 }

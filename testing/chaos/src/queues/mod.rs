@@ -11,7 +11,7 @@ mod history;
 mod load;
 
 use crate::Outcome;
-use crate::site::{LIMIT, Site};
+use crate::site::{self, LIMIT, Site};
 use history::Totals;
 use load::Queue;
 use shoal_client::wait_for;
@@ -28,7 +28,9 @@ pub fn run(program: &Path, directory: &Path, seed: u64, kills: u64, say: impl Fn
     let queues = Queue::start_all(&site.tags_of_shards(load::TAGS_PER_SHARD)?, rng);
     for kill in 1..=kills {
         await_jobs(&queues)?;
-        say(&format!("kill {kill} of {kills}: the primary {}", site.kill_primary(rng)?));
+        let primary = site::any_primary(rng)?;
+        site::kill(std::slice::from_ref(&primary))?;
+        say(&format!("kill {kill} of {kills}: the primary {primary}"));
         site.wait_until_well()?;
     }
     await_jobs(&queues)?;
