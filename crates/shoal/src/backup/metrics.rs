@@ -54,6 +54,7 @@ impl Pages for BackupPages {
                 "The states that stay although they are older than --keep.",
                 read(&status.set_aside),
             ),
+            ("losses", "The certain losses of writes whose last state the backup has.", read(&status.losses)),
         ];
         let lines = gauges.map(|(name, help, value)| {
             format!("# HELP shoal_backup_{name} {help}\n# TYPE shoal_backup_{name} gauge\nshoal_backup_{name} {value}\n")

@@ -7,14 +7,16 @@
 //! All times are *steady times*. They never decrease, so they give the order of all that is stored.
 //! [`crate::labels`] turns them into the times of the clocks.
 
+use crate::forks::Fork;
 use serde::{Deserialize, Serialize};
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
-use shoal_replication::{DataPoint, Lineage, LineageRecord, ReplicationId};
+use shoal_replication::{DataPoint, Lineage, LineageRecord, Permit, ReplicationId};
 use shoal_source::slots::{Holding, text};
 use shoal_source::view::Settings;
 use shoal_source::{ErrorKind, Fingerprint, Outcome, fail};
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The maximum number of flushes that a timeline lists. The newest stay.
@@ -61,6 +63,31 @@ pub(crate) struct Catalog {
     /// The states that stay although they are older than `--keep`, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub set_aside: Vec<SetAside>,
+    /// The losses that a server of the source has put on its list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reported: Vec<ReportedLoss>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReportedLoss {
+    /// The text of its [`shoal_protocol::loss::LossId`].
+    pub id: String,
+    /// The timeline that has the lost data.
+    #[serde(rename = "line")]
+    pub timeline: TimelineId,
+    /// The server that was told.
+    pub address: String,
+}
+
+/// The number of keys that a [`crate::shortfalls::Shortfall`] affects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CountedLoss {
+    pub time_ms: u64,
+    #[serde(with = "text")]
+    pub slots: SlotRanges,
+    /// The timelines with whose snapshots the keys were compared.
+    pub later: Vec<TimelineId>,
+    pub keys: u64,
 }
 
 /// The last state with data that no later one provably contains.
@@ -73,6 +100,15 @@ pub(crate) struct SetAside {
     pub keys: u64,
     /// The later data certainly lack writes, or most keys. Otherwise that is unknown.
     pub is_certain: bool,
+    /// The affected slots. Earlier releases have stored none.
+    #[serde(default = "SlotRanges::all", with = "text")]
+    pub slots: SlotRanges,
+    /// The number of affected keys. Earlier releases have stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_keys: Option<u64>,
+    /// See [`crate::shortfalls::Shortfall::is_discarded_branch`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_discarded_branch: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,6 +207,14 @@ pub(crate) struct Timeline {
     pub is_settled: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unknown: Option<UnknownCommand>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fork: Option<Fork>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counted_losses: Vec<CountedLoss>,
+    /// The slots that a node of a cluster without marks has named for itself before its snapshot.
+    /// Earlier releases have stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named_holding: Option<Holding>,
     /// The snapshot is lost, and [`crate::bridges`] replaces it.
     #[serde(skip)]
     pub is_bridged: bool,
@@ -366,9 +410,24 @@ impl Catalog {
         union(self.timelines.values().flat_map(Timeline::batches))
     }
 
+    /// Only this function and [`Catalog::drop_harmed`] give stored data up. The next cleaning deletes their
+    /// objects.
+    pub fn drop_timeline(&mut self, id: TimelineId, _permit: Permit) {
+        self.timelines.remove(&id);
+    }
+
+    /// Drops the earlier forms of timelines that were harmed before this time.
+    pub fn drop_harmed(&mut self, before_ms: u64, _permit: Permit) {
+        for harmed in self.harmed.extract_if(.., |harmed| harmed.since_ms < before_ms) {
+            // Its losses remain true, so their entries at the source must not be withdrawn.
+            self.reported
+                .retain(|loss| loss.timeline != harmed.id || self.timelines.contains_key(&harmed.id));
+        }
+    }
+
     /// Drops these timelines, and the history before the others.
-    pub fn drop_timelines(&mut self, ids: &BTreeSet<TimelineId>) {
-        self.timelines.retain(|id, _| !ids.contains(id));
+    pub fn drop_timelines(&mut self, permits: BTreeMap<TimelineId, Permit>) {
+        permits.into_iter().for_each(|(id, permit)| self.drop_timeline(id, permit));
         let first_ms =
             self.kept_timelines().filter_map(|(_, timeline)| Some(timeline.times_ms?.0)).min().unwrap_or(0);
         self.unserved.drain(..self.unserved.iter().rposition(|dated| dated.time_ms <= first_ms).unwrap_or(0));
@@ -420,6 +479,26 @@ impl Timeline {
         ReplicationId::parse(self.replication_id.as_bytes())
     }
 
+    /// The last offset of its stream that data with this lineage have, for all these slots.
+    pub fn last_offset_in(&self, lineage: &Lineage, slots: &SlotRanges) -> Option<u64> {
+        let stream = Lineage::default().with_stream(self.stream_id()?, u64::MAX);
+        Some(stream.last_common_offset(lineage, slots)?.1)
+    }
+
+    /// The slots at the last point, with only the migrations that are known to be open. A stream without marks
+    /// shows no migrations, so its [`Timeline::holding`] treats each slot as moving. That suits only a restore.
+    pub fn known_holding(&self) -> Cow<'_, Holding> {
+        let Some(named) = &self.named_holding else { return Cow::Borrowed(&self.holding) };
+        let own = self.holding.own.clone();
+        let importing = named.importing.minus(&own);
+        Cow::Owned(Holding { importing, migrating: named.migrating.intersection(&own), own })
+    }
+
+    /// The permit to drop it, if it has no snapshot or no point. Such a timeline restores nothing.
+    pub fn permit_if_unfinished(&self) -> Option<Permit> {
+        Permit::if_empty(self.snapshot.as_ref().and(self.times_ms).iter().count())
+    }
+
     /// The place of its last data. `None` if it has never had a key.
     pub fn end_point(&self) -> Option<DataPoint> {
         let is_empty = self.keys == Some((0, 0)) && self.changed == Some(self.origin);
@@ -428,7 +507,11 @@ impl Timeline {
         }
         // The old owner no longer has the keys that have arrived here one by one.
         let mut slots = self.last_slots()?.clone();
-        slots.add(&self.holding.importing);
+        slots.add(&self.known_holding().importing);
+        if slots.is_empty() && self.keys.is_none_or(|(_, keys)| keys > 0) {
+            // Without marks, an import can have begun after the snapshot.
+            slots.clone_from(&self.holding.importing);
+        }
         let changed = self.changed.unwrap_or(self.end);
         Some(DataPoint { changed, ..DataPoint::at(self.stream_id(), self.end, slots) })
     }
@@ -571,9 +654,23 @@ impl Departure {
     }
 }
 
+impl CountedLoss {
+    pub fn is_for(&self, time_ms: u64, slots: &SlotRanges) -> bool {
+        self.time_ms == time_ms && self.slots == *slots
+    }
+}
+
 impl SetAside {
+    /// The number of affected keys. If that is unknown, all keys count.
+    pub fn affected_keys(&self) -> u64 {
+        self.lost_keys.unwrap_or(self.keys)
+    }
+
     pub fn reason(&self) -> String {
         match self.is_certain {
+            _ if self.is_discarded_branch => {
+                format!("{} has taken writes while it had outdated data, and was then replaced", self.address)
+            }
             true => format!("the later data of {} lack writes or most keys", self.address),
             false => format!("nothing shows that the later data of {} have all its writes", self.address),
         }

@@ -28,5 +28,5 @@ pub(crate) fn read_object(bytes: &[u8]) {
     drop(catalog.needed_batches());
     let plan = retention::plan(&catalog, retention::Keep { time_ms: 0, states_max: 1 }, |_| false);
     catalog.set_aside = plan.set_aside;
-    retention::remove(&mut catalog, &plan.obsolete);
+    retention::remove(&mut catalog, plan.obsolete);
 }

@@ -45,7 +45,7 @@ pub(crate) fn warning(slots: &SlotRanges) -> String {
 }
 
 fn without_target<'a>(owner: &Timeline, others: impl Iterator<Item = &'a Timeline>) -> SlotRanges {
-    let mut open = owner.holding.migrating.clone();
+    let mut open = owner.known_holding().migrating.clone();
     if open.is_empty() {
         return open;
     }

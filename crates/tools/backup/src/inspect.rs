@@ -3,15 +3,17 @@
 use crate::archive::{self, Archive, BATCHES};
 use crate::catalog::{Catalog, Chunk, HANDOVER_MS, SetAside, Snapshot, TimelineId, UnknownCommand};
 use crate::labels::{self, Span};
+use crate::losses::PresentLoss;
 use crate::periods::{self, Period};
 use crate::restore::{directory_of_manager, replay_check};
-use crate::{Target, batches, bridges, flushes, losses};
+use crate::{Target, batches, bridges, flushes, importers, losses, shortfalls};
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::RdbEvent;
 use shoal_manager::operator::Unit;
 use shoal_manager::restore::{read_events, snapshots_in};
 use shoal_manager::{Operator, Progress};
+use shoal_protocol::SlotRanges;
 use shoal_replication::Lineage;
 use shoal_source::tap::SnapshotParser;
 use shoal_source::{Error, ErrorKind, Outcome, count_text, fail, size_text, time};
@@ -33,6 +35,20 @@ struct Mistake {
     primaries: Vec<String>,
     /// See [`losses::Loss::keys`].
     keys: Option<(u64, u64)>,
+    /// `None` for a flush, and if stored commands have removed the keys.
+    extent: Option<Extent>,
+}
+
+/// The keys that a loss affects.
+struct Extent {
+    keys: u64,
+    slots: SlotRanges,
+}
+
+/// The last state of a primary that had outdated data, and has soon been replaced.
+struct Branch<'a> {
+    time_ms: u64,
+    address: &'a str,
 }
 
 /// Shows the times that can be restored.
@@ -47,12 +63,21 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
     let periods = periods::of(&catalog);
     let spans = labels::spans(&catalog, &periods);
     let mistakes = mistakes(&catalog, &periods);
+    let present = losses::present(&catalog, &target.location());
+    let branches = branches(&catalog, &periods);
     if is_json {
-        operator.print(&format!("{:#}", as_json(&catalog, &spans, &mistakes, &faults)));
+        let mut fields = as_json(&catalog, &spans, &mistakes, &faults);
+        fields["losses"] = present.iter().map(|loss| loss_as_json(&catalog, loss)).collect();
+        fields["discarded_branches"] = branches.iter().map(|one| branch_as_json(&catalog, one)).collect();
+        operator.print(&format!("{fields:#}"));
     } else {
         show_times(operator, &catalog, &spans);
         show_mistakes(operator, &catalog, &mistakes);
+        show_branches(operator, &catalog, &branches);
         show_set_aside(operator, &catalog);
+        if present.iter().any(|loss| loss.record.is_certain) {
+            operator.print(&losses::recovery_advice("ADDRESS", &target.to_string()));
+        }
         unknown_commands(&catalog).for_each(|text| operator.print(&text));
         let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
         operator.print(&format!(
@@ -67,7 +92,8 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
 /// Reads all parts that a restore can need.
 ///
 /// # Errors
-/// The parts that are missing or damaged, or that have keys of modules or unknown commands.
+/// The parts that are missing or damaged, or that have keys of modules or unknown commands. Or the newest
+/// time lacks the target of a migration.
 pub fn verify(operator: &Operator, target: &Target) -> Outcome {
     if let Some(directory) = directory_of_manager(target) {
         let snapshots = snapshots_in(directory)?;
@@ -91,8 +117,12 @@ pub fn verify(operator: &Operator, target: &Target) -> Outcome {
     if let Some(text) = unknown_commands(&catalog).last() {
         return Err(ErrorKind::Refused.error(text));
     }
-    if periods::newest_ms(&catalog).is_none() {
+    let Some(newest_ms) = importers::newest_ms(&catalog) else {
         fail!(Missing: "{target} can restore no time. No backup into it has finished.");
+    };
+    let unread = importers::missing_at(&catalog, newest_ms);
+    if !unread.is_empty() {
+        fail!(Missing: "The newest time of {target} is incomplete. {}", importers::warning(&unread));
     }
     let compared = replay_check::run(operator, target, &catalog)?;
     let count = count_text(snapshots(&catalog).count() as u64, "snapshot");
@@ -140,21 +170,53 @@ fn mistakes(catalog: &Catalog, periods: &[Period]) -> Vec<Mistake> {
         command: series.first.command,
         primaries: series.primaries,
         keys: None,
+        extent: None,
     });
     let losses = losses::of(catalog, periods).into_iter().map(|loss| Mistake {
         time_ms: loss.times_ms.0,
         command: LOSS.to_owned(),
         primaries: vec![loss.address.to_owned()],
         keys: loss.keys,
+        extent: loss.shortfall.map(|found| Extent { keys: found.lost_keys(catalog), slots: found.slots }),
     });
     let mut all: Vec<Mistake> = flushes.chain(losses).collect();
     all.sort_by_key(|mistake| mistake.time_ms);
     all
 }
 
+fn branches<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Branch<'a>> {
+    let discarded = shortfalls::of(catalog).into_iter().filter(|found| found.is_discarded_branch);
+    let branches = discarded.filter_map(|found| {
+        let address = &catalog.timelines.get(&found.timeline)?.address;
+        Some(Branch { time_ms: found.restorable_ms(catalog, periods), address })
+    });
+    branches.collect()
+}
+
+fn loss_as_json(catalog: &Catalog, loss: &PresentLoss) -> Json {
+    let PresentLoss { record, time_ms, is_partial, later, .. } = loss;
+    let at_ms = labels::clock_ms(catalog, *time_ms);
+    let name = |id: &TimelineId| Some(&catalog.timelines.get(id)?.snapshot.as_ref()?.name);
+    json!({
+        "id": record.id.to_string(),
+        "at": time::show(at_ms),
+        "at_ms": at_ms,
+        "certain": record.is_certain,
+        "partial": is_partial,
+        "affected_keys": record.keys,
+        "slots": record.slots.with_commas(),
+        "snapshots_after": later.as_ref().map(|ids| Vec::from_iter(ids.iter().filter_map(name))),
+    })
+}
+
+fn branch_as_json(catalog: &Catalog, branch: &Branch<'_>) -> Json {
+    let at_ms = labels::clock_ms(catalog, branch.time_ms);
+    json!({"at": time::show(at_ms), "at_ms": at_ms, "primary": branch.address})
+}
+
 fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Error]) -> Json {
     let span = |(first, last)| json!({"from": time::show(first), "to": time::show(last), "from_ms": first, "to_ms": last});
-    let mistake = |Mistake { time_ms, command, primaries, keys }: &Mistake| {
+    let mistake = |Mistake { time_ms, command, primaries, keys, extent }: &Mistake| {
         let at_ms = labels::clock_ms(catalog, *time_ms);
         let mut fields =
             json!({"command": command, "at": time::show(at_ms), "at_ms": at_ms, "primaries": primaries});
@@ -162,11 +224,23 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
             fields["keys_before"] = json!(before);
             fields["keys_after"] = json!(after);
         }
+        if let Some(Extent { keys, slots }) = extent {
+            fields["affected_keys"] = json!(keys);
+            fields["slots"] = json!(slots.with_commas());
+        }
         fields
     };
     let set_aside = |state: &SetAside| {
         let at_ms = labels::clock_ms(catalog, state.time_ms);
-        json!({"at": time::show(at_ms), "at_ms": at_ms, "keys": state.keys, "reason": state.reason()})
+        json!({
+            "at": time::show(at_ms),
+            "at_ms": at_ms,
+            "keys": state.keys,
+            "reason": state.reason(),
+            "certain": state.is_certain,
+            "affected_keys": state.affected_keys(),
+            "slots": state.slots.with_commas(),
+        })
     };
     let gaps = spans
         .windows(2)
@@ -247,23 +321,38 @@ fn show_mistakes(operator: &Operator, catalog: &Catalog, mistakes: &[Mistake]) {
     } else if !mistakes.is_empty() {
         operator.print("Flushes, each with the last time that has its keys:");
     }
-    for Mistake { time_ms, command, primaries, keys } in mistakes {
+    for Mistake { time_ms, command, primaries, keys, extent } in mistakes {
         let place = match &primaries[..] {
             [primary] => primary.clone(),
             _ => format!("{} shards", primaries.len()),
         };
         let keys = if command == LOSS { format!(", {}", losses::keys_text(*keys)) } else { String::new() };
-        operator.print(&format!("  {}  {command} on {place}{keys}", labels::show(catalog, *time_ms)));
+        let extent = extent.as_ref().map(|Extent { keys, slots }| losses::extent_text(*keys, slots));
+        let extent = extent.map_or_else(String::new, |text| format!("; affects {text}"));
+        operator.print(&format!("  {}  {command} on {place}{keys}{extent}", labels::show(catalog, *time_ms)));
+    }
+}
+
+fn show_branches(operator: &Operator, catalog: &Catalog, branches: &[Branch<'_>]) {
+    if !branches.is_empty() {
+        operator.print("Primaries that had outdated data until a failover replaced them. Restore these times only into a spare server:");
+    }
+    for Branch { time_ms, address } in branches {
+        operator.print(&format!("  {}  {address}", labels::show(catalog, *time_ms)));
     }
 }
 
 fn show_set_aside(operator: &Operator, catalog: &Catalog) {
     if !catalog.set_aside.is_empty() {
-        operator.print("Set aside, although older than --keep. `shoal restore --at TIME` brings one back:");
+        operator.print(
+            "Set aside, although older than --keep. `shoal restore --at TIME` puts one into a spare server:",
+        );
     }
     for state in &catalog.set_aside {
         let time = labels::show(catalog, state.time_ms);
-        operator.print(&format!("  {time}  {}, because {}", count_text(state.keys, "key"), state.reason()));
+        let keys = count_text(state.keys, "key");
+        let extent = losses::extent_text(state.affected_keys(), &state.slots);
+        operator.print(&format!("  {time}  {keys}, because {}; affects {extent}", state.reason()));
     }
 }
 

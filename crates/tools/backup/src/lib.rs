@@ -13,7 +13,8 @@
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
 //! | `periods`, `labels` | the times that a catalog can restore, and their names by the clocks |
 //! | `flushes`, `losses` | the mistakes that have removed keys within these times |
-//! | `succession` | whether later timelines provably contain an earlier one |
+//! | `succession`, `forks` | whether later timelines provably contain an earlier one, or have replaced its history |
+//! | `shortfalls`, `lost_keys` | the data that later timelines may lack, and the number of affected keys |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |
 //! | `target`, `source` | directories and S3; the source that each timeline belongs to |
@@ -28,15 +29,18 @@ mod bridges;
 mod catalog;
 mod flushes;
 pub mod for_manager;
+mod forks;
 mod fuzzing;
 mod importers;
 pub mod inspect;
 mod labels;
 mod losses;
+mod lost_keys;
 mod object;
 mod periods;
 pub mod restore;
 pub mod save;
+mod shortfalls;
 mod source;
 mod succession;
 mod target;

@@ -1,22 +1,23 @@
-//! Finds the losses that `list` shows, and about which a restore warns.
+//! Finds the losses that `list` shows, about which a restore warns, and that `shoal recover` undoes.
 //!
 //! A lineage shows lost writes. It cannot show a flush between two backups, or much about Redis.
 //! So a sudden fall of the number of keys counts too. Such a number never permits a removal.
 
 use crate::catalog::{Catalog, Fall, Flush, HANDOVER_MS, Timeline, TimelineId};
+use crate::labels;
 use crate::periods::{self, Period};
-use crate::source;
-use crate::succession::{Break, Succession};
+use crate::shortfalls::{self, Finding, Shortfall};
 use shoal_formats::mark::STEP_MS;
-use std::collections::BTreeSet;
+use shoal_protocol::SlotRanges;
+use shoal_protocol::loss::{LastCopy, Loss as LossRecord, LossId};
+use shoal_replication::has_lost_most_keys;
+use shoal_source::{count_text, time};
+use xxhash_rust::xxh3::xxh3_64;
 
-/// With fewer keys than this, only the disappearance of all keys counts as a loss.
-const KEYS_MIN: u64 = 10;
-/// A timeline has counted its keys at least once within this time.
-const COUNT_INTERVAL_MS: u64 = 1000;
 /// A FLUSHDB that repeats within this time explains no loss. It probably empties another, small database.
 const ROUTINE_MS: u64 = 600_000;
 
+/// A line of the list that says `LOSS`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Loss<'a> {
     /// The last time that has the keys, and the first one without them.
@@ -24,27 +25,32 @@ pub(crate) struct Loss<'a> {
     /// The numbers of keys before and after. `None` if most keys are still there, but with older values.
     pub keys: Option<(u64, u64)>,
     pub address: &'a str,
-    /// The timeline with the keys, and the one that follows it. Without such a timeline, both are the first.
-    /// `None` if commands have removed the keys.
-    pub timelines: Option<[TimelineId; 2]>,
+    /// `None` if the commands of a stored stream have removed the keys.
+    pub shortfall: Option<Shortfall>,
     /// The shard has not had half of these keys since then.
     pub is_open: bool,
 }
 
+/// Writes that the backup has, and that no later data provably contain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PresentLoss {
+    /// The entry for the list of a server. Its slots are exact, but its text can cover more.
+    /// Its ID stays the same as long as the loss is present.
+    pub record: LossRecord,
+    /// The timeline that has the lost writes.
+    pub timeline: TimelineId,
+    /// The steady time to restore.
+    pub time_ms: u64,
+    /// Some other shards cannot be restored at that time, so the restore must be partial.
+    pub is_partial: bool,
+    /// See [`Shortfall::later`]. These snapshots include the writes of clients up to their own time.
+    pub later: Option<Vec<TimelineId>>,
+}
+
 /// Returns the losses, the oldest first. `periods` are those of the catalog.
 pub(crate) fn of<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Loss<'a>> {
-    let mut losses: Vec<Loss<'a>> = catalog
-        .timelines
-        .iter()
-        .filter_map(|(id, timeline)| before_timeline(catalog, *id, timeline))
-        .collect();
-    let counted: BTreeSet<TimelineId> = losses.iter().filter_map(|loss| Some(loss.timelines?[0])).collect();
-    for source in BTreeSet::from_iter(catalog.timelines.values().map(|timeline| timeline.source)) {
-        let own = source::only(catalog, |id| id == source);
-        let breaks = Succession::new(&own, &periods::of(&own)).breaks();
-        let others = breaks.iter().filter(|found| !counted.contains(&found.timeline));
-        losses.extend(others.filter_map(|found| of_break(catalog, periods, found)));
-    }
+    let shortfalls = shortfalls::of(catalog);
+    let mut losses = Vec::from_iter(shortfalls.iter().filter_map(|one| of_shortfall(catalog, periods, one)));
     for timeline in catalog.timelines.values() {
         losses.extend(timeline.falls.iter().filter_map(|fall| of_fall(timeline, fall)));
     }
@@ -57,70 +63,117 @@ pub(crate) fn of<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Loss<'a>> 
     losses
 }
 
+/// Returns the losses that a recovery can undo, the oldest first. `location` names the target.
+///
+/// Keys that clients have deleted are not among them, and neither are the writes of a discarded branch.
+/// Bringing those back would undo confirmed writes.
+pub(crate) fn present(catalog: &Catalog, location: &str) -> Vec<PresentLoss> {
+    present_among(catalog, &shortfalls::of(catalog), location)
+}
+
+/// As [`present`], with the shortfalls of the catalog.
+pub(crate) fn present_among(catalog: &Catalog, shortfalls: &[Shortfall], location: &str) -> Vec<PresentLoss> {
+    let periods = periods::of(catalog);
+    let present = |shortfall: &Shortfall| {
+        let timeline = catalog.timelines.get(&shortfall.timeline)?;
+        let keys = shortfall.lost_keys(catalog);
+        if shortfall.finding == Finding::NoBreak || shortfall.is_discarded_branch || keys == 0 {
+            return None;
+        }
+        let time_ms = shortfall.restorable_ms(catalog, &periods);
+        let clock_ms = labels::clock_ms(catalog, time_ms);
+        let shown = time::show(clock_ms);
+        let (is_certain, reason) = match of_shortfall(catalog, &periods, shortfall) {
+            Some(loss) => (true, format!("{} after {shown}.", loss.text())),
+            None => {
+                (false, format!("Nothing shows that {} has all its writes of {shown}.", timeline.address))
+            }
+        };
+        let numbers = [shortfall.timeline, timeline.snapshot.as_ref()?.checksum, shortfall.time_ms];
+        let record = LossRecord {
+            id: LossId::new(xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())),
+            since_unix_s: clock_ms / 1000,
+            is_certain,
+            keys,
+            slots: shortfall.slots.clone(),
+            last_copy: LastCopy::Backup(location.to_owned()),
+            reason,
+        };
+        let is_partial = shortfall.whole_ms(catalog, &periods).is_none();
+        Some(PresentLoss {
+            record,
+            timeline: shortfall.timeline,
+            time_ms,
+            is_partial,
+            later: shortfall.later.clone(),
+        })
+    };
+    let mut losses = Vec::from_iter(shortfalls.iter().filter_map(present));
+    losses.sort_by_key(|loss| loss.time_ms);
+    losses
+}
+
+/// Such as `3 keys in the slots 0-99`. All slots need no mention.
+pub(crate) fn extent_text(keys: u64, slots: &SlotRanges) -> String {
+    let keys = count_text(keys, "key");
+    if *slots == SlotRanges::all() { keys } else { format!("{keys} in the slots {}", slots.with_commas()) }
+}
+
+/// The advice for a loss that a recovery can undo.
+pub(crate) fn recovery_advice(address: &str, location: &str) -> String {
+    format!(
+        "`shoal recover {address} --backup {location} --dry-run` shows what can be brought back without undoing newer writes."
+    )
+}
+
 impl Loss<'_> {
     /// Such as `127.0.0.1:6379 went from 1000 to 0 keys`.
     pub fn text(&self) -> String {
         format!("{} went {}", self.address, keys_text(self.keys))
     }
+
+    /// Whether it is among the [`present`] losses. Otherwise clients have probably deleted the keys.
+    pub fn is_recoverable(&self) -> bool {
+        self.shortfall.as_ref().is_some_and(|shortfall| shortfall.finding != Finding::NoBreak)
+    }
 }
 
 pub(crate) fn keys_text(keys: Option<(u64, u64)>) -> String {
     match keys {
-        Some((before, after)) => format!("from {before} to {}", shoal_source::count_text(after, "key")),
+        Some((before, after)) => format!("from {before} to {}", count_text(after, "key")),
         None => "back to older data".to_owned(),
     }
 }
 
-/// Compares the snapshot of a timeline with the end of the last one that had the same slots.
-fn before_timeline<'a>(catalog: &'a Catalog, id: TimelineId, timeline: &'a Timeline) -> Option<Loss<'a>> {
-    if timeline.is_renewal {
+/// A certain break is a loss, and so is a snapshot that lacks most keys. So is a shard that has ended with
+/// keys, without a new snapshot of its slots.
+pub(crate) fn of_shortfall<'a>(
+    catalog: &'a Catalog,
+    periods: &[Period],
+    found: &Shortfall,
+) -> Option<Loss<'a>> {
+    if found.is_discarded_branch || found.counted_keys == Some(0) {
         return None;
     }
-    let (first_ms, _) = timeline.usable_ms()?;
-    let slots = &timeline.owned.first()?.slots;
-    let shares_slots = |other: &Timeline| {
-        other.usable_ms().is_some() && other.last_slots().is_some_and(|own| own.intersects(slots))
-    };
-    let (&earlier_id, earlier) = catalog.timelines.range(..id).rfind(|(_, other)| shares_slots(other))?;
-    // The last count can be older than a move of slots, and a migration takes keys before their slot.
-    let last_move_ms = earlier.owned.iter().skip(1).map(|dated| dated.time_ms).next_back();
-    let is_young = timeline.last_ms().saturating_sub(first_ms) < HANDOVER_MS;
-    let has_moves = last_move_ms
-        .is_some_and(|time_ms| earlier.last_ms().saturating_sub(time_ms) < COUNT_INTERVAL_MS)
-        || is_young && !timeline.holding.migrating.is_empty();
-    if earlier.last_slots() != Some(slots) || has_moves {
-        return None;
+    let shortfall = Some(found.clone());
+    if let Some(shrinkage) = found.shrinkage {
+        let next = catalog.timelines.get(&shrinkage.next)?;
+        let (first_ms, _) = next.usable_ms()?;
+        let times_ms = (found.time_ms.min(first_ms.saturating_sub(STEP_MS)), first_ms);
+        let keys = Some(shrinkage.keys);
+        return Some(Loss { times_ms, keys, address: &next.address, shortfall, is_open: shrinkage.is_open });
     }
-    let (_, before) = earlier.keys?;
-    let (after, _) = timeline.keys?;
-    let half = before.div_ceil(2);
-    if after >= half || after > 0 && before < KEYS_MIN {
-        return None;
-    }
-    let has_half = |later: &Timeline| shares_slots(later) && later.keys.is_some_and(|(_, keys)| keys >= half);
-    Some(Loss {
-        times_ms: (earlier.last_ms().min(first_ms.saturating_sub(STEP_MS)), first_ms),
-        keys: Some((before, after)),
-        address: &timeline.address,
-        timelines: Some([earlier_id, id]),
-        is_open: !catalog.timelines.range(id..).any(|(_, later)| has_half(later)),
-    })
-}
-
-/// A certain break is a loss. So is a shard that has ended with keys, without a new snapshot of its slots.
-fn of_break<'a>(catalog: &'a Catalog, periods: &[Period], found: &Break) -> Option<Loss<'a>> {
     let timeline = catalog.timelines.get(&found.timeline)?;
-    let follows = |(_, later): &(&TimelineId, &Timeline)| {
+    let later = || catalog.timelines.range(found.timeline.saturating_add(1)..).map(|(_, later)| later);
+    let follows = |later: &&Timeline| {
         later.usable_ms().is_some() && later.owned.first().is_some_and(|first| first.slots == found.slots)
     };
-    let next = catalog.timelines.range(found.timeline.saturating_add(1)..).find(follows);
-    let has_new_snapshot = catalog
-        .timelines
-        .range(found.timeline.saturating_add(1)..)
-        .any(|(_, later)| later.owned.first().is_some_and(|first| first.slots.intersects(&found.slots)));
+    let next = later().find(follows);
+    let has_new_snapshot =
+        later().any(|later| later.owned.first().is_some_and(|first| first.slots.intersects(&found.slots)));
     let keys = timeline.keys.map_or(0, |(_, keys)| keys);
     let is_whole_shard = next.is_none() && timeline.last_slots() == Some(&found.slots);
-    if keys == 0 || !found.is_certain && (has_new_snapshot || !is_whole_shard) {
+    if keys == 0 || found.finding != Finding::Lacks && (has_new_snapshot || !is_whole_shard) {
         return None;
     }
     // The keys can return to any shard, so those of all shards count.
@@ -128,18 +181,12 @@ fn of_break<'a>(catalog: &'a Catalog, periods: &[Period], found: &Break) -> Opti
         && periods.last().is_some_and(|newest| {
             let before = periods::last_up_to(periods, found.time_ms)
                 .map_or(0, |time_ms| periods::keys_at(catalog, time_ms));
-            periods::keys_at(catalog, newest.1).saturating_add(keys / 2) < before
+            let missing = before.saturating_sub(periods::keys_at(catalog, newest.1));
+            has_lost_most_keys(keys, keys.saturating_sub(missing))
         });
-    Some(Loss {
-        times_ms: (
-            found.time_ms,
-            next.and_then(|(_, next)| next.usable_ms()).map_or(found.time_ms, |times| times.0),
-        ),
-        keys: is_whole_shard.then_some((keys, 0)),
-        address: &timeline.address,
-        timelines: Some([found.timeline, next.map_or(found.timeline, |(id, _)| *id)]),
-        is_open,
-    })
+    let after_ms = next.and_then(Timeline::usable_ms).map_or(found.time_ms, |times| times.0);
+    let keys = is_whole_shard.then_some((keys, 0));
+    Some(Loss { times_ms: (found.time_ms, after_ms), keys, address: &timeline.address, shortfall, is_open })
 }
 
 /// A flush and a move of slots are not losses.
@@ -158,7 +205,7 @@ fn of_fall<'a>(timeline: &'a Timeline, fall: &Fall) -> Option<Loss<'a>> {
         times_ms: fall.times_ms,
         keys: Some(fall.keys),
         address: &timeline.address,
-        timelines: None,
+        shortfall: None,
         is_open: false,
     })
 }
@@ -166,10 +213,11 @@ fn of_fall<'a>(timeline: &'a Timeline, fall: &Fall) -> Option<Loss<'a>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::CountedLoss;
     use crate::catalog::{Chunk, Dated, Point};
+    use crate::forks::{Ancestry, Fork};
     use crate::periods::tests::{catalog, timeline};
-    use crate::succession::tests::descendant;
-    use shoal_protocol::SlotRanges;
+    use crate::succession::tests::{descendant, stream_id};
     use shoal_source::slots::Holding;
 
     fn found_in(catalog: &Catalog) -> Vec<(u64, bool)> {
@@ -202,6 +250,73 @@ mod tests {
         let catalog = catalog([descendant(1000, 1, &[]), descendant(3000, 2, &[(1, 99)])].map(counted));
         let losses = of(&catalog, &periods::of(&catalog));
         assert_eq!(Vec::from_iter(losses.iter().map(Loss::text)), [" went back to older data"]);
+    }
+
+    /// The primary of the stream 1, and the same server after a restart with these keys and ancestors.
+    fn restart(keys: u64, ancestors: &[(u64, u64)], last_ms: u64) -> [Timeline; 2] {
+        let first = Timeline { keys: Some((50, 50)), origin: 10, ..descendant(1000, 1, &[]) };
+        let restarted = descendant(3000, 2, ancestors);
+        let lineage = restarted.lineage.as_ref().unwrap();
+        let ancestry = Ancestry { replication_id: &restarted.replication_id, parent: None, lineage };
+        let fork = Fork::of(&ancestry, Some(&first), 3000);
+        let times_ms = Some((3000, last_ms));
+        [first, Timeline { keys: Some((keys, keys)), replaces: Some(0), times_ms, fork, ..restarted }]
+    }
+
+    fn promoted(first_ms: u64, last_offset: u64) -> Timeline {
+        Timeline { keys: Some((50, 50)), ..descendant(first_ms, 3, &[(1, last_offset)]) }
+    }
+
+    #[test]
+    fn a_loss_disappears_when_a_replica_replaces_the_restarted_primary() {
+        for (keys, ancestors) in [(50, &[(1, 40)][..]), (50, &[(1, 5)]), (1, &[])] {
+            let both = restart(keys, ancestors, 4000);
+            assert_eq!(found(both.clone()), [(1900, keys == 1)]);
+            assert_eq!(found(both.clone().into_iter().chain([promoted(5000, 100)])), []);
+            let mut continued = catalog(both);
+            let points = vec![Point { time_ms: 60_000, offset: 200, ..Point::default() }];
+            let replication_id = stream_id(3).to_string();
+            continued.apply(0, &Chunk { replication_id, start: 100, points, ..Chunk::default() });
+            assert_eq!((found_in(&continued), present(&continued, "")), (vec![], vec![]));
+        }
+    }
+
+    #[test]
+    fn the_writes_that_the_replica_lacks_are_compared_with_its_snapshot() {
+        let catalog = catalog(restart(1, &[], 4000).into_iter().chain([promoted(5000, 99)]));
+        assert_eq!(found_in(&catalog), [(1900, false)]);
+        let losses = present(&catalog, "");
+        assert_eq!(Vec::from_iter(losses.into_iter().map(|loss| loss.later)), [Some(vec![2])]);
+    }
+
+    #[test]
+    fn the_end_of_a_branch_is_a_loss_if_it_has_lasted_or_nothing_newer_follows() {
+        let after = |last_ms, last_offset| {
+            found(restart(50, &[(1, 40)], last_ms).into_iter().chain([promoted(last_ms + 1000, last_offset)]))
+        };
+        assert_eq!([after(303_100, 100), after(303_200, 100)], [vec![], vec![(303_100, false)]]);
+        assert_eq!(after(4000, 40), [(1900, false), (3900, false)]);
+    }
+
+    #[test]
+    fn a_later_snapshot_does_not_stand_in_for_the_first_one_after_a_loss() {
+        let third = Timeline { replaces: Some(1), ..descendant(5000, 2, &[(1, 40)]) };
+        let mut catalog = catalog(restart(50, &[(1, 40)], 4000).into_iter().chain([third]));
+        let before = present(&catalog, "").remove(0);
+        catalog.timelines.remove(&1);
+        let after = present(&catalog, "").remove(0);
+        assert_eq!((before.record, before.later, after.later), (after.record, Some(vec![1]), None));
+    }
+
+    #[test]
+    fn keys_that_have_expired_between_two_backups_are_no_loss() {
+        let after = |keys| {
+            let counted = CountedLoss { time_ms: 1900, slots: SlotRanges::all(), later: vec![1], keys };
+            let full =
+                Timeline { keys: Some((50, 50)), counted_losses: vec![counted], ..descendant(1000, 1, &[]) };
+            found([full, Timeline { keys: Some((0, 0)), ..descendant(3000, 1, &[]) }]).len()
+        };
+        assert_eq!([0, 25, 26].map(after), [0, 0, 1]);
     }
 
     #[test]

@@ -182,7 +182,7 @@ pub(crate) mod tests {
             (of(&catalog), used(&catalog, 5000), used(&catalog, 5100)),
             (vec![(1100, 8900)], vec![0], vec![1])
         );
-        catalog.drop_timelines(&[0].into());
+        catalog.drop_timeline(0, shoal_replication::Permit::given_up("a test"));
         assert_eq!(of(&catalog), [(5100, 8900)]);
     }
 }

@@ -98,10 +98,10 @@ fn slots_on_their_way(catalog: &Catalog, newest_ms: u64) -> SlotRanges {
     let mut left = SlotRanges::default();
     for timeline in catalog.timelines.values() {
         if timeline.last_ms() < since_ms {
-            stuck.add(&timeline.holding.migrating);
+            stuck.add(&timeline.known_holding().migrating);
             continue;
         }
-        moving.add(&timeline.holding.migrating);
+        moving.add(&timeline.known_holding().migrating);
         let changes = timeline.owned.windows(2).rev();
         for pair in changes.take_while(|pair| pair[1].time_ms >= since_ms) {
             left.add(&pair[0].slots.minus(&pair[1].slots));
@@ -161,6 +161,18 @@ impl<'a> Succession<'a> {
         breaks
     }
 
+    /// Whether a later timeline has writes that this one has missed at its [`Timeline::fork`].
+    pub fn is_superseded(&self, id: TimelineId, timeline: &Timeline) -> bool {
+        let Some(fork) = &timeline.fork else { return false };
+        let Some(slots) = timeline.last_slots().filter(|slots| !slots.is_empty()) else { return false };
+        let left = Left::After { time_ms: timeline.last_ms() };
+        let is_contained = |point: DataPoint| {
+            let heirs = point.id.and_then(|stream| self.heirs_by_stream.get(&stream));
+            self.compare(&[point], left, heirs.into_iter().flatten().filter(|other| **other != id)).is_proof()
+        };
+        fork.is_superseded || fork.points(slots).any(is_contained)
+    }
+
     /// Removes the slots that one of `heirs` provably contains from the departures and the abandoned imports.
     pub fn settle_departures(&self, timeline: &mut Timeline, heirs: &BTreeSet<TimelineId>) {
         let stays_open = |departure: &mut Departure, left| {
@@ -193,7 +205,7 @@ impl<'a> Succession<'a> {
         compare(points, &Vec::from_iter(later.iter().map(|(slots, lineage)| Successor { slots, lineage })))
     }
 
-    /// The streams of the timelines that still need a successor.
+    /// The streams of the timelines that still need a successor, and those that they have left.
     /// A new timeline keeps only these of its lineage.
     fn open_streams(&self) -> BTreeSet<ReplicationId> {
         let mut streams = BTreeSet::new();
@@ -202,6 +214,8 @@ impl<'a> Succession<'a> {
                 let points = Legacy::all(timeline)
                     .flat_map(|legacy| legacy.points.into_iter().chain(legacy.alternative));
                 streams.extend(points.filter_map(|point| point.id));
+                let missed = timeline.fork.iter().flat_map(|fork| &fork.missed);
+                streams.extend(missed.filter_map(|(id, _)| ReplicationId::parse(id.as_bytes())));
             }
         }
         streams
@@ -241,7 +255,8 @@ impl<'a> Succession<'a> {
             Verdict::Contains(proof) => return Fate::Contained(proof),
             Verdict::Lacks(slots) => {
                 let later = heirs.iter().filter_map(|other| self.catalog.timelines.get(other));
-                let lost = later.fold(slots.clone(), |lost, later| lost.minus(&later.holding.migrating));
+                let lost =
+                    later.fold(slots.clone(), |lost, later| lost.minus(&later.known_holding().migrating));
                 (slots, !is_unread && !lost.is_empty())
             }
             Verdict::Unknown(slots) => (slots, false),
@@ -315,12 +330,13 @@ impl<'a> Heir<'a> {
             lineage.end_stream(id, timeline.end);
         }
         // After a reshard, a subtraction costs far less than a union.
-        let mut others = SlotRanges::all().minus(&timeline.holding.importing);
+        let holding = timeline.known_holding();
+        let mut others = SlotRanges::all().minus(&holding.importing);
         for dated in &timeline.owned {
             others = others.minus(&dated.slots);
         }
         // Nothing shows that the target of an open migration still has the keys that have moved.
-        let slots = SlotRanges::all().minus(&others).minus(&timeline.holding.migrating);
+        let slots = SlotRanges::all().minus(&others).minus(&holding.migrating);
         Some(Self { slots, owned: &timeline.owned, lineage, last_ms })
     }
 
@@ -430,6 +446,21 @@ pub(crate) mod tests {
         assert_eq!(fate(&[owner(3000, 2), importer(3000, 4000)]), Fate::AwaitsProof);
         let stuck = fate(&[owner(3000, 2), owner(60_000, 3)]);
         assert!(matches!(stuck, Fate::Broken(Break { is_certain: false, .. })), "{stuck:?}");
+    }
+
+    #[test]
+    fn a_node_without_marks_proves_all_but_the_migrations_that_it_has_named() {
+        let node = |first_ms, migrating: Option<&str>| Timeline {
+            holding: Holding::parse(["0-16383", "", "0-16383"]).unwrap(),
+            named_holding: migrating.and_then(|slots| Holding::parse(["0-16383", "", slots])),
+            ..descendant(first_ms, 1, &[])
+        };
+        let is_contained = |migrating| {
+            let catalog = catalog([node(1000, Some("")), node(3000, migrating)]);
+            let periods = periods::of(&catalog);
+            matches!(Succession::new(&catalog, &periods).fate(0, &catalog.timelines[&0]), Fate::Contained(_))
+        };
+        assert_eq!([Some(""), Some("5"), None].map(is_contained), [true, false, false]);
     }
 
     #[test]

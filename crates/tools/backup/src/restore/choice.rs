@@ -4,7 +4,7 @@
 use crate::catalog::{Catalog, HANDOVER_MS};
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
-use crate::{flushes, importers, losses, source};
+use crate::{flushes, importers, losses, shortfalls, source};
 use shoal_formats::mark::STEP_MS;
 use shoal_source::{Outcome, fail, time};
 
@@ -103,12 +103,27 @@ fn warn_of_mistakes(
     for loss in losses::of(catalog, periods).iter().filter(|loss| loss.times_ms.0 < time_ms) {
         let age_ms = time_ms.saturating_sub(loss.times_ms.1);
         let lost = if loss.keys.is_some() { "keys" } else { "writes" };
-        let text =
+        let mut text =
             format!("This time is after a loss of {lost}: {}. {}", loss.text(), advice(loss.times_ms.0));
+        if loss.is_recoverable() {
+            text = format!(
+                "{text} That suits an empty destination. If clients have written since then, {}",
+                losses::recovery_advice("ADDRESS", "LOCATION")
+            );
+        }
         if loss.is_open && age_ms <= LOSS_MS && wanted.time_ms.is_none() {
             fail!(Refused: "{text}\nTo get the newest state anyway, use {}.", options_for(catalog, periods, time_ms));
         }
         warnings.extend((loss.is_open || age_ms <= recent_ms).then_some(text));
+    }
+    let used = periods::timelines_at(catalog, time_ms);
+    let shortfalls = shortfalls::of(catalog);
+    let is_discarded = |id| shortfalls.iter().any(|found| found.timeline == id && found.is_discarded_branch);
+    for (_, timeline) in used.iter().filter(|(id, _)| is_discarded(*id)) {
+        warnings.push(format!(
+            "At this time, {} had outdated data. A primary with newer ones has replaced it soon afterwards.",
+            timeline.address
+        ));
     }
     Ok(warnings)
 }

@@ -8,7 +8,8 @@ use std::fs::File;
 use std::io::Read as _;
 
 const PIECE_BYTES: usize = 256 * 1024;
-const LIMITS: Limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
+pub(crate) const LIMITS: Limits =
+    Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
 
 /// Passes each command up to the offset `end` to `take`, with the offset after it.
 pub(super) fn for_each(

@@ -7,7 +7,7 @@
 
 mod census;
 pub(crate) mod choice;
-mod commands;
+pub(crate) mod commands;
 mod copy;
 mod cut;
 mod download;

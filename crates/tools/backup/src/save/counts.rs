@@ -2,6 +2,7 @@
 
 use crate::catalog::Fall;
 use shoal_formats::mark::STEP_MS;
+use shoal_replication::has_lost_most_keys;
 use std::collections::VecDeque;
 
 /// A fall takes at most this time.
@@ -14,9 +15,13 @@ const FALLS_MAX: usize = 100;
 /// A deletion can pause for this long.
 const PAUSE_MS: u64 = 10_000;
 
-/// The counts of the last [`WINDOW_MS`].
 #[derive(Default)]
-pub(super) struct Counts(VecDeque<Count>);
+pub(super) struct Counts {
+    /// The counts of the last [`WINDOW_MS`].
+    recent: VecDeque<Count>,
+    /// The last value for [`Counts::see_dropped`].
+    dropped: Option<u64>,
+}
 
 #[derive(Clone, Copy)]
 struct Count {
@@ -29,35 +34,46 @@ struct Count {
 }
 
 impl Counts {
+    /// Takes the number of keys that the server has expired or evicted since its start. These are no loss, so
+    /// the earlier counts are reduced by them.
+    pub fn see_dropped(&mut self, total: u64) {
+        let new = total.saturating_sub(self.dropped.replace(total).unwrap_or(total));
+        for count in &mut self.recent {
+            count.keys = count.keys.saturating_sub(new);
+            count.top.1 = count.top.1.saturating_sub(new);
+        }
+    }
+
     /// Returns whether `falls` has changed.
     pub fn add(&mut self, time_ms: u64, keys: u64, falls: &mut Vec<Fall>) -> bool {
-        self.0.retain(|count| count.time_ms + WINDOW_MS > time_ms);
-        self.0.push_back(self.next_count(time_ms, keys));
-        let peak = self.0.iter().map(|count| count.keys).max().unwrap_or(0);
+        self.recent.retain(|count| count.time_ms + WINDOW_MS > time_ms);
+        self.recent.push_back(self.next_count(time_ms, keys));
+        let peak = self.recent.iter().map(|count| count.keys).max().unwrap_or(0);
         if let Some(fall) = falls.last_mut().filter(|fall| fall.times_ms.1 + WINDOW_MS > time_ms) {
             // The same fall continues. A queue that fills and empties quickly gets one entry in each window.
-            let continues = peak <= fall.keys.1 && keys < fall.keys.1.div_ceil(2);
+            let continues = peak <= fall.keys.1 && has_lost_most_keys(fall.keys.1, keys);
             if continues {
                 fall.times_ms.1 = time_ms;
                 fall.keys.1 = keys;
-                self.0.clear();
+                self.recent.clear();
             }
             return continues;
         }
-        let last_full = self.0.iter().rfind(|count| count.keys >= peak - peak / 100).map(|count| count.top);
+        let last_full =
+            self.recent.iter().rfind(|count| count.keys >= peak - peak / 100).map(|count| count.top);
         let Some((full_ms, before)) = last_full else { return false };
-        if peak < KEYS_MIN || keys >= peak / 2 {
+        if peak < KEYS_MIN || !has_lost_most_keys(peak, keys) {
             return false;
         }
         falls.push(Fall { times_ms: (full_ms / STEP_MS * STEP_MS, time_ms), keys: (before, keys) });
         falls.drain(..falls.len().saturating_sub(FALLS_MAX));
-        self.0.clear();
+        self.recent.clear();
         true
     }
 
     fn next_count(&self, time_ms: u64, keys: u64) -> Count {
         let count = Count { time_ms, keys, changed_ms: time_ms, top: (time_ms, keys) };
-        match self.0.back() {
+        match self.recent.back() {
             Some(last) if keys < last.keys => Count { top: last.top, ..count },
             Some(last) if keys == last.keys && keys < last.top.1 && time_ms < last.changed_ms + PAUSE_MS => {
                 Count { time_ms, ..*last }
@@ -83,6 +99,20 @@ mod tests {
         let numbers = [1000, 990, 995, 800, 600, 400, 100, 0, 0];
         assert_eq!(falls(500, &numbers), [Fall { times_ms: (1000, 3500), keys: (995, 0) }]);
         assert_eq!(falls(WINDOW_MS, &numbers), []);
+    }
+
+    #[test]
+    fn expiry_and_eviction_are_no_fall() {
+        let falls_with = |dropped: u64| {
+            let mut counts = Counts::default();
+            let mut falls = Vec::new();
+            for (time_ms, keys, total) in [(0, 1000, 7), (500, 100, 7 + dropped)] {
+                counts.see_dropped(total);
+                counts.add(time_ms, keys, &mut falls);
+            }
+            falls.len()
+        };
+        assert_eq!([900, 100].map(falls_with), [0, 1]);
     }
 
     #[test]

@@ -19,10 +19,12 @@ use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::audit::{Audit, Findings, Returned};
 use crate::catalog::{Batch, Catalog, Chunk, Dated, Harmed, SetAside, Snapshot, Timeline, TimelineId, union};
+use crate::forks::Fork;
 use crate::source;
 use crate::succession;
 use crate::{labels, object, periods};
 use shoal_protocol::SlotRanges;
+use shoal_replication::Permit;
 use shoal_source::tap::Contents;
 use shoal_source::view::Settings;
 use shoal_source::{Error, Fingerprint, Outcome};
@@ -151,7 +153,9 @@ impl Journal {
     /// `now_ms` is the result of [`labels::begin`]. `findings` are those of [`Journal::first_audit`].
     pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
-        catalog.timelines.retain(|_, timeline| timeline.snapshot.is_some() && timeline.times_ms.is_some());
+        let permits =
+            catalog.timelines.iter().filter_map(|(id, one)| Some((*id, one.permit_if_unfinished()?)));
+        Vec::from_iter(permits).into_iter().for_each(|(id, permit)| catalog.drop_timeline(id, permit));
         let unread = catalog.next_batch..next_batch;
         let last_ms = catalog.last_ms().unwrap_or(0);
         let is_recent =
@@ -218,6 +222,17 @@ impl Journal {
     /// The present catalog, which includes the batch that is being filled.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    /// Gives access to facts about losses, which the next catalog stores.
+    pub fn amend(&mut self) -> &mut Catalog {
+        self.is_changed = true;
+        &mut self.catalog
+    }
+
+    /// The number after that of the last stored batch.
+    pub fn next_unstored_batch(&self) -> u64 {
+        self.stored.next_batch
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -311,16 +326,19 @@ impl Journal {
     }
 
     /// Drops a timeline that can never be used.
-    pub fn drop_timeline(&mut self, id: TimelineId) {
-        self.catalog.timelines.remove(&id);
+    pub fn drop_timeline(&mut self, id: TimelineId, permit: Permit) {
+        self.catalog.drop_timeline(id, permit);
         self.chunks.remove(&id);
         self.is_changed = true;
     }
 
     /// The snapshot of a timeline has arrived, before any of its stream.
     /// `contents` is `None` if it cannot be parsed.
-    pub fn see_contents(&mut self, id: TimelineId, contents: Option<Contents>) {
+    pub fn see_contents(&mut self, id: TimelineId, contents: Option<Contents>, fork: Option<Fork>) {
         succession::record_contents(&mut self.catalog, id, contents);
+        if let Some(timeline) = self.catalog.timelines.get_mut(&id) {
+            timeline.fork = fork;
+        }
     }
 
     pub fn set_snapshot(&mut self, id: TimelineId, snapshot: Snapshot, margin_ms: u64) {
@@ -380,10 +398,11 @@ impl Journal {
         step_ms
     }
 
-    /// The primary of a timeline had this many keys at this time.
-    pub fn see_keys(&mut self, id: TimelineId, time_ms: u64, keys: u64) {
+    /// The primary of a timeline had this many keys at this time. See [`Counts::see_dropped`].
+    pub fn see_keys(&mut self, id: TimelineId, time_ms: u64, keys: u64, dropped: u64) {
         if let Some((timeline, counts)) = self.catalog.timelines.get_mut(&id).zip(self.live.get_mut(&id)) {
             timeline.see_keys(keys);
+            counts.see_dropped(dropped);
             self.is_changed |= counts.add(time_ms, keys, &mut timeline.falls);
         }
     }
@@ -463,7 +482,7 @@ impl Journal {
     /// Returns the timelines that have lost a part, and the faults. The readers of these timelines must end.
     pub fn see_upkept(&mut self, upkept: Upkept) -> Outcome<(Vec<TimelineId>, Vec<Error>)> {
         match upkept {
-            Upkept::Cleaned(_) => {}
+            Upkept::Cleaned(_) | Upkept::Counted(..) => {}
             Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
             Upkept::Merged(Ok(merged), _) => {
                 self.next_unmerged = self.next_unmerged.max(merged.end);
@@ -548,7 +567,7 @@ impl Journal {
         self.catalog.set_aside = set_aside;
         if !obsolete.is_empty() {
             assert!(obsolete.keys().all(|id| !self.live.contains_key(id)), "a timeline with a reader stays");
-            retention::remove(&mut self.catalog, &obsolete);
+            retention::remove(&mut self.catalog, obsolete);
             self.is_changed = true;
             self.must_clean = true;
         }
@@ -717,7 +736,7 @@ mod tests {
         let mut journal = empty_journal();
         journal.rules.keep = Some(Keep { time_ms: 0, states_max: 0 });
         let id = journal.add_timeline(Timeline::default()).unwrap();
-        journal.carry_out(Plan { obsolete: [(id, retention::Release::GivenUp)].into(), ..Plan::default() });
+        journal.carry_out(Plan { obsolete: [(id, Permit::given_up("a test"))].into(), ..Plan::default() });
     }
 
     #[test]

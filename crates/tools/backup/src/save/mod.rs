@@ -5,9 +5,10 @@
 //! ```
 //!
 //! `recorder` and its parts make the decisions. They get the time and the target as arguments, so
-//! `rehearsal` can run them in a simulation. Only `threads`, `reader`, `uploads` and `tenure` wait, and this
-//! module prepares the start.
+//! `rehearsal` can run them in a simulation. Only `threads`, `reader`, `uploads`, `announcer` and `tenure`
+//! wait, and this module prepares the start.
 
+mod announcer;
 mod branch;
 mod counts;
 mod dating;
@@ -15,6 +16,7 @@ mod history;
 mod journal;
 mod lag;
 mod lease;
+mod loss_review;
 mod notices;
 mod placing;
 mod prober;
@@ -97,7 +99,7 @@ impl SaveOptions {
     }
 
     /// `writer` is the random number of this process.
-    fn settings(&self, writer: u64) -> Settings {
+    fn settings(&self, writer: u64, target: &Target) -> Settings {
         let keep =
             self.keep.map(|keep| Keep { time_ms: time::duration_ms(keep), states_max: self.set_aside_max });
         Settings {
@@ -108,6 +110,7 @@ impl SaveOptions {
                 writer,
             },
             address: self.servers.address.to_string(),
+            location: target.location(),
             operator: self.operator.clone(),
             exits_on_refusal: self.exits_on_refusal,
             snapshot_age_ms: time::duration_ms(self.snapshot_age),
@@ -127,6 +130,8 @@ pub struct Status {
     pub faults: AtomicU64,
     /// The number of states that stay although they are older than `--keep`.
     pub set_aside: AtomicU64,
+    /// The number of certain losses whose last state the target has.
+    pub losses: AtomicU64,
     /// The newest time, by the uptime of the process.
     newest_uptime_ms: AtomicI64,
 }
@@ -145,7 +150,8 @@ impl Status {
 ///
 /// # Errors
 /// The servers or the target cannot be used at the start. Later, a follower ends only if another process
-/// writes to its target, or if its credentials are refused and it must end then.
+/// writes to its target, or if its credentials are refused and it must end then. A single backup
+/// also fails if it is stored, but lacks keys.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.first_survey(Duration::from_millis(FAULT_LIMIT_MS))?;
@@ -161,7 +167,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     let mut archive = Archive::open(&target)?;
     tenure.set_predecessor(archive.catalog.writer);
     refuse_unsuitable(options, &target, &archive)?;
-    let settings = options.settings(tenure.writer);
+    let settings = options.settings(tenure.writer, &target);
     source::choose_at_start(&mut archive.catalog, &survey, &target, &options.operator);
     let findings = Journal::first_audit(&archive.catalog, settings.rules.keep).run(&target)?;
     let clock = begin_clock(options, &survey, &mut archive.catalog);

@@ -17,6 +17,7 @@
 //! counts, unless a comment names the clocks. [`labels`] converts between the two.
 
 use super::journal::{Job, Journal, Rules, StateNews};
+use super::loss_review::{Announcement, LossReview};
 use super::notices::Notices;
 use super::prober::{Now, Reading};
 use super::renewal;
@@ -28,6 +29,7 @@ use crate::archive::Archive;
 use crate::audit::Findings;
 use crate::catalog::{Catalog, Snapshot, TimelineId};
 use crate::{importers, labels, losses, periods};
+use shoal_client::Address;
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
 use shoal_source::view::SourceView;
@@ -50,6 +52,8 @@ pub(super) struct Settings {
     pub rules: Rules,
     /// The address that the user has named.
     pub address: String,
+    /// See [`crate::Target::location`].
+    pub location: String,
     pub operator: Operator,
     /// See [`super::SaveOptions`].
     pub exits_on_refusal: bool,
@@ -61,7 +65,7 @@ pub(super) enum News {
     /// The next batch or catalog is stored.
     Stored,
     Snapshot(TimelineId, Snapshot),
-    /// The result of an audit, a merge or a cleaning of the target.
+    /// The result of an audit, a merge, a cleaning, or a count of lost keys.
     Upkept(Upkept),
     /// The job is tried again.
     Failed(Error),
@@ -86,6 +90,7 @@ pub(super) struct Recorder {
     journal: Journal,
     streams: Streams,
     notices: Notices,
+    losses: LossReview,
     /// The jobs that the caller has not taken yet.
     jobs: Vec<Job>,
     /// The first timeline of this process.
@@ -98,8 +103,6 @@ pub(super) struct Recorder {
     /// The target has taken an object, or is getting room. Before that, an error is probably one of its
     /// address or its permissions.
     can_write: bool,
-    /// The new timelines that were not compared with the earlier ones yet.
-    unchecked_timelines: Vec<TimelineId>,
     /// The oldest time that could be restored before the last cleaning.
     oldest_ms: Option<u64>,
 }
@@ -124,6 +127,7 @@ impl Recorder {
         }
         Self {
             phase: Phase::Recording,
+            losses: LossReview::new(&settings, journal.catalog()),
             journal,
             streams: Streams::new(follows, first_timeline),
             notices: Notices::new(settings.operator.clone(), now),
@@ -133,7 +137,6 @@ impl Recorder {
             reviewed_ms: now.steady_ms,
             unannounced_ms: follows.then_some(now.steady_ms),
             can_write: false,
-            unchecked_timelines: Vec::new(),
             oldest_ms,
             settings,
         }
@@ -154,6 +157,22 @@ impl Recorder {
 
     pub fn fault_count(&self) -> usize {
         self.notices.count()
+    }
+
+    /// See [`super::Status::losses`].
+    pub fn loss_count(&self) -> usize {
+        self.losses.count()
+    }
+
+    /// The caller must take it after each [`Recorder::tick`], and pass its result to
+    /// [`Recorder::see_announced`].
+    pub fn take_announcement(&mut self) -> Option<Announcement> {
+        self.losses.take_announcement()
+    }
+
+    /// `address` is the server that has accepted the announcement, if one has.
+    pub fn see_announced(&mut self, announcement: Announcement, address: Option<Address>) {
+        self.losses.see_announced(announcement, address, &mut self.journal);
     }
 
     /// Whether only the last jobs are left.
@@ -219,7 +238,6 @@ impl Recorder {
             }
             News::Snapshot(timeline, snapshot) => {
                 self.streams.snapshot_stored(timeline, snapshot, &mut self.journal, &self.notices);
-                self.unchecked_timelines.push(timeline);
             }
             News::Upkept(upkept) => self.see_upkept(upkept)?,
             News::Failed(error) => {
@@ -250,7 +268,6 @@ impl Recorder {
             };
         }
         self.check_clocks(now);
-        self.check_new_timelines();
         self.advance_journal(now.steady_ms)?;
         self.announce();
         match (self.settings.rules.follows, must_stop) {
@@ -267,17 +284,18 @@ impl Recorder {
     fn review_single(&mut self) -> Outcome {
         let now_ms = self.journal.now_ms();
         if let Some(unread) = self.unread_slots_of_own_moment() {
-            if unread.is_empty() {
-                return self.close(None);
-            }
             if self.streams.is_waiting(&self.notices) {
                 self.progress_ms = now_ms;
             }
-            if now_ms > self.progress_ms + IMPORTER_LIMIT_MS {
-                self.notices.warn(&importers::warning(&unread));
-                return self.close(None);
+            if !unread.is_empty() && now_ms <= self.progress_ms + IMPORTER_LIMIT_MS {
+                return Ok(());
             }
-            return Ok(());
+            self.jobs.extend(self.losses.review(&self.journal, &self.notices));
+            if self.losses.is_busy() && !self.notices.has("target") {
+                return Ok(());
+            }
+            let text = format!("The backup is stored, but incomplete. {}", importers::warning(&unread));
+            return self.close((!unread.is_empty()).then(|| ErrorKind::Server.error(text)));
         }
         let is_busy = renewal::has_open_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
         if is_busy && !self.notices.has("target") {
@@ -302,6 +320,7 @@ impl Recorder {
         if now_ms >= self.reviewed_ms + REVIEW_MS {
             self.reviewed_ms = now_ms;
             self.streams.renew(self.settings.snapshot_age_ms, &mut self.journal);
+            self.jobs.extend(self.losses.review(&self.journal, &self.notices));
         }
         Ok(())
     }
@@ -323,7 +342,7 @@ impl Recorder {
         self.phase = Phase::Closing(error);
         self.progress_ms = self.journal.now_ms();
         self.streams.end_all(&mut self.journal);
-        self.check_new_timelines();
+        self.losses.tell_last_news(&self.journal, &self.notices);
         self.journal.close()?;
         if self.notices.has("target") {
             let text =
@@ -405,6 +424,7 @@ impl Recorder {
         }
         self.journal.see_cluster(&view.unserved, view.settings.as_ref());
         self.streams.follow(&view.primaries, &mut self.journal);
+        self.losses.see_view(view);
     }
 
     fn see_upkept(&mut self, upkept: Upkept) -> Outcome {
@@ -412,6 +432,10 @@ impl Recorder {
         self.notices.set(subject, fault);
         if matches!(upkept, Upkept::Cleaned(_)) {
             self.report_removal();
+        }
+        if let Upkept::Counted(timeline, counted) = upkept {
+            self.losses.see_counted(timeline, counted.ok(), &mut self.journal);
+            return Ok(());
         }
         let (harmed, faults) = self.journal.see_upkept(upkept)?;
         if let Some(fault) = faults.first() {
@@ -427,16 +451,14 @@ impl Recorder {
         let (StateNews::SetAside(state) | StateNews::GivenUp(state)) = news;
         let time = labels::show(self.journal.catalog(), state.time_ms);
         let subject = format!("The state of {time}, with {},", shoal_source::count_text(state.keys, "key"));
+        let reason = state.reason();
+        let extent = losses::extent_text(state.affected_keys(), &state.slots);
         let text = match news {
             StateNews::SetAside(_) => {
-                format!(
-                    "{subject} is set aside, because {}. `shoal restore --at {time}` brings it back.",
-                    state.reason()
-                )
+                format!("{subject} is set aside, because {reason}. That affects {extent}.")
             }
             StateNews::GivenUp(_) => format!(
-                "{subject} is deleted, although {}. --set-aside keeps only the {} largest of such states.",
-                state.reason(),
+                "{subject} is deleted, although {reason}. That affects {extent}, and --set-aside keeps only the {} largest of such losses.",
                 self.settings.rules.keep.map_or(0, |keep| keep.states_max)
             ),
         };
@@ -484,33 +506,6 @@ impl Recorder {
                 self.notices.begin("clocks", &ErrorKind::Server.error(text));
             }
             None => _ = self.notices.end("clocks"),
-        }
-    }
-
-    /// Tells when a new timeline lacks the keys of the one before it.
-    fn check_new_timelines(&mut self) {
-        let catalog = self.journal.catalog();
-        if self.unchecked_timelines.is_empty() {
-            return;
-        }
-        // A break shows only when a time with the new timeline can be restored.
-        let newest_ms = self.journal.newest_ms();
-        let is_ready = |id: &mut TimelineId| {
-            let is_restorable = |(first_ms, _)| Some(first_ms) <= newest_ms;
-            catalog.timelines.get(id).is_none_or(|timeline| timeline.usable_ms().is_some_and(is_restorable))
-        };
-        for id in self.unchecked_timelines.extract_if(.., is_ready) {
-            for loss in losses::of(catalog, &periods::of(catalog))
-                .iter()
-                .filter(|loss| loss.timelines.is_some_and(|[_, timeline]| timeline == id))
-            {
-                let before = labels::show(catalog, loss.times_ms.0);
-                self.notices.warn(&format!(
-                    "{} are lost: {}. The last time that has them is {before}.",
-                    if loss.keys.is_some() { "Keys" } else { "Writes" },
-                    loss.text()
-                ));
-            }
         }
     }
 

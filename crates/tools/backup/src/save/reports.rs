@@ -15,6 +15,7 @@ use shoal_protocol::SlotRanges;
 use shoal_replication::ReplicationId;
 use shoal_source::probe::Status;
 use shoal_source::reader::PIECE_BYTES;
+use shoal_source::slots::Holding;
 use shoal_source::tap::{Contents, ResumePoint};
 use shoal_source::{Error, Outcome, fail};
 
@@ -38,8 +39,10 @@ pub(super) enum Report {
         replication_id: String,
         origin: u64,
         keys: u64,
-        /// The stream has branched off this one at `origin`, so both have the data of the snapshot.
-        parent_id: Option<String>,
+        /// The place at which the stream has got its ID, if the primary shows one.
+        parent: Option<Branch>,
+        /// See [`crate::catalog::Timeline::named_holding`].
+        named_holding: Option<Holding>,
     },
     Stream {
         piece: Piece,
@@ -144,9 +147,14 @@ impl Opening {
     /// The primary has announced a snapshot at the offset `origin`.
     pub fn begin_snapshot(&self, replication_id: String, origin: u64) -> Report {
         let status = &self.reading.status;
-        let branch = self.branch_between(&status.parent.0, &replication_id);
-        let parent_id = branch.filter(|branch| branch.offset == origin).map(|branch| branch.parent_id);
-        Report::Began { replication_id, origin, keys: status.keys, parent_id }
+        let parent = self.branch_between(&status.parent.0, &replication_id);
+        let node = &status.node;
+        let named_holding = (!self.is_marked && !node.id.is_empty()).then(|| Holding {
+            own: node.slots.iter().copied().collect(),
+            importing: node.importing.keys().copied().collect(),
+            migrating: node.migrating.keys().copied().collect(),
+        });
+        Report::Began { replication_id, origin, keys: status.keys, parent, named_holding }
     }
 
     pub fn after_snapshot(&self, origin: u64) -> DatedStream {

@@ -1,16 +1,18 @@
 //! Decides which timelines `--keep` removes. It reads no clock: ages count back from the newest time that can
 //! be restored.
 //!
-//! An old timeline is removed only if a later one provably contains its data. Otherwise its last state is
-//! *set aside*: it stays beyond the kept time, until larger states of its kind displace it.
-//! There are two kinds: the later data certainly lack something of the state, or that is unknown.
+//! [`decide`] gives each timeline one [`Decision`], and a deletion needs a [`Permit`]. An old timeline gets
+//! one if a later timeline provably contains its data. Otherwise its last state is *set aside*: it stays
+//! beyond the kept time, until larger losses of its kind displace it. There are two kinds: the later data
+//! certainly lack something of the state, or that is unknown.
 
 use crate::catalog::{Catalog, SetAside, Timeline, TimelineId};
 use crate::periods::{self, Period};
+use crate::shortfalls::{self, Finding};
 use crate::succession::{Fate, Succession};
 use crate::{losses, source};
-use shoal_replication::Proof;
-use std::cmp::Reverse;
+use shoal_protocol::SlotRanges;
+use shoal_replication::{Basis, Permit, Stake, surplus};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A gap counts for at most this part of the kept time.
@@ -26,32 +28,55 @@ pub(crate) struct Keep {
     pub states_max: usize,
 }
 
-/// The reason why a timeline may be removed.
-#[derive(Debug)]
-pub(crate) enum Release {
-    Contained(Proof),
-    /// See [`Fate::Settled`].
-    Settled,
-    /// Its state exceeds [`Keep::states_max`].
-    GivenUp,
+#[derive(Debug, PartialEq, Eq)]
+enum Decision {
+    Keep(KeepReason),
+    Delete(Permit),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum KeepReason {
+    /// It reaches into the kept time.
+    Recent,
+    /// It has a reader, or its snapshot is on its way.
+    InUse,
+    /// A state that is set aside needs it.
+    SetAside,
+    /// The proof for it, or for another shard of its last time, can still arrive.
+    AwaitsProof,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    pub obsolete: BTreeMap<TimelineId, Release>,
+    pub obsolete: BTreeMap<TimelineId, Permit>,
     /// The states that stay although they are older than the kept time, the oldest first.
     pub set_aside: Vec<SetAside>,
-    /// The older states that exceed the bound, each with the timeline that has its endangered data.
+    /// The older states that exceed the bound, each with the first timeline that has its lost data.
     pub given_up: Vec<(TimelineId, SetAside)>,
+}
+
+/// All that [`decide`] knows besides the timeline itself.
+struct Facts<'a> {
+    /// The beginning of the kept time.
+    oldest_ms: u64,
+    succession: Succession<'a>,
+    /// The timelines of the states that stay.
+    set_aside: BTreeSet<TimelineId>,
+    /// The old timelines that await their proof, and the other shards of their last times.
+    awaiting: BTreeSet<TimelineId>,
 }
 
 /// The last state before a break or an open loss. At a *break*, no later timeline provably contains the data.
 /// A loss is *open* while its shard has not regained half of its former keys. Such a loss keeps its state
 /// even if a lineage proves that a later timeline contains it.
 struct State {
-    facts: SetAside,
-    /// The timelines whose data no later one provably contains.
-    endangered: BTreeSet<TimelineId>,
+    record: SetAside,
+    /// The first timeline that has lost data.
+    loser: TimelineId,
+    /// It has a break.
+    is_last_copy: bool,
+    /// The affected keys of all its shards are counted.
+    is_counted: bool,
     /// All timelines that it needs.
     timelines: BTreeSet<TimelineId>,
 }
@@ -62,40 +87,23 @@ pub(crate) fn plan(catalog: &Catalog, keep: Keep, is_in_use: impl Fn(TimelineId)
     let own = of_present_source(catalog);
     let periods = periods::of(&own);
     let Some(oldest_ms) = oldest_ms(&periods, keep.time_ms) else { return Plan::default() };
-    let (kept, surplus) = choose_states(&own, oldest_ms, keep.states_max);
-    let mut pinned: BTreeSet<TimelineId> = kept.iter().flat_map(|state| &state.timelines).copied().collect();
-    if !own.harmed.is_empty() {
-        // A state needs all its timelines if a missing one returns.
-        let mut whole = own.clone();
-        own.harmed.iter().for_each(|harmed| _ = whole.revive(harmed, None));
-        let (kept, _) = choose_states(&whole, oldest_ms, keep.states_max);
-        pinned.extend(kept.into_iter().flat_map(|state| state.timelines));
-    }
+    let (kept, given_up) = choose_states(&own, oldest_ms, keep.states_max);
     let succession = Succession::new(&own, &periods);
-    let old = own.timelines.iter().filter(|(_, timeline)| timeline.last_ms() < oldest_ms);
-    let mut obsolete = BTreeMap::new();
-    for (&id, timeline) in old {
-        let release = match succession.fate(id, timeline) {
-            Fate::Contained(proof) => Release::Contained(proof),
-            Fate::Settled => Release::Settled,
-            // The states that stay are pinned.
-            Fate::Broken(_) => Release::GivenUp,
-            Fate::AwaitsProof => {
-                // The timeline may be set aside later, and then needs the other shards.
-                if let Some(time_ms) = periods::last_up_to(&periods, timeline.last_ms()) {
-                    pinned.extend(periods::timelines_at(&own, time_ms).into_iter().map(|(id, _)| id));
-                }
-                continue;
-            }
-        };
-        if timeline.snapshot.is_some() && !is_in_use(id) {
-            obsolete.insert(id, release);
+    let mut set_aside = timelines_if_harmed_ones_return(&own, oldest_ms, keep.states_max);
+    set_aside.extend(kept.iter().flat_map(|state| &state.timelines));
+    let awaiting = awaiting(&own, &periods, &succession, oldest_ms);
+    let facts = Facts { oldest_ms, succession, set_aside, awaiting };
+    let obsolete = own.timelines.iter().filter_map(|(&id, timeline)| {
+        match decide(id, timeline, is_in_use(id), &facts) {
+            Decision::Delete(permit) => Some((id, permit)),
+            Decision::Keep(_) => None,
         }
+    });
+    Plan {
+        obsolete: obsolete.collect(),
+        set_aside: kept.into_iter().map(|state| state.record).filter(|one| one.time_ms < oldest_ms).collect(),
+        given_up: given_up.into_iter().map(|state| (state.loser, state.record)).collect(),
     }
-    obsolete.retain(|id, _| !pinned.contains(id));
-    let set_aside = kept.into_iter().map(|state| state.facts).filter(|facts| facts.time_ms < oldest_ms);
-    let given_up = surplus.into_iter().filter_map(|state| Some((*state.endangered.first()?, state.facts)));
-    Plan { obsolete, set_aside: set_aside.collect(), given_up: given_up.collect() }
 }
 
 /// The timelines that must be readable before others are deleted: those of the newest state, and of certain
@@ -108,7 +116,7 @@ pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<TimelineId> {
 }
 
 /// Removes the obsolete timelines of a [`plan`] from the catalog.
-pub(crate) fn remove(catalog: &mut Catalog, obsolete: &BTreeMap<TimelineId, Release>) {
+pub(crate) fn remove(catalog: &mut Catalog, obsolete: BTreeMap<TimelineId, Permit>) {
     let ids: BTreeSet<TimelineId> = obsolete.keys().copied().collect();
     assert!(
         ids.is_disjoint(&vital(catalog)),
@@ -116,27 +124,12 @@ pub(crate) fn remove(catalog: &mut Catalog, obsolete: &BTreeMap<TimelineId, Rele
     );
     let is_own = |id| catalog.timelines.get(id).is_some_and(|timeline| timeline.source == catalog.source);
     assert!(ids.iter().all(is_own), "the timelines of other sources stay");
-    // A timeline that stays for a state can lose the one that contains it.
-    let own = of_present_source(catalog);
-    let periods = periods::of(&own);
-    let succession = Succession::new(&own, &periods);
-    let earlier = own.timelines.range(..ids.last().copied().unwrap_or(0));
-    let removed_ms = last_removed_ms(&own, &ids);
-    for (id, timeline) in earlier.filter(|(id, _)| !ids.contains(id)) {
-        if timeline.last_ms() < removed_ms
-            && matches!(succession.fate(*id, timeline), Fate::Contained(_))
-            && let Some(timeline) = catalog.timelines.get_mut(id)
-        {
-            timeline.is_settled = true;
-        }
-    }
-    // Later timelines contain the removed heirs, but their lineages no longer name the givers' streams.
-    let contained = obsolete.iter().filter(|(_, release)| !matches!(release, Release::GivenUp));
+    let contained = obsolete.iter().filter(|(_, permit)| permit.basis() != Basis::GivenUp);
     let contained = contained.map(|(id, _)| *id).collect();
-    for (_, timeline) in catalog.timelines.iter_mut().filter(|(id, _)| own.timelines.contains_key(id)) {
-        succession.settle_departures(timeline, &contained);
-    }
-    catalog.drop_timelines(&ids);
+    keep_verdicts(catalog, &ids, &contained);
+    // The loss of a state that is given up remains, so its entry at the source must not be withdrawn.
+    catalog.reported.retain(|loss| !ids.contains(&loss.timeline) || contained.contains(&loss.timeline));
+    catalog.drop_timelines(obsolete);
 }
 
 /// Gives up the timelines that have lacked a part for `keep_ms`. Returns whether there was one.
@@ -145,65 +138,144 @@ pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
     if count > 0
         && let Some(oldest_ms) = oldest_ms(&periods::of(catalog), keep_ms)
     {
-        catalog.harmed.retain(|harmed| harmed.since_ms >= oldest_ms);
+        catalog.drop_harmed(oldest_ms, Permit::given_up("--keep"));
     }
     catalog.harmed.len() < count
 }
 
-fn of_present_source(catalog: &Catalog) -> Catalog {
+pub(crate) fn of_present_source(catalog: &Catalog) -> Catalog {
     source::only(catalog, |id| id == catalog.source)
 }
 
-fn last_removed_ms(catalog: &Catalog, ids: &BTreeSet<TimelineId>) -> u64 {
-    ids.iter().filter_map(|id| catalog.timelines.get(id)).map(Timeline::last_ms).max().unwrap_or(0)
+fn decide(id: TimelineId, timeline: &Timeline, is_in_use: bool, facts: &Facts<'_>) -> Decision {
+    if timeline.last_ms() >= facts.oldest_ms {
+        return Decision::Keep(KeepReason::Recent);
+    }
+    if is_in_use || timeline.snapshot.is_none() {
+        return Decision::Keep(KeepReason::InUse);
+    }
+    if facts.set_aside.contains(&id) {
+        return Decision::Keep(KeepReason::SetAside);
+    }
+    match facts.succession.fate(id, timeline) {
+        Fate::AwaitsProof => Decision::Keep(KeepReason::AwaitsProof),
+        _ if facts.awaiting.contains(&id) => Decision::Keep(KeepReason::AwaitsProof),
+        Fate::Contained(proof) => Decision::Delete(Permit::contained(proof)),
+        // A snapshot with a proof has saved the data, and was itself removed only with a permit.
+        Fate::Settled => Decision::Delete(Permit::saved()),
+        // Each break has a state, so this one exceeds the bound.
+        Fate::Broken(_) => Decision::Delete(Permit::given_up("--set-aside")),
+    }
 }
 
-/// Returns the states that stay, and those that are given up.
-/// Of the states before `oldest_ms`, the largest of each kind stay.
+/// See [`Facts::awaiting`]. Such a timeline may be set aside later, and then needs the other shards.
+fn awaiting(
+    catalog: &Catalog,
+    periods: &[Period],
+    succession: &Succession<'_>,
+    oldest_ms: u64,
+) -> BTreeSet<TimelineId> {
+    let old = catalog.timelines.iter().filter(|(_, timeline)| timeline.last_ms() < oldest_ms);
+    let waiting = old.filter(|(id, timeline)| succession.fate(**id, timeline) == Fate::AwaitsProof);
+    let times_ms = waiting.filter_map(|(_, timeline)| periods::last_up_to(periods, timeline.last_ms()));
+    times_ms.flat_map(|time_ms| periods::timelines_at(catalog, time_ms)).map(|(id, _)| id).collect()
+}
+
+/// A state needs all its timelines if a missing one returns.
+fn timelines_if_harmed_ones_return(
+    catalog: &Catalog,
+    oldest_ms: u64,
+    states_max: usize,
+) -> BTreeSet<TimelineId> {
+    if catalog.harmed.is_empty() {
+        return BTreeSet::new();
+    }
+    let mut whole = catalog.clone();
+    catalog.harmed.iter().for_each(|harmed| _ = whole.revive(harmed, None));
+    let (kept, _) = choose_states(&whole, oldest_ms, states_max);
+    kept.into_iter().flat_map(|state| state.timelines).collect()
+}
+
+/// Stores the verdicts that the timelines in `removed` justify, because later lineages may no longer name the
+/// streams that these verdicts need. `contained` are the removed timelines that have a proof themselves.
+fn keep_verdicts(catalog: &mut Catalog, removed: &BTreeSet<TimelineId>, contained: &BTreeSet<TimelineId>) {
+    let own = of_present_source(catalog);
+    let periods = periods::of(&own);
+    let succession = Succession::new(&own, &periods);
+    let removed_ms = removed.iter().filter_map(|id| own.timelines.get(id)).map(Timeline::last_ms).max();
+    for (id, before) in &own.timelines {
+        let Some(timeline) = catalog.timelines.get_mut(id) else { continue };
+        let is_earlier = Some(id) < removed.last() && Some(before.last_ms()) < removed_ms;
+        timeline.is_settled |= is_earlier && matches!(succession.fate(*id, before), Fate::Contained(_));
+        if let Some(fork) = &mut timeline.fork {
+            fork.is_superseded = succession.is_superseded(*id, before);
+        }
+        succession.settle_departures(timeline, contained);
+    }
+}
+
+/// Returns the states that stay, and those that are given up, each with the oldest first.
+/// Of the states before `oldest_ms`, the largest losses of each kind stay.
 fn choose_states(catalog: &Catalog, oldest_ms: u64, states_max: usize) -> (Vec<State>, Vec<State>) {
-    let mut states = states(catalog);
-    states.sort_by_key(|state| Reverse((state.facts.keys, state.facts.time_ms)));
-    let mut counts = BTreeMap::<bool, usize>::new();
-    let (mut kept, surplus): (Vec<State>, Vec<State>) = states.into_iter().partition(|state| {
-        let count = counts.entry(state.facts.is_certain).or_default();
-        *count += usize::from(state.facts.time_ms < oldest_ms);
-        state.facts.time_ms >= oldest_ms || *count <= states_max
-    });
-    kept.sort_by_key(|state| state.facts.time_ms);
-    (kept, surplus)
+    let states = states(catalog);
+    let mut given_up_ms = BTreeSet::new();
+    for is_certain in [true, false] {
+        let is_rival =
+            |state: &&State| state.record.is_certain == is_certain && state.record.time_ms < oldest_ms;
+        let rivals = Vec::from_iter(states.iter().filter(is_rival));
+        // A small loss that is not counted yet would displace a large one that is.
+        if states_max > 0 && rivals.iter().any(|state| !state.is_counted) {
+            continue;
+        }
+        let stake = |state: &&State| Stake {
+            is_last_copy: state.is_last_copy,
+            lost_keys: state.record.affected_keys(),
+        };
+        let indexes = surplus(&Vec::from_iter(rivals.iter().map(stake)), states_max);
+        given_up_ms.extend(indexes.into_iter().map(|index| rivals[index].record.time_ms));
+    }
+    states.into_iter().partition(|state| !given_up_ms.contains(&state.record.time_ms))
 }
 
-/// Shards that break at the same time share one state.
+/// Shards that break at the same time share one state. The oldest comes first.
 fn states(catalog: &Catalog) -> Vec<State> {
     let periods = periods::of(catalog);
     let mut states = BTreeMap::<u64, State>::new();
-    let mut add = |id: TimelineId, time_ms: u64, is_certain: bool, witness: Option<TimelineId>| {
-        let Some(timeline) = catalog.timelines.get(&id) else { return };
+    for shortfall in shortfalls::of(catalog) {
+        let Some(timeline) = catalog.timelines.get(&shortfall.timeline) else { continue };
+        let is_open = losses::of_shortfall(catalog, &periods, &shortfall).is_some_and(|loss| loss.is_open);
+        if shortfall.finding == Finding::NoBreak && !is_open {
+            continue;
+        }
         // Without the other shards, `--partial` restores the timeline.
-        let whole_ms =
-            periods::last_up_to(&periods, time_ms).filter(|time_ms| timeline.is_usable_at(*time_ms));
-        let time_ms = whole_ms.unwrap_or(time_ms);
+        let time_ms = shortfall.whole_ms(catalog, &periods).unwrap_or(shortfall.time_ms);
         let state = states.entry(time_ms).or_insert_with(|| State {
-            facts: SetAside {
+            record: SetAside {
                 time_ms,
                 address: timeline.address.clone(),
                 keys: periods::keys_at(catalog, time_ms),
-                is_certain,
+                is_certain: false,
+                slots: SlotRanges::default(),
+                lost_keys: Some(0),
+                is_discarded_branch: true,
             },
-            endangered: BTreeSet::new(),
+            loser: shortfall.timeline,
+            is_last_copy: false,
+            is_counted: true,
             timelines: periods::timelines_at(catalog, time_ms).into_iter().map(|(id, _)| id).collect(),
         });
-        state.facts.is_certain |= is_certain;
-        state.endangered.insert(id);
-        state.timelines.extend(witness.into_iter().chain([id]));
-    };
-    for found in Succession::new(catalog, &periods).breaks() {
-        add(found.timeline, found.time_ms, found.is_certain, None);
-    }
-    for loss in losses::of(catalog, &periods).iter().filter(|loss| loss.is_open) {
-        // The two timelines around the loss are its only record.
-        if let Some([before, after]) = loss.timelines {
-            add(before, loss.times_ms.0, true, Some(after));
+        let record = &mut state.record;
+        record.is_certain |= is_open || shortfall.finding == Finding::Lacks;
+        record.slots.add(&shortfall.slots);
+        record.lost_keys = Some(record.affected_keys().saturating_add(shortfall.lost_keys(catalog)));
+        record.is_discarded_branch &= shortfall.is_discarded_branch;
+        state.is_last_copy |= shortfall.finding != Finding::NoBreak;
+        state.is_counted &= shortfall.counted_keys.is_some();
+        state.timelines.insert(shortfall.timeline);
+        // Only the first state after a loss tells a recovery which keys have changed since then.
+        if !shortfall.is_discarded_branch && shortfall.counted_keys != Some(0) {
+            state.timelines.extend(shortfall.later.iter().flatten());
+            state.timelines.extend(shortfall.shrinkage.map(|shrinkage| shrinkage.next));
         }
     }
     states.into_values().collect()
@@ -231,10 +303,9 @@ fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Departure, Harmed};
+    use crate::catalog::{CountedLoss, Departure, Harmed};
     use crate::periods::tests::{catalog, timeline};
     use crate::succession::tests::{descendant, stream_id};
-    use shoal_protocol::SlotRanges;
 
     const DAY: u64 = 86_400_000;
 
@@ -249,11 +320,21 @@ mod tests {
         catalog((1..).zip(backups).map(timeline))
     }
 
+    /// Counts the shortfalls, the oldest first, with these results.
+    fn count(catalog: &mut Catalog, results: &[u64]) {
+        for (shortfall, &keys) in shortfalls::of(catalog).into_iter().zip(results) {
+            let counted =
+                CountedLoss { time_ms: shortfall.time_ms, slots: shortfall.slots, later: vec![], keys };
+            catalog.timelines.get_mut(&shortfall.timeline).unwrap().counted_losses.push(counted);
+        }
+    }
+
     fn remove_from(catalog: &mut Catalog, time_ms: u64) -> Vec<TimelineId> {
         let plan = plan(catalog, Keep { time_ms, states_max: 2 }, |_| false);
+        let ids = plan.obsolete.keys().copied().collect();
         catalog.set_aside = plan.set_aside;
-        remove(catalog, &plan.obsolete);
-        plan.obsolete.into_keys().collect()
+        remove(catalog, plan.obsolete);
+        ids
     }
 
     fn removed(backups: &[(u64, u64)], keep_ms: u64) -> Vec<TimelineId> {
@@ -261,7 +342,7 @@ mod tests {
     }
 
     fn give_up(catalog: &mut Catalog, id: TimelineId) {
-        remove(catalog, &[(id, Release::GivenUp)].into());
+        remove(catalog, [(id, Permit::given_up("a test"))].into());
     }
 
     #[test]
@@ -296,35 +377,59 @@ mod tests {
     fn the_last_state_before_a_loss_stays_even_if_as_many_keys_return() {
         let backups = [(1, 100), (2, 100), (3, 0), (4, 1), (5, 2), (6, 100)];
         assert_eq!(removed(&backups[..5], 0), [0, 3]);
-        assert_eq!(removed(&backups, 0), [0, 2, 3, 4]);
+        assert_eq!(removed(&backups, 0), [0, 3, 4]);
     }
 
     #[test]
     fn only_larger_states_displace_one_that_is_set_aside() {
         let sizes = [70, 0, 90, 0, 80, 0, 60, 0, 100];
         let mut catalog = catalog_of(&Vec::from_iter((1..).zip(sizes)));
+        count(&mut catalog, &[70, 90, 80, 60]);
         let given_up = plan(&catalog, Keep { time_ms: 0, states_max: 2 }, |_| false).given_up;
         assert_eq!(Vec::from_iter(given_up.iter().map(|(_, state)| state.keys)), [70, 60]);
         remove_from(&mut catalog, 0);
-        assert_eq!(Vec::from_iter(catalog.timelines.keys().copied()), [2, 4, 8]);
+        assert_eq!(Vec::from_iter(catalog.timelines.keys().copied()), [2, 3, 4, 5, 8]);
         assert_eq!(Vec::from_iter(catalog.set_aside.iter().map(|state| state.keys)), [90, 80]);
+    }
+
+    #[test]
+    fn the_size_of_the_loss_ranks_a_state_and_none_is_given_up_before_it_is_known() {
+        let kept = |results: &[u64]| {
+            let crashed =
+                |day| Timeline { keys: Some((3000 + day, 3000 + day)), ..descendant(day * DAY, day, &[]) };
+            let mut catalog = catalog((1..=4).map(crashed));
+            count(&mut catalog, results);
+            remove_from(&mut catalog, 0);
+            Vec::from_iter(catalog.set_aside.iter().map(|state| (state.time_ms / DAY, state.affected_keys())))
+        };
+        assert_eq!(kept(&[3000, 1, 2]), [(1, 3000), (3, 2)]);
+        assert_eq!(kept(&[3000]), [(1, 3000), (2, 3002), (3, 3003)]);
+    }
+
+    #[test]
+    fn a_state_with_a_proof_displaces_no_last_copy() {
+        let sizes = [(1, 10), (2, 0), (3, 10), (4, 0), (5, 9000), (6, 1)];
+        let mut catalog = catalog_of(&sizes);
+        count(&mut catalog, &[10, 10, 9000]);
+        remove_from(&mut catalog, 0);
+        assert_eq!(Vec::from_iter(catalog.set_aside.iter().map(|state| state.keys)), [10, 10]);
     }
 
     #[test]
     fn a_slot_that_has_left_needs_no_new_proof_when_its_heir_is_removed() {
         let slots = |text: &str| SlotRanges::parse(text.as_bytes()).unwrap();
-        let open_slots_after = |release| {
+        let open_slots_after = |permit| {
             let replication_id = stream_id(1).to_string();
             let departure = Departure { replication_id, gained: 0, offset: 50, slots: slots("0-9") };
             let giver = Timeline { departures: vec![departure], ..descendant(1000, 1, &[]) };
             let owned = timeline(&[(1000, "0-4")], 0).owned;
             let heir = Timeline { owned, ..descendant(1000, 2, &[(1, 50)]) };
             let mut catalog = catalog([giver, heir, descendant(9000, 3, &[(2, 100)])]);
-            remove(&mut catalog, &[(1, release)].into());
+            remove(&mut catalog, [(1, permit)].into());
             catalog.timelines[&0].departures[0].slots.clone()
         };
-        assert_eq!(open_slots_after(Release::Settled), slots("5-9"));
-        assert_eq!(open_slots_after(Release::GivenUp), slots("0-9"));
+        assert_eq!(open_slots_after(Permit::saved()), slots("5-9"));
+        assert_eq!(open_slots_after(Permit::given_up("a test")), slots("0-9"));
     }
 
     #[test]

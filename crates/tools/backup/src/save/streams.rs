@@ -10,10 +10,12 @@ use super::renewal::{self, ReaderState};
 use super::reports::{ArrivedSnapshot, Continuation, Report};
 use crate::archive::snapshot_name;
 use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
+use crate::forks::{Ancestry, Fork};
 use crate::labels;
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
+use shoal_protocol::info::info_count;
 use shoal_source::tap::Contents;
 use shoal_source::view::Primary;
 use shoal_source::{Error, ErrorKind, Outcome, size_text};
@@ -59,7 +61,10 @@ struct Stream {
     is_renewal: bool,
     timeline: Option<TimelineId>,
     replication_id: String,
+    /// The place at which a continued stream has got its ID.
     branch: Option<Branch>,
+    /// The same for a stream that begins with a snapshot.
+    parent: Option<Branch>,
 }
 
 pub(super) struct Streams {
@@ -99,8 +104,25 @@ impl Stream {
             && !reading.status.is_loading
             && reading.status.replication_id == self.replication_id
         {
-            journal.see_keys(timeline, reading.probe.at_ms, reading.status.keys);
+            let [expired, evicted] =
+                ["expired_keys", "evicted_keys"].map(|name| info_count(&reading.status.info, name));
+            journal.see_keys(
+                timeline,
+                reading.probe.at_ms,
+                reading.status.keys,
+                expired.saturating_add(evicted),
+            );
         }
+    }
+
+    fn fork(&self, contents: &Contents, journal: &Journal) -> Option<Fork> {
+        let ancestry = Ancestry {
+            replication_id: &self.replication_id,
+            parent: self.parent.as_ref().map(|parent| (parent.parent_id.as_str(), parent.offset)),
+            lineage: &contents.lineage,
+        };
+        let earlier = self.earlier.and_then(|id| journal.catalog().timelines.get(&id));
+        Fork::of(&ancestry, earlier, journal.now_ms())
     }
 }
 
@@ -247,7 +269,8 @@ impl Streams {
         let address = stream.primary.address.to_string();
         let ArrivedSnapshot { bytes, checksum, contents } = arrived;
         remark_on(contents.as_ref(), &address, notices);
-        journal.see_contents(timeline, contents);
+        let fork = contents.as_ref().and_then(|contents| stream.fork(contents, journal));
+        journal.see_contents(timeline, contents, fork);
         notices.end(&address);
         self.uploading.insert(timeline);
         let name = snapshot_name(timeline, labels::clock_ms(journal.catalog(), journal.now_ms()));
@@ -280,7 +303,11 @@ impl Streams {
                 notices.print(&format!("Continuing with the changes of {address}."));
             }
             Report::Continued { .. } => self.end_where(journal, |other, _| other == id),
-            Report::Began { replication_id, origin, keys, parent_id } => {
+            Report::Began { replication_id, origin, keys, parent, named_holding } => {
+                // If the stream has branched at the snapshot, both IDs have its data.
+                let same_data = parent.as_ref().filter(|parent| parent.offset == origin);
+                let parent_id = same_data.map(|parent| parent.parent_id.clone());
+                stream.parent = parent;
                 stream.replication_id.clone_from(&replication_id);
                 let timeline = Timeline {
                     address,
@@ -289,6 +316,7 @@ impl Streams {
                     end: origin,
                     replication_id: parent_id.unwrap_or(replication_id),
                     keys: Some((keys, keys)),
+                    named_holding,
                     ..Timeline::default()
                 };
                 stream.timeline = Some(journal.add_timeline(timeline)?);
@@ -351,6 +379,7 @@ impl Streams {
             timeline: None,
             replication_id: String::new(),
             branch: None,
+            parent: None,
         };
         self.streams.insert(id, stream);
     }
@@ -386,15 +415,13 @@ impl Streams {
     fn end_where(&mut self, journal: &mut Journal, is_meant: impl Fn(ReaderId, &Stream) -> bool) {
         for (reader, stream) in self.streams.extract_if(.., |id, stream| is_meant(*id, stream)) {
             stream.timeline.into_iter().for_each(|id| journal.end_timeline(id));
-            let is_useless = |id: &TimelineId| {
-                let timeline = journal.catalog().timelines.get(id);
-                timeline.is_some_and(|timeline| {
-                    timeline.times_ms.is_none() || timeline.snapshot.is_none() && !self.uploading.contains(id)
-                })
-            };
-            let useless = stream.timeline.filter(is_useless);
-            useless.into_iter().for_each(|id| journal.drop_timeline(id));
-            let ending = if useless.is_some() { Ending::Wasteful } else { Ending::Usual };
+            let unfinished = stream.timeline.and_then(|id| {
+                let timeline = journal.catalog().timelines.get(&id)?;
+                let is_coming = timeline.times_ms.is_some() && self.uploading.contains(&id);
+                if is_coming { None } else { Some((id, timeline.permit_if_unfinished()?)) }
+            });
+            let ending = if unfinished.is_some() { Ending::Wasteful } else { Ending::Usual };
+            unfinished.into_iter().for_each(|(id, permit)| journal.drop_timeline(id, permit));
             self.assignment.see_end(journal.now_ms(), reader, ending);
             self.orders.push(ReaderOrder::End(reader));
         }

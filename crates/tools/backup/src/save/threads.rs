@@ -1,6 +1,7 @@
 //! Runs a [`Recorder`] with real threads. This module only carries messages and bytes between them.
 
 use super::Status;
+use super::announcer::Announcer;
 use super::prober::SteadyClock;
 use super::reader::{AssignedSlots, Message, Reporter};
 use super::recorder::Recorder;
@@ -30,6 +31,7 @@ pub(super) struct Threads {
     target: Arc<Target>,
     clock: SteadyClock,
     uploads: Uploads,
+    announcer: Announcer,
     surveys: Receiver<Outcome<SourceView>>,
     /// A reader ends when its entry is removed.
     readers: BTreeMap<ReaderId, Arc<AssignedSlots>>,
@@ -38,7 +40,7 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Starts the thread of the surveys.
+    /// Starts the threads of the surveys and of the announcements.
     pub fn start(
         mut surveyor: Surveyor,
         access: Arc<Access>,
@@ -53,7 +55,18 @@ impl Threads {
             }
         })?;
         let (sender, messages) = mpsc::sync_channel(MESSAGES_MAX);
-        Ok(Self { access, target, clock, uploads, surveys, readers: BTreeMap::new(), sender, messages })
+        let announcer = Announcer::start(Arc::clone(&access))?;
+        Ok(Self {
+            access,
+            target,
+            clock,
+            uploads,
+            announcer,
+            surveys,
+            readers: BTreeMap::new(),
+            sender,
+            messages,
+        })
     }
 
     /// Returns the result of [`Recorder::tick`] at the end of the backup.
@@ -68,6 +81,9 @@ impl Threads {
             while let Some(news) = self.uploads.next_news() {
                 recorder.see_news(news)?;
             }
+            if let Some((announcement, address)) = self.announcer.next_result() {
+                recorder.see_announced(announcement, address);
+            }
             // The time must be read later, so that a follower stores all writes before the signal.
             let must_stop = status.must_stop.load(Ordering::Relaxed);
             if let Some(newest_ms) = recorder.tick(self.clock.now(), self.uploads.backlog(), must_stop)? {
@@ -76,6 +92,7 @@ impl Threads {
             for job in recorder.take_jobs() {
                 self.uploads.add(job)?;
             }
+            recorder.take_announcement().into_iter().for_each(|one| self.announcer.add(one));
             self.publish(&recorder, status);
         }
     }
@@ -152,6 +169,7 @@ impl Threads {
         status.streams.store(recorder.stream_count() as u64, Ordering::Relaxed);
         status.waiting_batches.store(self.uploads.backlog().objects as u64, Ordering::Relaxed);
         status.set_aside.store(catalog.set_aside.len() as u64, Ordering::Relaxed);
+        status.losses.store(recorder.loss_count() as u64, Ordering::Relaxed);
         status.faults.store(recorder.fault_count() as u64, Ordering::Relaxed);
     }
 }

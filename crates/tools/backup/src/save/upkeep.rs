@@ -4,7 +4,8 @@ use crate::Target;
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};
 use crate::batches::{self, Merged};
-use crate::catalog::{Catalog, TimelineId};
+use crate::catalog::{Catalog, CountedLoss, TimelineId};
+use crate::lost_keys::Count;
 use shoal_source::{Error, Outcome};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,6 +17,7 @@ pub(super) enum Upkeep {
     Clean(Needed),
     Audit(Audit),
     Merge(Range<u64>),
+    Count(Box<Count>),
 }
 
 /// The parts that a catalog needs.
@@ -32,6 +34,7 @@ pub(super) enum Upkept {
     Audited(Outcome<Findings>),
     /// The second result is that of deleting the single batches.
     Merged(Outcome<Merged>, Outcome),
+    Counted(TimelineId, Outcome<CountedLoss>),
 }
 
 impl Upkeep {
@@ -39,6 +42,7 @@ impl Upkeep {
         match self {
             Self::Clean(needed) => Upkept::Cleaned(needed.clean(target)),
             Self::Audit(audit) => Upkept::Audited(audit.run(target)),
+            Self::Count(count) => Upkept::Counted(count.id, count.run(target)),
             Self::Merge(numbers) => {
                 let merged = batches::merge(target, numbers.clone());
                 let singles = numbers.start..merged.as_ref().map_or(0, |merged| merged.end);
@@ -57,6 +61,7 @@ impl Upkept {
         match self {
             Self::Cleaned(cleaned) => ("cleaning", cleaned.as_ref().err()),
             Self::Audited(findings) => ("audit", findings.as_ref().err()),
+            Self::Counted(_, counted) => ("counting", counted.as_ref().err()),
             Self::Merged(merged, deleted) => ("merging", merged.as_ref().err().or(deleted.as_ref().err())),
         }
     }

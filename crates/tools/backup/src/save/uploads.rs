@@ -42,7 +42,7 @@ pub(super) struct Uploads {
     has_full_disk: bool,
     waiting: usize,
     /// The number of open tasks of the slow thread.
-    /// Each has a timeline or a catalog, or is the one audit or merge.
+    /// Each has a timeline or a catalog, or is the one audit, merge or count.
     slow_tasks: usize,
     queue: Sender<(String, Content)>,
     slow_queue: Sender<SlowWork>,

@@ -82,6 +82,12 @@ impl Target {
         self.store.path()
     }
 
+    /// The name under which another process finds the target. The credentials of S3 are never a part of it.
+    pub(crate) fn location(&self) -> String {
+        let absolute = self.path().and_then(|path| std::path::absolute(path).ok());
+        absolute.map_or_else(|| self.shown.clone(), |path| path.display().to_string())
+    }
+
     /// The directory for the temporary files of a reader, which may lack the permission to write to the
     /// target.
     pub(crate) fn scratch(&self) -> PathBuf {

@@ -109,6 +109,7 @@ impl Rehearsal {
         let settings = Settings {
             rules: Rules { follows, batch_ms: BATCH_MS, keep, writer },
             address: "the source".to_owned(),
+            location: target.location(),
             operator,
             exits_on_refusal: false,
             snapshot_age_ms,
@@ -277,6 +278,10 @@ impl Rehearsal {
                 Job::Store(name, bytes) => self.objects.push_back((name, bytes)),
                 Job::Upkeep(upkeep) => self.slow_jobs.push_back(SlowJob::Upkeep(upkeep)),
             }
+        }
+        // The servers of a simulation are told nothing.
+        if let Some(announcement) = self.recorder.take_announcement() {
+            self.recorder.see_announced(announcement, None);
         }
         Ok(end.is_some())
     }
