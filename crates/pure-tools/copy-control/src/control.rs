@@ -9,8 +9,9 @@
 //! Each failure leads back to the admission, which reads the destination again.
 //! So a new process loses nothing by starting there.
 
-use crate::judge::{Basis, Held, Permit, Primary, Ruling, judge};
+use crate::judge::{Held, JudgedPermit, Primary, Ruling, judge};
 use shoal_protocol::ErrorCode;
+use shoal_replication::Permit;
 use shoal_state_machine::Backoff;
 
 /// The pause before further snapshots doubles up to the maximum, so that the source is not kept busy.
@@ -74,9 +75,9 @@ pub enum Action {
         reason: String,
     },
     /// Stores the places of the snapshots, empties the destination, and sends them.
-    Replace(Permit),
+    Replace(JudgedPermit),
     /// Stores the places of the last look, and begins to overwrite the destination key by key.
-    Scan(Permit),
+    Scan(JudgedPermit),
     /// Applies batches until the copy ends or fails.
     Follow,
     /// Stores the loss, and ends the copy.
@@ -148,7 +149,7 @@ impl Control {
                 carry_out(self.judge(&held, &snapshots), Way::Snapshots)
             }
             (Phase::SettingAside(way), Observation::Done) => {
-                carry_out(Ruling::Replace(Permit(Basis::SetAside)), way)
+                carry_out(Ruling::Replace(JudgedPermit(Permit::saved())), way)
             }
             (Phase::Supplying(_), Observation::Done) => {
                 self.is_lost = false;

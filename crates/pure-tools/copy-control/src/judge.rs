@@ -4,7 +4,7 @@
 //! All other facts merely choose between two ways of keeping the data.
 
 use shoal_protocol::SlotRanges;
-use shoal_replication::{DataPoint, Lineage, Proof, Successor, Verdict, compare};
+use shoal_replication::{DataPoint, Lineage, Permit, Successor, Verdict, compare, has_lost_most_keys};
 
 /// The data of a destination.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub struct Primary {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Ruling {
-    Replace(Permit),
+    Replace(JudgedPermit),
     /// The data must be saved first. The text has sentences with the reason.
     SetAside(String),
     /// The source has lost data, or has restarted without a sign of them. The destination may be the only one
@@ -56,18 +56,11 @@ pub enum Ruling {
     Keep(String),
 }
 
-/// The permission to delete the data of a destination.
+/// The permission to delete the data of a destination. Only this crate can create one, so the code that
+/// carries out its actions cannot decide on a deletion by itself.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Permit(pub(crate) Basis);
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Basis {
-    Contained(Proof),
-    Empty,
-    GivenUp,
-    SetAside,
-}
+pub struct JudgedPermit(pub(crate) Permit);
 
 /// The reason why the source is not known to contain one origin. The order matters: the last variant that
 /// applies to any origin decides, and those after `SmallLoss` lead to [`Ruling::Keep`].
@@ -85,11 +78,15 @@ enum Doubt {
 
 /// Compares the data of a destination with all primaries of the source.
 pub fn judge(held: &Held, primaries: &[Primary]) -> Ruling {
-    let origins = match held {
-        Held::Nothing => return Ruling::Replace(Permit(Basis::Empty)),
-        Held::GivenUp => return Ruling::Replace(Permit(Basis::GivenUp)),
-        Held::Data(origins) => origins,
+    let permit = match held {
+        Held::Nothing => Permit::if_empty(0),
+        Held::GivenUp => Some(Permit::given_up("shoal copy reset")),
+        Held::Data(origins) => return judge_origins(origins, primaries),
     };
+    permit.map_or_else(|| judge_origins(&[], primaries), |permit| Ruling::Replace(JudgedPermit(permit)))
+}
+
+fn judge_origins(origins: &[Origin], primaries: &[Primary]) -> Ruling {
     let mut proof = None;
     let mut gravest = None;
     for origin in origins {
@@ -100,7 +97,7 @@ pub fn judge(held: &Held, primaries: &[Primary]) -> Ruling {
         }
     }
     let doubt = match (gravest, proof) {
-        (None, Some(proof)) => return Ruling::Replace(Permit(Basis::Contained(proof))),
+        (None, Some(proof)) => return Ruling::Replace(JudgedPermit(Permit::contained(proof))),
         (doubt, _) => doubt.unwrap_or(Doubt::Unknown),
     };
     let mut text = doubt.text().to_owned();
@@ -183,7 +180,7 @@ fn fall_of_keys(origins: &[Origin], primaries: &[Primary]) -> Option<String> {
         counts.extend(origins.iter().filter_map(of_shard));
     }
     counts.push(("The source", sum_before, sum_now));
-    let (name, before, now) = counts.into_iter().find(|(_, before, now)| now.saturating_mul(2) < *before)?;
+    let (name, before, now) = counts.into_iter().find(|&(_, before, now)| has_lost_most_keys(before, now))?;
     Some(format!("{name} had {before} keys, and has returned with {now}."))
 }
 

@@ -16,6 +16,6 @@ pub use closing::{has_let_script_write, lets_scripts_write};
 pub use control::{Action, Admission, Control, Observation, Settings};
 pub use counters::{Counters, Finding, Heard};
 pub use coverage::{Coverage, Gap};
-pub use judge::{Held, Origin, Permit, Primary, Ruling, judge};
+pub use judge::{Held, JudgedPermit, Origin, Primary, Ruling, judge};
 pub use retries::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 pub use switch::{Switch, SwitchPlan, SwitchStep};

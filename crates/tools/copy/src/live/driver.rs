@@ -28,7 +28,7 @@ use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
 use super::{ADDRESSES_MAX, CopyOptions, End, first, libraries, plan, returning, switch, way_back};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
-use shoal_copy_control::{Action, Admission, Control, Fault, Held, Observation, Permit, Settings};
+use shoal_copy_control::{Action, Admission, Control, Fault, Held, JudgedPermit, Observation, Settings};
 use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
 use shoal_source::servers::Servers;
@@ -307,7 +307,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn replace(&mut self, permit: Permit) -> Flow {
+    fn replace(&mut self, permit: JudgedPermit) -> Flow {
         let snapshots = self.product.snapshots.take().ok_or(Halt::Changed)?;
         let feed = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
         if matches!(&feed, Err(Halt::Failed(error)) if can_pass(error)) {
@@ -317,7 +317,7 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    fn scan(&mut self, permit: Permit) -> Flow {
+    fn scan(&mut self, permit: JudgedPermit) -> Flow {
         let Self { source, writer, filter, product, .. } = self;
         warn(&writer.operator, WEAKER);
         hidden_expiry(source)?.iter().for_each(|text| warn(&writer.operator, text));

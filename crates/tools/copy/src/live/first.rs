@@ -11,7 +11,7 @@ use super::plan::key_count;
 use super::position::Position;
 use super::writer::Writer;
 use crate::side::Side;
-use shoal_copy_control::{Permit, Primary};
+use shoal_copy_control::{JudgedPermit, Primary};
 use shoal_formats::destination::CopyState;
 use shoal_manager::restore::{Arriving, Copied, Destination, Existing};
 use shoal_manager::{Access, Context, Operator};
@@ -66,7 +66,7 @@ pub(super) fn close(
     filter: &Filter,
     state: CopyState,
     look: SourceState,
-    _permit: Permit,
+    _permit: JudgedPermit,
 ) -> Flow {
     let was_open = !writer.record().is_closed();
     writer.peer.clone_from(&filter.topology.name);
@@ -116,7 +116,7 @@ pub(super) fn replace(
     source: &Side,
     filter: &Filter,
     snapshots: Snapshots,
-    permit: Permit,
+    permit: JudgedPermit,
 ) -> Flow<Feed> {
     let began_ms = uptime_ms();
     let look = SourceState {
