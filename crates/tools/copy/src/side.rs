@@ -7,9 +7,12 @@ use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{ErrorCode, Prospect};
+use shoal_source::election::Election;
+use shoal_source::probe::Status;
 use shoal_source::servers::Surveyor;
 use shoal_source::{Error, ErrorKind, Fingerprint, Outcome, slots, time};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The primary of a part, or of some slots.
@@ -54,6 +57,8 @@ pub(crate) struct Side {
     shards: Vec<Shard>,
     /// The other servers that Sentinels or the cluster know.
     reserves: Vec<Shard>,
+    /// The primaries that a replica could replace.
+    elections: Vec<(Address, Election)>,
     fingerprints: Vec<Fingerprint>,
     /// The slots without an owner, at the last survey.
     unserved: SlotRanges,
@@ -102,6 +107,7 @@ impl Side {
             surveyors,
             shards,
             reserves,
+            elections: Vec::new(),
             fingerprints,
             unserved: SlotRanges::default(),
             links,
@@ -152,6 +158,7 @@ impl Side {
     pub fn survey(&mut self) -> Outcome {
         let mut shards = Vec::new();
         let mut reserves = Vec::new();
+        let mut elections = Vec::new();
         let mut fingerprints = Vec::new();
         let mut failed = None;
         let mut unserved = SlotRanges::default();
@@ -163,6 +170,8 @@ impl Side {
             }
             failed = failed.or(view.failed.into_iter().next());
             let own = (view.is_replica && self.stays_at_replica).then(|| servers.address.clone());
+            let replaceable = view.primaries.iter().filter(|primary| !primary.election.candidates.is_empty());
+            elections.extend(replaceable.map(|primary| (primary.address.clone(), primary.election.clone())));
             shards.extend(view.primaries.into_iter().map(|primary| Shard {
                 part,
                 address: own.clone().unwrap_or(primary.address),
@@ -182,10 +191,25 @@ impl Side {
         shards.sort_by_key(|shard| (shard.part, shard.slots.as_ref().map(SlotRanges::first)));
         self.shards = shards;
         self.reserves = reserves;
+        self.elections = elections;
         self.fingerprints = fingerprints;
         failed.map_or(Ok(()), |address| {
             Err(ErrorKind::Server.error(format!("The primary {address} has failed.")))
         })
+    }
+
+    /// Fails while a replica may still replace a primary that has just started.
+    pub fn require_chosen_primaries(&mut self) -> Outcome {
+        for shard in self.serving() {
+            let Some((_, election)) =
+                self.elections.iter().find(|(address, _)| *address == shard.address).cloned()
+            else {
+                continue;
+            };
+            let access = Arc::clone(&self.topology.parts[shard.part].access);
+            self.at(&shard, |link| election.require_end(&Status::read(&mut link.client)?, &access))?;
+        }
+        Ok(())
     }
 
     /// Ends all connections, also those whose replies were not all read.

@@ -4,6 +4,7 @@
 //! | modules | concern |
 //! |---|---|
 //! | `servers`, `view` | the survey of the primaries behind an address; the meaning of its replies |
+//! | `election` | the wait for a failover that may replace a restarted primary |
 //! | `fingerprint` | the identity of a source |
 //! | `reader`, `tap` | the thread that reads a primary; its connection |
 //! | `head`, `digests` | the part of a snapshot before its keys; the keys of each slot in it |
@@ -12,6 +13,7 @@
 //! | `error`, `scratch`, `time` | the errors of both tools; temporary files; times as users write them |
 
 pub mod digests;
+pub mod election;
 mod error;
 mod fingerprint;
 pub mod head;

@@ -1,6 +1,7 @@
 //! The primaries of a source, as one of its servers sees them. This module only interprets replies, and
 //! [`crate::servers`] asks for them.
 
+use crate::election::Election;
 use crate::{Fingerprint, Outcome, fail};
 use serde::{Deserialize, Serialize};
 use shoal_client::Address;
@@ -12,6 +13,8 @@ use std::collections::BTreeMap;
 /// The number of refused views after which a view of other servers, or with an older epoch, counts. The
 /// cluster may be a new one.
 const DOUBTED_VIEWS_MAX: usize = 40;
+/// The flags with which a Sentinel shows a server that is down, or a primary that it replaces.
+const DOUBTING_FLAGS: [&str; 3] = ["s_down", "o_down", "failover_in_progress"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Primary {
@@ -19,6 +22,8 @@ pub struct Primary {
     /// `None` outside a cluster.
     pub slots: Option<SlotRanges>,
     pub node_id: Option<String>,
+    /// A tool must [await its end](Election::require_end) before it reads or judges this primary.
+    pub election: Election,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,7 +83,7 @@ pub struct ViewFilter {
 impl Primary {
     /// A primary outside a cluster.
     pub fn alone(address: Address) -> Self {
-        Self { address, slots: None, node_id: None }
+        Self { address, slots: None, node_id: None, election: Election::default() }
     }
 }
 
@@ -102,10 +107,15 @@ impl Answer {
         let is_alive = |node: &&Node| has_address(node) && !node.has_flag("fail");
         let primaries = || nodes.iter().filter(|node| !node.is_replica());
         let slots_of = |node: &Node| SlotRanges::from_iter(node.slots.iter().copied());
+        let candidates_of = |primary: &Node| {
+            let replicas = nodes.iter().filter(|node| node.primary_id.as_ref() == Some(&primary.id));
+            replicas.filter(|node| is_alive(node) && !node.has_flag("fail?")).map(address_of).collect()
+        };
         let primary = |node: &Node| Primary {
             address: address_of(node),
             slots: Some(slots_of(node)),
             node_id: Some(node.id.clone()),
+            election: Election { candidates: candidates_of(node), is_under_way: false },
         };
         let mut served = SlotRanges::default();
         primaries().for_each(|node| served.add(&slots_of(node)));
@@ -143,9 +153,16 @@ impl Answer {
         let sentinels = sentinels.as_elements().unwrap_or_default();
         // Redis lists a backup or a copy as a replica with the port 0.
         let has_port = |server: &&Value| text(server, "port").is_some_and(|port| port != "0");
-        let reserves = Vec::from_iter(
-            replicas.as_elements().into_iter().flatten().filter(has_port).filter_map(address_of),
-        );
+        let replicas = || replicas.as_elements().into_iter().flatten().filter(has_port);
+        let reserves = Vec::from_iter(replicas().filter_map(address_of));
+        let is_doubted = |server: &Value| {
+            let flags = text(server, "flags").unwrap_or_default();
+            flags.split(',').any(|flag| DOUBTING_FLAGS.contains(&flag))
+        };
+        let election = Election {
+            candidates: replicas().filter(|replica| !is_doubted(replica)).filter_map(address_of).collect(),
+            is_under_way: is_doubted(primary),
+        };
         let mut fingerprint = Fingerprint::default();
         for server in reserves.iter().chain(&address_of(primary)) {
             fingerprint.add_server(&server.to_string());
@@ -158,7 +175,9 @@ impl Answer {
         let is_ahead = text(primary, "failover-state").is_some_and(|state| state == "reconf_slaves");
         let view = SourceView {
             fingerprint,
-            primaries: Vec::from_iter(address_of(primary).map(Primary::alone)),
+            primaries: Vec::from_iter(
+                address_of(primary).map(|address| Primary { election, ..Primary::alone(address) }),
+            ),
             reserves,
             epoch: epoch.saturating_sub(is_ahead.into()),
             ..SourceView::default()

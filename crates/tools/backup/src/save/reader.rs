@@ -9,6 +9,7 @@ use crate::Target;
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::SlotRanges;
+use shoal_source::election::Election;
 use shoal_source::probe::myself_in;
 use shoal_source::reader::{ANSWER_LIMIT, Reader, Recipient, Sink};
 use shoal_source::tap::{Beginning, Download, Greeting, ResumePoint};
@@ -44,6 +45,7 @@ pub(super) struct Reporter {
     pub address: Address,
     /// The node that the cluster expects at the address.
     pub node_id: Option<String>,
+    pub election: Election,
     pub access: Arc<Access>,
     pub target: Arc<Target>,
     pub clock: SteadyClock,
@@ -70,6 +72,7 @@ impl Recipient for Reporter {
             reading.status.node = myself_in(&client.text(&["CLUSTER", "NODES"])?);
         }
         require_primary(&reading.status, self.node_id.as_deref())?;
+        self.election.require_end(&reading.status, &self.access)?;
         Ok(Opening { reading, is_marked: false, usual_lead_ms: self.usual_lead_ms, continuation: None })
     }
 

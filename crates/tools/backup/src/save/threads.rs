@@ -136,6 +136,7 @@ impl Threads {
                         id,
                         address: primary.address,
                         node_id: primary.node_id,
+                        election: primary.election,
                         access: Arc::clone(&self.access),
                         target: Arc::clone(&self.target),
                         clock: self.clock,

@@ -126,6 +126,7 @@ impl<'a> Driver<'a> {
                     look::begin_streams(&mut self.source)?;
                 }
                 self.product.look = SourceState::with_lineages(&mut self.source)?;
+                self.source.require_chosen_primaries()?;
                 return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
             }
             Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),

@@ -215,7 +215,13 @@ impl Watcher {
     fn read(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow {
         let address = &primary.address;
         let access = &self.parts[part].servers.access;
-        let read = || Probe::open(access, address, primary.slots.is_some())?.read();
+        let read = || {
+            let status = Probe::open(access, address, primary.slots.is_some())?.read()?;
+            if status.obstacle().is_none() {
+                primary.election.require_end(&status, access)?;
+            }
+            Outcome::Ok(status)
+        };
         let status = read().map_err(|error| error.reworded(|reason| unreadable(address, reason)))?;
         let reading = Reading::of(status, address);
         if let Some(reason) = reading.obstacle {
