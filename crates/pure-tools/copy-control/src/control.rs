@@ -80,7 +80,7 @@ pub enum Action {
     Scan(JudgedPermit),
     /// Applies batches until the copy ends or fails.
     Follow,
-    /// Stores the loss, and ends the copy.
+    /// Stores the loss, and ends the copy. The next process judges again.
     Stop {
         loss: String,
     },
@@ -200,7 +200,7 @@ impl Control {
         } else if left_ms > 0 {
             (Phase::Idle, Action::Wait { duration_ms: left_ms.min(PAUSES.first_ms()) })
         } else {
-            let is_checked = matches!(admission.held, Held::Data(_));
+            let is_checked = matches!(admission.held, Held::Data(_) | Held::LastCopy { .. });
             (Phase::Beginning(admission, ruling), Action::BeginSnapshots { is_checked })
         }
     }

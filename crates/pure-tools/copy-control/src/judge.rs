@@ -14,6 +14,12 @@ pub enum Held {
     GivenUp,
     /// The data have come from these positions of the source. If the list is empty, their origin is unknown.
     Data(Vec<Origin>),
+    /// The same, and an earlier ruling has found that the source lacked them. Only a proof revises it, because
+    /// each further restart or failover of the source leaves fewer signs of the loss.
+    LastCopy {
+        origins: Vec<Origin>,
+        loss: String,
+    },
 }
 
 /// The place in the stream of one shard that the destination has reached.
@@ -82,6 +88,12 @@ pub fn judge(held: &Held, primaries: &[Primary]) -> Ruling {
         Held::Nothing => Permit::if_empty(0),
         Held::GivenUp => Some(Permit::given_up("shoal copy reset")),
         Held::Data(origins) => return judge_origins(origins, primaries),
+        Held::LastCopy { origins, loss } => {
+            return match judge_origins(origins, primaries) {
+                Ruling::SetAside(_) => Ruling::Keep(loss.clone()),
+                ruling => ruling,
+            };
+        }
     };
     permit.map_or_else(|| judge_origins(&[], primaries), |permit| Ruling::Replace(JudgedPermit(permit)))
 }
@@ -241,6 +253,16 @@ pub(crate) mod tests {
         ] {
             let ruling = format!("{:?}", judge(&Held::Data(vec![origin()]), std::slice::from_ref(&primary)));
             assert!(ruling.starts_with(expected), "{primary:?}: {ruling}");
+        }
+    }
+
+    #[test]
+    fn only_a_proof_revises_a_loss() {
+        let held = Held::LastCopy { origins: vec![origin()], loss: "Lost.".to_owned() };
+        let promoted = |last| Primary { address: 2, ..restarted(last) };
+        assert!(matches!(judge(&held, &[promoted(50)]), Ruling::Replace(_)));
+        for primary in [promoted(49), unknown()] {
+            assert_eq!(judge(&held, &[primary]), Ruling::Keep("Lost.".to_owned()));
         }
     }
 

@@ -3,6 +3,7 @@
 mod changes;
 mod closed_source;
 mod divergence;
+mod elections;
 mod evidence;
 mod faults_of_both_sides;
 mod gate;

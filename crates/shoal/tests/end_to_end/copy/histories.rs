@@ -51,6 +51,8 @@ fn data_that_are_set_aside_can_be_restored() {
     source.start();
     copy.wait_for("the older value", || call(&destination, "GET a") == "old");
     assert!(copy.log().contains("has set its data aside in dump.rdb.before-sync"), "{}", copy.log());
+    let advice = format!("`shoal recover {} --into {} --dry-run`", destination.address(), source.address());
+    assert!(copy.log().contains(&advice), "{}", copy.log());
     assert!(destination.info("persistence", "set_aside0").unwrap().contains("restarted with older data"));
     let mut restore = Command::new(SHOAL);
     restore

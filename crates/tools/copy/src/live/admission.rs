@@ -32,7 +32,6 @@ pub(super) struct Facts<'a> {
     pub choice: &'a Choice,
     pub placement: u64,
     pub may_save: bool,
-    pub continues_after_loss: bool,
 }
 
 /// # Errors
@@ -94,17 +93,27 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
                 "{name} has lost its min-replicas-to-write, so clients may have written to it. A rollback is no longer possible."
             )
         }
-        _ if position.loss.is_some() && facts.continues_after_loss => return Ok(Start::Replace),
-        _ if let Some(loss) = &position.loss => loss_text(name, loss),
+        // The judge decides whether the source has got the data back.
+        _ if position.loss.is_some() => return Ok(Start::Replace),
         _ if stored.is_agreed && !position.streams.is_empty() => return Ok(Start::Resume),
         _ => return Ok(Start::Replace),
     };
     Err(ErrorKind::Refused.error(refusal))
 }
 
-pub(super) fn loss_text(name: &str, loss: &str) -> String {
+/// The message of a copy that ends because the source lacks data. `remedy` says how the copy can continue.
+pub(super) fn loss_text(name: &str, loss: &str, remedy: &str) -> String {
     format!(
-        "{loss} The destination keeps its data. `shoal copy open {name}` promotes it, so that clients can use them, and `shoal copy reset {name}` gives them up."
+        "{loss} The destination keeps its data. If a replica that has them takes over at the source, start the copy again. \
+         Otherwise `shoal copy open {name}` promotes the destination, so that clients can use its data. {remedy}"
+    )
+}
+
+/// The advice for data that the destination `name` has set aside.
+pub(super) fn recovery_text(name: &str, source: &str) -> String {
+    format!(
+        "`shoal recover {name} --into {source} --dry-run` shows the keys that the source lacks. Without --dry-run, it \
+         brings them back to the source, and keeps newer writes."
     )
 }
 
@@ -143,8 +152,7 @@ mod tests {
             (Following, "own", 1, "match", Err("another --match")),
             (Open, "own", 1, "returning save", Ok(Start::SaveFirst)),
             (Following, "own", 1, "pool", Err("keys on other servers")),
-            (Following, "own", 1, "loss", Err("keeps its data")),
-            (Following, "own", 1, "loss continue", Ok(Start::Replace)),
+            (Following, "own", 1, "loss", Ok(Start::Replace)),
             (Following, "own", 1, "retired", Err("have moved")),
             (Following, "own", 1, "retired switching", Ok(Start::Resume)),
         ] {
@@ -176,7 +184,6 @@ mod tests {
                 },
                 placement: has("pool").into(),
                 may_save: has("save"),
-                continues_after_loss: has("continue"),
             };
             match (admit(&facts), expected) {
                 (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{words}: {error}"),

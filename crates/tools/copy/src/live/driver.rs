@@ -13,7 +13,7 @@
 //! After a temporary failure, the copy begins again with the admission. The destination is *closed* during
 //! the copy, so it refuses the writes of clients. A *foreign* destination does not run Shoal.
 
-use super::admission::{Facts, Start, admit, loss_text};
+use super::admission::{Facts, Start, admit, loss_text, recovery_text};
 use super::alarm::Alarm;
 use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
@@ -33,7 +33,7 @@ use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
 use shoal_source::servers::Servers;
 use shoal_source::time::{self, uptime_ms};
-use shoal_source::{ErrorKind, Outcome};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::Duration;
@@ -134,18 +134,35 @@ impl<'a> Driver<'a> {
                 let snapshots = self.product.snapshots.as_ref().ok_or(Halt::Changed)?;
                 return Ok(Continue(Observation::Primaries(first::receive(&mut self.writer, snapshots)?)));
             }
-            Action::SetAside { reason } => first::set_aside(&mut self.writer, &reason)?,
+            Action::SetAside { reason } => {
+                first::set_aside(&mut self.writer, &self.source.topology.name, &reason)?;
+            }
             Action::Replace(permit) => self.replace(permit)?,
             Action::Scan(permit) => self.scan(permit)?,
             Action::Follow => return self.follow().map(Break),
-            Action::Stop { loss } => {
-                let error = ErrorKind::Refused.error(loss_text(self.writer.name(), &loss));
-                self.writer.position.loss = Some(loss);
-                self.writer.write_position()?;
-                return Err(error.into());
-            }
+            Action::Stop { loss } => return Err(self.stop(loss)?.into()),
         }
         Ok(Continue(Observation::Done))
+    }
+
+    /// Stores the loss, and returns the error that ends the copy. A verdict counts only against primaries that
+    /// are still the chosen ones, so a restart or a failover since the look leads to a new one.
+    fn stop(&mut self, loss: String) -> Flow<Error> {
+        self.source.survey()?;
+        self.source.require_chosen_primaries()?;
+        let runs = |look: &SourceState| Vec::from_iter(look.primaries.iter().map(|primary| primary.run));
+        if runs(&SourceState::at(&mut self.source)?) != runs(&self.product.look) {
+            return Err(Halt::Changed);
+        }
+        let name = self.writer.name();
+        let recovery = recovery_text(name, &self.source.topology.name);
+        let remedy = format!(
+            "Or add --continue-after-loss, which sets the data aside and follows the source. Then {recovery}"
+        );
+        let error = ErrorKind::Refused.error(loss_text(name, &loss, &remedy));
+        self.writer.position.record_loss(loss, &self.product.look.points);
+        self.writer.write_position()?;
+        Ok(error)
     }
 
     /// Turns the failure of an action into an observation. Returns an error if no further attempt can help.
@@ -198,6 +215,8 @@ impl<'a> Driver<'a> {
             Held::Nothing
         } else if position.source.is_empty() {
             Held::GivenUp
+        } else if let Some(loss) = position.loss.clone() {
+            Held::LastCopy { origins: position.origins(), loss }
         } else {
             Held::Data(position.origins())
         };
@@ -254,7 +273,6 @@ impl<'a> Driver<'a> {
             choice: &options.choice,
             placement: source.topology.placement_digest(),
             may_save: options.save_to.is_some(),
-            continues_after_loss: options.continues_after_loss,
         })?;
         if !self.has_begun {
             plan::show(source, writer, options, start)?;

@@ -1,6 +1,6 @@
 //! Replaces the data of the destination with snapshots of the source.
 
-use super::admission::loss_text;
+use super::admission::{loss_text, recovery_text};
 use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::definitions;
 use super::feed::{Feed, Snapshots};
@@ -30,7 +30,7 @@ const PROGRESS_MS: u64 = 10_000;
 const KEYS_PER_LOOK: u64 = 256;
 
 /// Lets the destination save its data. It keeps them, and the copy ends, if that is impossible.
-pub(super) fn set_aside(writer: &mut Writer, reason: &str) -> Flow {
+pub(super) fn set_aside(writer: &mut Writer, source: &str, reason: &str) -> Flow {
     if !writer.stored.is_agreed {
         // A shard that has lost its record is open.
         writer.write_position()?;
@@ -41,7 +41,11 @@ pub(super) fn set_aside(writer: &mut Writer, reason: &str) -> Flow {
             let cause = error.to_string();
             let loss =
                 format!("{reason} The copied data cannot be set aside: {}.", cause.trim_end_matches('.'));
-            return Err(ErrorKind::Refused.error(loss_text(writer.name(), &loss)).into());
+            let remedy = format!(
+                "To continue the copy, save these data with `shoal backup`, and then run `shoal copy reset {}`.",
+                writer.name()
+            );
+            return Err(ErrorKind::Refused.error(loss_text(writer.name(), &loss, &remedy)).into());
         }
         Err(error) if error.kind == ErrorKind::Taken => return Err(Halt::Changed),
         Err(error) => return Err(error.into()),
@@ -50,8 +54,9 @@ pub(super) fn set_aside(writer: &mut Writer, reason: &str) -> Flow {
         "The destination has set-aside-files 0, so it gives up its data.".to_owned()
     } else {
         format!(
-            "The destination has set its data aside in {}. `shoal restore` reads such a file.",
-            files.join(", ")
+            "The destination has set its data aside in {}. {}",
+            files.join(", "),
+            recovery_text(writer.name(), source)
         )
     };
     warn(&writer.operator, &format!("{reason} {result}"));

@@ -38,7 +38,7 @@ pub(super) struct Position {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub points: Vec<StreamPosition>,
     pub sizes: Vec<Size>,
-    /// The source has lost data, and the user must decide. The text describes the loss.
+    /// The source lacked these data when a copy last judged it. The text describes the loss.
     pub loss: Option<String>,
     /// A switch may have closed the source.
     pub is_switching: bool,
@@ -206,6 +206,21 @@ impl Position {
         had_streams
     }
 
+    /// Records that the source lacks data. `present` has the ends of its streams. A stream that has gone back
+    /// under the same ID, as in a virtual machine that is rolled back, will reach the old offset with other
+    /// writes. So its ID must never give a proof.
+    pub fn record_loss(&mut self, loss: String, present: &[StreamPosition]) {
+        self.loss = Some(loss);
+        for place in self.streams.iter_mut().chain(&mut self.points) {
+            if present
+                .iter()
+                .any(|end| end.replication_id == place.replication_id && end.offset < place.changed)
+            {
+                place.replication_id.clear();
+            }
+        }
+    }
+
     /// Describes samples that are known to be missing or wrong at the destination.
     pub fn lost_samples(&self) -> Option<&str> {
         self.lost_bucket.as_deref().or(self.lost_time.as_deref())
@@ -297,6 +312,15 @@ impl Counted {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stream_that_has_gone_back_is_no_origin() {
+        let place = |letter: &str, offset| StreamPosition::default().at(letter.repeat(40), offset);
+        let mut position = Position { streams: vec![place("a", 70), place("b", 70)], ..Position::default() };
+        position.record_loss(String::new(), &[place("a", 69), place("b", 70)]);
+        let known = Vec::from_iter(position.origins().iter().map(|origin| origin.point.id.is_some()));
+        assert_eq!(known, [false, true]);
+    }
 
     #[test]
     fn slots_without_a_place_have_an_unknown_origin() {
