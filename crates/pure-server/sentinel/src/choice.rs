@@ -140,6 +140,9 @@ impl Group {
         {
             return Some("is a master with data of unknown origin");
         }
+        if self.identity.is_of_other_dataset(report) {
+            return Some("has another dataset than the last master");
+        }
         if self.witness(common).is_some() {
             let has_data = standing.has_data() && report.dataset.has_keys;
             return (!has_data).then_some("does not have the data of the group");

@@ -23,6 +23,8 @@ pub(crate) const GRACE_MS: u64 = 180_000;
 pub(crate) struct DatasetIdentity {
     /// The replication IDs of the members and the run IDs of the masters, the latest one last.
     ids: Vec<String>,
+    /// The last report of a master with the data of the group.
+    accepted: Option<Report>,
     /// A member has reported keys.
     has_had_keys: bool,
     /// The master has had other data since this time.
@@ -61,6 +63,17 @@ impl DatasetIdentity {
             && prefixes.is_some_and(|(one, other)| one != other)
             && !rival.dataset.is_related_to(&master.dataset)
             && self.knows(rival)
+    }
+
+    /// Records the report of a master whose data are those of the group.
+    pub fn accept(&mut self, master: &Report) {
+        self.accepted = Some(master.clone());
+    }
+
+    /// Whether a server has known IDs, but certainly not the dataset of the last accepted master. The answer
+    /// stays the same while that master is down or has lost its data.
+    pub fn is_of_other_dataset(&self, report: &Report) -> bool {
+        self.accepted.as_ref().is_some_and(|master| self.has_two_datasets(report, master))
     }
 
     /// Records the IDs of a member. Returns whether one was new.

@@ -131,8 +131,11 @@ impl Group {
         let Sighting { standing, report, is_current, .. } = &self.master.sighting;
         let standing = *standing;
         if standing == Standing::Own {
-            if report.role == Some(Role::Master) && self.review_prefixes() {
-                common.saves.record_change();
+            if report.role == Some(Role::Master) {
+                self.identity.accept(report);
+                if self.review_prefixes() {
+                    common.saves.record_change();
+                }
             }
             return self.identity.end_doubt();
         }
@@ -180,6 +183,7 @@ impl Group {
             }
         }
         self.identity.learn(report);
+        self.identity.accept(report);
         self.master.sighting.standing = Standing::Own;
         self.master.sighting.was_own = true;
         self.review_prefixes();
@@ -273,6 +277,7 @@ impl Group {
             is_better
                 && server.sighting.has_own_keys()
                 && report.dataset.id != master.report.dataset.id
+                && !self.identity.is_of_other_dataset(report)
                 && report.replica.priority > 0
                 && server.info_at >= Some(self.master.found_at)
                 && server.down_since.is_none()

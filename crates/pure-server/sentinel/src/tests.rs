@@ -3,6 +3,7 @@
 use crate::*;
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Machine, Monotonic, Now};
+use std::collections::BTreeMap;
 
 const MASTER: u16 = 6379;
 const GROUP: &str = "mymaster";
@@ -23,6 +24,8 @@ struct Fixture {
     unreachable: Vec<u16>,
     /// The replica on this port reports the role of a master.
     promoted: Option<u16>,
+    /// Further lines of INFO, by the port of the server.
+    datasets: BTreeMap<u16, String>,
     outputs: Vec<Output>,
     saves_fail: bool,
 }
@@ -55,6 +58,7 @@ impl Fixture {
             refusing: Vec::new(),
             unreachable: Vec::new(),
             promoted: None,
+            datasets: BTreeMap::new(),
             outputs: Vec::new(),
             saves_fail: false,
         };
@@ -105,6 +109,7 @@ impl Fixture {
                      slave_repl_offset:{port}\r\nslave_priority:100\r\n"
                 ),
             };
+            let info = info + self.datasets.get(&port).map_or("", String::as_str);
             let value = match words[0].as_str() {
                 "PING" => Value::Simple(b"PONG".to_vec()),
                 "INFO" if port < 26_000 => Value::Bulk(info.into_bytes()),
@@ -401,4 +406,22 @@ fn the_master_under_another_address_does_not_follow_itself() {
     fixture.connections.clear();
     fixture.pass_ms(25_000);
     assert!(!fixture.events().contains(&"+convert-to-slave"));
+}
+
+/// The Sentinel has met the stranger `b` at the master's address, before the master `a` had a backlog.
+#[test]
+fn a_replica_of_a_known_stranger_is_not_promoted() {
+    let mut fixture = Fixture::new(1, &[]);
+    let mut state = fixture.sentinel.state();
+    state.groups.get_mut(GROUP).unwrap().history = vec![id('a'), id('b')];
+    fixture.sentinel = Sentinel::new(Now::new(Monotonic::from_ms(1), 0), state, 1);
+    fixture.connections.clear();
+    for (port, letter) in [(MASTER, 'a'), (6380, 'a'), (6381, 'b')] {
+        let lines = format!("master_replid:{} repl_backlog_active:1 started_empty:0 db0:keys=5 ", id(letter));
+        fixture.datasets.insert(port, lines.replace(' ', "\r\n"));
+    }
+    fixture.pass_ms(11_000);
+    fixture.kill(MASTER);
+    fixture.pass_ms(200);
+    assert_eq!(fixture.sentinel.groups[GROUP].failover.chosen, Some(Address::new("10.0.0.2", 6380)));
 }
