@@ -182,6 +182,38 @@ fn an_empty_node_at_the_address_of_a_primary_does_not_deny_its_indexes() {
 }
 
 #[test]
+fn a_single_server_at_the_address_of_a_primary_gives_no_index_to_the_cluster() {
+    let mut nodes = Forwarded::start(2, 0, "cluster-node-timeout 60000\ncluster-fast-failure-detection no");
+    let [node, replaced] = &mut nodes.cluster.nodes[..] else { unreachable!() };
+    replaced.kill();
+    let own_lines = std::fs::read_to_string(replaced.path("server.conf")).unwrap();
+    std::fs::write(
+        replaced.path("server.conf"),
+        format!("{own_lines}\ncluster-enabled no\ncluster-forwarding no\n"),
+    )
+    .unwrap();
+    replaced.start();
+    assert_eq!(call(replaced, CREATE), "OK");
+    let reply = node.cli(&["FT.INFO", "shop"]);
+    assert!(reply.contains("no such index"), "{reply}");
+    assert!(!node.cli(&["FT._LIST"]).contains("shop"));
+}
+
+#[test]
+fn a_cluster_with_a_renamed_cluster_command_has_indexes() {
+    let mut nodes = Forwarded::start(2, 0, "");
+    for node in &mut nodes.cluster.nodes {
+        node.stop();
+        let own_lines = std::fs::read_to_string(node.path("server.conf")).unwrap();
+        std::fs::write(node.path("server.conf"), format!("{own_lines}\nrename-command CLUSTER hidden\n"))
+            .unwrap();
+        node.start();
+    }
+    wait_for("the index", LATER, || call(&nodes.cluster.nodes[1], CREATE) == "OK");
+    assert_eq!(call(&nodes.cluster.nodes[0], COUNT), "0");
+}
+
+#[test]
 fn a_user_needs_rights_on_the_prefixes() {
     let (server, nodes) = (Server::shoal(""), shards(2, 0, ""));
     shop(&server);

@@ -6,6 +6,7 @@ use shoal_cluster::NodeFlags;
 use shoal_cluster::view::NodeFacts;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::scanner::bulk;
+use shoal_server_core::ClientCore;
 use shoal_spanning::Peer;
 use shoal_state_machine::Monotonic;
 
@@ -104,9 +105,9 @@ impl<T> Calls<T> {
             let node = context.below.view().and_then(|view| view.node_by_name(&call.peer.0));
             match context.links.receive(call.link, context.owner) {
                 Ok(None) if now < call.deadline && node.is_some_and(|node| !is_failing(node)) => index += 1,
-                // A node that refuses the question, for example because CLUSTER is renamed, passes too.
                 Ok(Some(reply))
-                    if call.awaited == Awaited::NodeId && bulk(&reply).is_none_or(|id| id == call.peer.0) =>
+                    if call.awaited == Awaited::NodeId
+                        && is_of_member(context.below.base.core(), call.peer, &reply) =>
                 {
                     call.awaited = Awaited::Selection;
                 }
@@ -129,6 +130,18 @@ impl<T> Calls<T> {
     /// Closes the connections of all open requests, so that their nodes stop the work.
     pub fn cancel(&mut self, context: &mut CallContext<'_, '_>) {
         self.0.drain(..).for_each(|call| context.links.close(context.below, call.link));
+    }
+}
+
+/// Whether a reply to `CLUSTER MYID` can come from this member. Links have all permissions, so a member refuses
+/// the question only if the cluster has renamed the command.
+fn is_of_member(core: &ClientCore, peer: Peer, reply: &[u8]) -> bool {
+    match bulk(reply) {
+        Some(id) => id == peer.0,
+        None => {
+            ErrorCode::of_reply(reply) == Some(ErrorCode::UnknownCommand)
+                && core.names.lookup(b"CLUSTER").is_none()
+        }
     }
 }
 
