@@ -42,6 +42,8 @@ tests:
       - {series: 'redis_instance_info{instance="full",maxmemory_policy="noeviction"}', values: 1+0x20}
       - {series: 'redis_rejected_connections_total{instance="crowded"}', values: 0+1x20}
       - {series: 'redis_uptime_in_seconds{instance="crashing"}', values: 9 0 9 0 9 0+60x15}
+      - {series: 'redis_unresolved_losses{instance="well"}', values: 0+0x17 1 0+0x1}
+      - {series: 'redis_unresolved_losses{instance="emptied"}', values: 0 1+0x19}
       - {series: 'shoal_backup_age_seconds{instance="well"}', values: 2+0x20}
       - {series: 'shoal_backup_age_seconds{instance="unsaved"}', values: 2+60x20}
       - {series: 'redis_copy_is_complete{instance="well"}', values: 0+0x10 1+0x10}
@@ -54,6 +56,7 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="ShoalNodeDown",instance="hanging"}'}
           - {value: 1, labels: '{alertname="ShoalNodeDown",instance="lost"}'}
+          - {value: 1, labels: '{alertname="ShoalLossUnresolved",instance="emptied"}'}
           - {value: 1, labels: '{alertname="ShoalClusterDown",instance="alone"}'}
           - {value: 1, labels: '{alertname="ShoalSlotsUnserved",instance="uncovered"}'}
           - {value: 1, labels: '{alertname="ShoalGoalNotReached",instance="stuck"}'}

@@ -32,6 +32,8 @@ const HEALTHY: &[Truth] = &[
     number("Down", 0),
     number("Keys", KEYS),
     ("Hit ratio", 1, 0.6..=0.9),
+    number("Unresolved losses", 0),
+    number("Keys in unresolved losses", 0),
     number("Cluster state", 1),
     number("Shards", SHARDS),
     number("Slots without service", 0),

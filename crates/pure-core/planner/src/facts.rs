@@ -5,6 +5,7 @@ use crate::node_fault::{NodeFault, counted_memory_bytes};
 use crate::text::printable;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{database_sizes, info_count, info_field, info_number, numbered_fields, property};
+use shoal_protocol::loss::Loss;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,6 +78,8 @@ pub struct Facts {
     pub disk_free_bytes: Option<u64>,
     /// A search index is incomplete, because its scan lacks memory.
     pub has_paused_index: bool,
+    /// The losses of data that nobody has recovered or dismissed.
+    pub losses: Vec<Loss>,
     /// The newest file in which the node has set data aside.
     pub kept_file: Option<String>,
     /// The reason for that file, and the number of all such files. Older releases show neither.
@@ -300,6 +303,7 @@ impl Facts {
             has_append_only_file: number("aof_enabled") == 1,
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
             has_paused_index: number("search_indexes_without_memory") > 0,
+            losses: Loss::all_in(info),
             kept_file: words("rdb_kept_file"),
             kept_reason: property(text("set_aside0"), ',', "reason").map(printable),
             kept_files: number("set_aside_files"),

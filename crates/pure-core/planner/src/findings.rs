@@ -16,6 +16,7 @@ use crate::facts::{CopyReport, Facts, Form, GoalReport, Link, Pause};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use domains::{Domain, Harm};
+use shoal_protocol::loss::LastCopy;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +83,7 @@ pub enum Problem<'a> {
     Certificate(&'a Node, i64),
     /// The node should not be a primary, for this reason.
     Unfit(&'a Node, &'a str),
-    /// The node has given up data for those of its primary, and keeps them in this file.
+    /// The node has set data aside in this file, which belongs to no unresolved loss.
     KeptFile(&'a Node, &'a str, &'a Facts),
     /// Many scripts or transactions across shards write to the same keys with this prefix.
     Untagged(&'a str),
@@ -318,7 +319,11 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let clients = percent(facts.clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
     let unfit = facts.unfit.as_deref().map(|reason| Problem::Unfit(node, reason).at(Level::Warning));
-    let kept = facts.kept_file.as_deref().map(|name| Problem::KeptFile(node, name, facts).at(Level::Note));
+    let is_of_loss = |name: &str| {
+        facts.losses.iter().any(|loss| matches!(&loss.last_copy, LastCopy::File(file) if file == name))
+    };
+    let kept = facts.kept_file.as_deref().filter(|name| !is_of_loss(name));
+    let kept = kept.map(|name| Problem::KeptFile(node, name, facts).at(Level::Note));
     let index = facts.has_paused_index.then(|| Problem::PausedIndex(node).at(Level::Warning));
     faults.chain(disk_space(node, facts)).chain(kept).chain(memory).chain(index).chain(clients).chain(unfit)
 }

@@ -4,6 +4,7 @@
 //! A tool adds a remark only for a fact that the nodes cannot know, such as the end of `shoal up`.
 
 mod absence;
+mod losses;
 mod readiness;
 mod start;
 #[cfg(test)]
@@ -12,6 +13,7 @@ mod tests;
 mod tests_of_causes;
 mod words;
 
+pub use losses::unresolved_losses;
 pub use readiness::Readiness;
 pub use start::Start;
 
@@ -47,6 +49,8 @@ pub enum Topic {
     Places,
     /// Nothing has failed, but `shoal copy` has closed the nodes for writes.
     Closed,
+    /// A loss of data is unresolved. It needs a person, but no program must wait for its end.
+    Loss,
 }
 
 impl Verdict {
@@ -64,6 +68,7 @@ impl Verdict {
                 verdict.add(remark);
             }
         }
+        unresolved_losses(layout).for_each(|(node, loss)| verdict.add(losses::remark(layout, node, loss)));
         verdict
     }
 
@@ -88,9 +93,20 @@ impl Verdict {
         levels.filter(|level| *level > Level::Note).max().unwrap_or(Level::Well)
     }
 
-    /// The worst remark that makes `shoal status` exit with 1.
+    /// The worst remark about a fault of the nodes. A start waits until there is none.
     pub fn fault(&self) -> Option<&Remark> {
-        self.remarks.iter().find(|remark| remark.level > Level::Note && remark.topic != Topic::Places)
+        let is_of_nodes = |remark: &Remark| !matches!(remark.topic, Topic::Places | Topic::Loss);
+        self.remarks.iter().find(|remark| remark.level > Level::Note && is_of_nodes(remark))
+    }
+
+    /// The remarks about unresolved losses.
+    pub fn losses(&self) -> impl Iterator<Item = &Remark> {
+        self.remarks.iter().filter(|remark| remark.topic == Topic::Loss)
+    }
+
+    /// The remark that makes `shoal status` exit with 1: a fault, or else an unresolved loss.
+    pub fn alarm(&self) -> Option<&Remark> {
+        self.fault().or_else(|| self.losses().next())
     }
 
     /// The verdict in one sentence.
@@ -101,6 +117,8 @@ impl Verdict {
             "Not all is well."
         } else if self.remarks.iter().any(|remark| remark.level == Level::Starting) {
             "A start or restart is in progress."
+        } else if has(Topic::Loss) {
+            "All nodes work, but a loss of data is unresolved."
         } else if has(Topic::Goal) {
             "All nodes work, but the cluster has not reached its desired size."
         } else if has(Topic::Places) {
@@ -112,7 +130,7 @@ impl Verdict {
         }
     }
 
-    /// Whether each shard takes writes, and each replica follows its primary.
+    /// Whether each shard takes writes, each replica follows its primary, and no loss is unresolved.
     pub fn is_all_well(&self) -> bool {
         self.state() == Level::Well && self.remarks.iter().all(|remark| remark.topic != Topic::Closed)
     }

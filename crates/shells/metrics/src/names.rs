@@ -165,6 +165,8 @@ pub const FIELDS: &[(&str, &str, Kind)] = &[
     ("tracking_total_keys", "tracking_total_keys", Kind::Gauge),
     ("tracking_total_prefixes", "tracking_total_prefixes", Kind::Gauge),
     ("unexpected_error_replies", "unexpected_error_replies", Kind::Counter),
+    ("unresolved_loss_keys", "unresolved_loss_keys", Kind::Gauge),
+    ("unresolved_losses", "unresolved_losses", Kind::Gauge),
     ("uptime_in_seconds", "uptime_in_seconds", Kind::Gauge),
     ("used_cpu_sys", "cpu_sys_seconds_total", Kind::Counter),
     ("used_cpu_sys_children", "cpu_sys_children_seconds_total", Kind::Counter),

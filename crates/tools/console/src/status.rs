@@ -24,7 +24,7 @@ const CLUSTER_COLUMNS: [usize; 2] = [3, 8];
 /// The columns with numbers, which are aligned to the right.
 const NUMBER_COLUMNS: std::ops::Range<usize> = 3..8;
 
-/// Returns 1 after a fault, and otherwise 0.
+/// Returns 1 after a fault or an unresolved loss, and otherwise 0.
 pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
     let watch = Watch::start(Arc::new(options.target.access), options.target.address, INTERVAL);
     let watch = watch.map_err(|error| io_error_text(&error))?;
@@ -41,7 +41,7 @@ pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
         (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), describe(&verdict)),
     };
     let _ = stdout().write_all(text.as_bytes());
-    Ok(i32::from(verdict.fault().is_some()))
+    Ok(i32::from(verdict.alarm().is_some()))
 }
 
 fn table(picture: &Picture<'_>) -> String {

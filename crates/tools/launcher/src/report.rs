@@ -2,7 +2,7 @@
 //! its columns and fields.
 
 use serde_json::{Value, json};
-use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};
+use shoal_manager::{domains_json, goal_json, losses_json, remarks_json, versions_json};
 use shoal_planner::{Layout, Verdict, Versions};
 use shoal_protocol::cluster_nodes::range_texts;
 
@@ -29,11 +29,11 @@ pub(crate) struct Report {
 impl Report {
     /// The exit code of `shoal status`.
     pub(crate) fn exit_code(&self) -> i32 {
-        i32::from(self.verdict.fault().is_some())
+        i32::from(self.verdict.alarm().is_some())
     }
 
     pub(crate) fn json(&self, directory: &DataDirectory) -> Value {
-        let state = match self.verdict.fault() {
+        let state = match self.verdict.alarm() {
             None => "ok",
             Some(_) if self.is_stopped => "stopped",
             Some(_) if self.verdict.is_starting() => "starting",
@@ -43,8 +43,9 @@ impl Report {
             "directory": directory.to_string(),
             "name": self.layout.name(),
             "state": state,
-            "reason": self.reason,
+            "reason": self.reason.as_ref().or(self.verdict.alarm().map(|alarm| &alarm.text)),
             "findings": remarks_json(&self.verdict),
+            "unresolved_losses": losses_json(&self.layout),
             "nodes": Vec::from_iter(self.nodes.iter().map(|node| node_json(directory.mode(), node))),
             "domains": domains_json(&self.layout),
             "goal": self.layout.goal().map(goal_json),

@@ -12,6 +12,7 @@ use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_
 use shoal_planner::verdict::{Remark, Start};
 use shoal_planner::{Durability, Layout, Node, Verdict};
 use shoal_protocol::cluster_nodes;
+use shoal_protocol::loss::{LastCopy, Loss};
 use std::collections::BTreeSet;
 
 pub(crate) struct Health<'a> {
@@ -338,6 +339,24 @@ pub fn remarks_json(verdict: &Verdict) -> Json {
     remarks
         .map(|remark| json!({"level": remark.level.name(), "text": remark.text, "advice": remark.advice}))
         .collect()
+}
+
+/// The unresolved losses of all nodes, as all programs print them in the field `unresolved_losses`.
+pub fn losses_json(layout: &Layout) -> Json {
+    let describe = |(node, loss): (&Node, &Loss)| {
+        let (copy, location) = match &loss.last_copy {
+            LastCopy::File(name) => ("file", Some(name)),
+            LastCopy::Memory => ("memory", None),
+            LastCopy::Backup(location) => ("backup", Some(location)),
+            LastCopy::None => ("none", None),
+        };
+        json!({
+            "node": node.address, "id": loss.id.to_string(), "since_unix_s": loss.since_unix_s,
+            "certain": loss.is_certain, "keys": loss.keys, "slots": loss.slots.texts(),
+            "copy": copy, "location": location, "reason": loss.reason,
+        })
+    };
+    shoal_planner::verdict::unresolved_losses(layout).map(describe).collect()
 }
 
 /// One entry for each version that the nodes run.

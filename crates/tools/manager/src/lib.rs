@@ -68,7 +68,7 @@ pub use change::{Change, Plan};
 pub use context::{Context, Entry};
 pub use control::Control;
 pub use error::{Error, ErrorKind, Outcome};
-pub use health::{domains_json, goal_json, remarks_json, versions_json};
+pub use health::{domains_json, goal_json, losses_json, remarks_json, versions_json};
 pub use hints::WITHOUT_TLS;
 pub use layout::examine;
 pub use moving::KeyMoves;

@@ -81,6 +81,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has restarted more than twice in 30 minutes."
+      - alert: ShoalLossUnresolved
+        # The wait lets a failover revise a loss that turns out to be none.
+        expr: redis_unresolved_losses > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports a loss of data. `shoal status` describes it, and `shoal recover` resolves it."
       - alert: ShoalBackupBehind
         # Before the first snapshots, the age counts from the start. So only the last line finds a backup that restarts often.
         expr: >-

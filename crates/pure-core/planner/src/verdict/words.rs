@@ -8,7 +8,7 @@ use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
 
-const RESTORE_KEPT: &str = "If keys are missing, `shoal restore FILE ADDRESS --replace` brings them back. Delete the file otherwise.";
+const READ_KEPT: &str = "If keys are missing, `shoal restore FILE ADDRESS` can load the file into an empty server, where you can read them. Delete the file otherwise.";
 const FREE_SPACE: &str = "Free disk space, or enlarge the disk.";
 
 /// The text and the advice.
@@ -138,7 +138,7 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         {
             (format!("{} {fault}, because its disk is full", node.address), FREE_SPACE)
         }
-        Problem::KeptFile(node, name, facts) => (kept_text(node, name, facts), RESTORE_KEPT),
+        Problem::KeptFile(node, name, facts) => (kept_text(node, name, facts), READ_KEPT),
         Problem::DiskFull(Node { address, .. }) => (format!("The disk of {address} is full"), FREE_SPACE),
         Problem::DiskNear(Node { address, .. }, bytes) => (
             format!(
@@ -343,10 +343,7 @@ fn closed(report: &CopyReport) -> (String, &'static str) {
 }
 
 fn kept_text(node: &Node, name: &str, facts: &Facts) -> String {
-    let mut text = format!(
-        "{} had data that its primary or source may lack, and has saved them as {name}",
-        node.address
-    );
+    let mut text = format!("{} has set data aside in {name}", node.address);
     if facts.kept_files > 1 {
         text.push_str(&format!(", the newest of {} such files", facts.kept_files));
     }

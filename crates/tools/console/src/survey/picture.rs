@@ -7,7 +7,7 @@ use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
 use shoal_manager::entrance::PoolServer;
 use shoal_manager::layout::answered;
-use shoal_manager::{domains_json, goal_json, remarks_json};
+use shoal_manager::{domains_json, goal_json, losses_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
 use shoal_planner::verdict::Remark;
@@ -169,6 +169,7 @@ impl<'a> Picture<'a> {
             "state": verdict.state().name(),
             "headline": verdict.headline(),
             "findings": remarks_json(&verdict),
+            "unresolved_losses": losses_json(&layout),
             "domains": domains_json(&layout),
             "losses": domains::answers(&layout),
             "goal": layout.goal().map(goal_json),

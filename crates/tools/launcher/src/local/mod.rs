@@ -111,7 +111,9 @@ pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
     }
     remarks.extend(start_console(&directory, &plan, options));
     drop(lock);
-    say(&status::overview(&plan, &report(&directory, &plan, reports)));
+    let report = report(&directory, &plan, reports);
+    say(&status::overview(&plan, &report));
+    report.verdict.losses().for_each(|loss| say(&loss.to_string()));
     say(&status::how_to_connect(&directory, &plan, nodes.is_detached));
     warn(remarks);
     say(&resize::reminder(&directory, &plan));
@@ -278,7 +280,7 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
         say(&status::overview(plan, &report));
         say(&status::services(directory, plan));
         say(&format!("The cluster in {directory} was running already.\n"));
-        if report.reason.is_some() {
+        if report.verdict.alarm().is_some() {
             say(&status::summary(directory, plan, &report));
         }
         return Ok(0);
