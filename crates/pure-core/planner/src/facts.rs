@@ -78,7 +78,7 @@ pub struct Facts {
     pub disk_free_bytes: Option<u64>,
     /// A search index is incomplete, because its scan lacks memory.
     pub has_paused_index: bool,
-    /// The losses of data that nobody has recovered or dismissed.
+    /// The losses of data that are neither recovered nor dismissed.
     pub losses: Vec<Loss>,
     /// The newest file in which the node has set data aside.
     pub kept_file: Option<String>,

@@ -14,8 +14,8 @@ pub enum Held {
     GivenUp,
     /// The data have come from these positions of the source. If the list is empty, their origin is unknown.
     Data(Vec<Origin>),
-    /// The same, and an earlier ruling has found that the source lacked them. Only a proof revises it, because
-    /// each further restart or failover of the source leaves fewer signs of the loss.
+    /// The same, and an earlier ruling has found that the source lacked them. Only a proof revises it,
+    /// because each further restart or failover of the source leaves fewer signs of the loss.
     LastCopy {
         origins: Vec<Origin>,
         loss: String,

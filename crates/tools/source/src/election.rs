@@ -103,7 +103,7 @@ fn history(status: &Status) -> History {
 mod tests {
     use super::*;
 
-    /// `A` and `B` stand for replication IDs.
+    /// `A` and `B` are replaced by replication IDs.
     fn status(fields: &str) -> Status {
         let info = fields.replace('A', &"a".repeat(40)).replace('B', &"b".repeat(40));
         Status::parse(info.replace(' ', "\r\n"), "")

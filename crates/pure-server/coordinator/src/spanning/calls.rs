@@ -133,8 +133,8 @@ impl<T> Calls<T> {
     }
 }
 
-/// Whether a reply to `CLUSTER MYID` can come from this member. Links have all permissions, so a member refuses
-/// the question only if the cluster has renamed the command.
+/// Whether a reply to `CLUSTER MYID` can come from this member. Links have all permissions, so a member
+/// refuses the question only if the cluster has renamed the command.
 fn is_of_member(core: &ClientCore, peer: Peer, reply: &[u8]) -> bool {
     match bulk(reply) {
         Some(id) => id == peer.0,

@@ -145,8 +145,8 @@ impl<'a> Driver<'a> {
         Ok(Continue(Observation::Done))
     }
 
-    /// Stores the loss, and returns the error that ends the copy. A verdict counts only against primaries that
-    /// are still the chosen ones, so a restart or a failover since the look leads to a new one.
+    /// Stores the loss, and returns the error that ends the copy. A verdict counts only against primaries
+    /// that are still the chosen ones, so a restart or a failover since the look leads to a new one.
     fn stop(&mut self, loss: String) -> Flow<Error> {
         self.source.survey()?;
         self.source.require_chosen_primaries()?;

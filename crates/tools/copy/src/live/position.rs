@@ -206,7 +206,7 @@ impl Position {
         had_streams
     }
 
-    /// Records that the source lacks data. `present` has the ends of its streams. A stream that has gone back
+    /// Records that the source lacks data. `present` has the ends of its streams. A stream that was rewound
     /// under the same ID, as in a virtual machine that is rolled back, will reach the old offset with other
     /// writes. So its ID must never give a proof.
     pub fn record_loss(&mut self, loss: String, present: &[StreamPosition]) {
