@@ -1,7 +1,7 @@
 //! Histories after which the destination has the last copy of some writes.
 
 use super::{Copy, Forwarded, SOURCE_LINES, call};
-use crate::support::{LATER, SHOAL, Server, wait_for};
+use crate::support::{Cluster, Kind, LATER, SHOAL, Server, wait_for};
 use std::process::Command;
 
 const SHORT_BACKLOG: &str = "repl-backlog-size 16kb\nbackup-backlog-size 0";
@@ -124,6 +124,31 @@ fn moved_slots_and_clean_restarts_need_no_file() {
         }
     });
     copy.wait_for("new snapshots", || copy.snapshots() == 2 && call(&destination, "GET a") == "2");
+    assert_eq!(destination.info("persistence", "set_aside_files"), None, "{}", copy.log());
+}
+
+for_each_kind! {
+    a_failover_in_a_cluster_needs_no_file,
+}
+
+fn a_failover_in_a_cluster_needs_no_file(kind: Kind) {
+    let backlog = if kind == Kind::Shoal { SHORT_BACKLOG } else { "repl-backlog-size 16kb" };
+    let source = Cluster::start(vec![Cluster::setup(kind).conf(&format!("{SOURCE_LINES}\n{backlog}")); 6]);
+    source.join(3);
+    let destination = Server::shoal("");
+    let mut copy = Copy::follow(&format!("{} {}", source.nodes[1].address(), destination.address()));
+    call(&source.nodes[0], "SET b 1");
+    copy.wait_for("the first value", || call(&destination, "GET b") == "1");
+    copy.restart(|| {
+        source.nodes[3].wait_until_it_follows(&source.nodes[0]);
+        assert_eq!(call(&source.nodes[3], "CLUSTER FAILOVER"), "OK");
+        source.wait_for_promotion(3);
+        for _ in 0..30 {
+            assert_eq!(call(&source.nodes[3], &format!("SET {{b}}large {}", "x".repeat(10_000))), "OK");
+        }
+        call(&source.nodes[3], "SET b 2");
+    });
+    copy.wait_for("new snapshots", || copy.snapshots() >= 2 && call(&destination, "GET b") == "2");
     assert_eq!(destination.info("persistence", "set_aside_files"), None, "{}", copy.log());
 }
 
