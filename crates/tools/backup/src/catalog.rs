@@ -485,8 +485,9 @@ impl Timeline {
         Some(stream.last_common_offset(lineage, slots)?.1)
     }
 
-    /// The slots at the last point, with only the migrations that are known to be open. A stream without marks
-    /// shows no migrations, so its [`Timeline::holding`] treats each slot as moving. That suits only a restore.
+    /// The slots at the last point, with only the migrations that are known to be open. A stream without
+    /// marks shows no migrations, so its [`Timeline::holding`] treats each slot as moving. That suits only a
+    /// restore.
     pub fn known_holding(&self) -> Cow<'_, Holding> {
         let Some(named) = &self.named_holding else { return Cow::Borrowed(&self.holding) };
         let own = self.holding.own.clone();

@@ -13,7 +13,7 @@
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
 //! | `periods`, `labels` | the times that a catalog can restore, and their names by the clocks |
 //! | `flushes`, `losses` | the mistakes that have removed keys within these times |
-//! | `succession`, `forks` | whether later timelines provably contain an earlier one, or have replaced its history |
+//! | `succession`, `forks` | whether later timelines contain an earlier one, or have replaced it |
 //! | `shortfalls`, `lost_keys` | the data that later timelines may lack, and the number of affected keys |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |

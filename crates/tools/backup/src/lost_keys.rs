@@ -29,7 +29,7 @@ pub(crate) struct Count {
     later: Vec<Snapshot>,
     /// The later data have the stream up to this offset. `None` if the snapshots must be compared.
     common: Option<u64>,
-    /// Keys that expire by this time of the clocks are no loss.
+    /// Keys that expire by this time of the clocks are not lost.
     expired_ms: u64,
     /// The batches from this one on are not stored yet.
     next_batch: u64,
@@ -201,7 +201,7 @@ impl Candidates<'_> {
             Some(Candidate::Difference(difference)) => *difference = difference.wrapping_sub(item.digest),
             // The key is back, and its expiry cannot have been the reason for its deletion.
             Some(candidate @ Candidate::Deleted) if item.expiry_ms.is_none() => {
-                *candidate = Candidate::Written
+                *candidate = Candidate::Written;
             }
             _ => {}
         }
@@ -251,7 +251,7 @@ fn read_items(
             match event {
                 RdbEvent::Function(code) => pass(code, false, None, 0),
                 RdbEvent::Entry(entry) => {
-                    pass(entry.key, true, entry.notes.expiry_ms, value_digest(entry.value))
+                    pass(entry.key, true, entry.notes.expiry_ms, value_digest(entry.value));
                 }
                 RdbEvent::Open(open) => {
                     open.key.clone_into(&mut open_key);

@@ -1,7 +1,8 @@
 //! Collects the places at which later data may lack something of a timeline.
 //!
-//! The catalog stores only facts, and this module judges them anew each time. So a verdict changes when a
-//! later primary turns out to have the data. `losses` chooses what the user is told, and `retention` what stays.
+//! The catalog stores only facts, and this module judges them again each time. So a verdict changes when a
+//! later primary turns out to have the data. `losses` chooses the shortfalls that the user is told about, and
+//! `retention` those that keep their state.
 
 use crate::catalog::{Catalog, HANDOVER_MS, Timeline, TimelineId};
 use crate::periods::{self, Period};
@@ -87,8 +88,8 @@ pub(crate) fn of(catalog: &Catalog) -> Vec<Shortfall> {
     for &id in catalog.timelines.keys().filter(|id| !replaced.superseded.contains(id)) {
         add_shrinkage(catalog, &replaced, id, &mut shortfalls);
     }
-    // Keys that have expired meanwhile are no loss.
-    for shortfall in &mut shortfalls {
+    // Unless the lineage shows a loss, the missing keys may only have expired.
+    for shortfall in shortfalls.iter_mut().filter(|shortfall| shortfall.finding != Finding::Lacks) {
         if let Some(counted) = shortfall.counted_keys {
             shortfall.shrinkage.take_if(|Shrinkage { keys: (before, _), .. }| {
                 !has_lost_most_keys(*before, before.saturating_sub(counted))

@@ -34,7 +34,7 @@ struct Count {
 }
 
 impl Counts {
-    /// Takes the number of keys that the server has expired or evicted since its start. These are no loss, so
+    /// Takes the number of keys that the server has expired or evicted since its start. They are not lost, so
     /// the earlier counts are reduced by them.
     pub fn see_dropped(&mut self, total: u64) {
         let new = total.saturating_sub(self.dropped.replace(total).unwrap_or(total));

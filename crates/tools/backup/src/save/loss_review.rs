@@ -1,4 +1,4 @@
-//! Keeps the user and the source informed about the losses of a running backup. It is as pure as the recorder.
+//! Keeps the user and the source informed about losses. Like the recorder, it has no socket or clock.
 //!
 //! A review does one step at a time: it has the keys of a shortfall counted, puts a certain loss on the list
 //! of a server, or withdraws one whose verdict was revised. No failure of these steps ends the backup.
@@ -101,7 +101,7 @@ impl LossReview {
         self.servers = primaries.chain(&view.reserves).cloned().collect();
     }
 
-    /// Begins the next step, unless one is running. The result of the job goes to [`LossReview::see_counted`].
+    /// Begins the next step, unless one is running. A job's result goes to [`LossReview::see_counted`].
     pub fn review(&mut self, journal: &Journal, notices: &Notices) -> Option<Job> {
         if self.is_busy {
             return None;
@@ -169,7 +169,7 @@ impl LossReview {
             }
             (Subject::Withdrawal(id), Some(_)) => journal.amend().reported.retain(|loss| loss.id != id),
             (Subject::Report(_, loss), None) => {
-                _ = self.retries_ms.insert(loss.id.to_string(), journal.now_ms() + RETRY_MS)
+                self.retries_ms.insert(loss.id.to_string(), journal.now_ms() + RETRY_MS);
             }
             (Subject::Withdrawal(id), None) => _ = self.retries_ms.insert(id, journal.now_ms() + RETRY_MS),
         }
@@ -268,4 +268,81 @@ fn awaits_proof(catalog: &Catalog, id: TimelineId) -> bool {
     };
     let timeline = own.timelines.get(&id).filter(has_ended);
     timeline.is_some_and(|timeline| Succession::new(&own, &periods).fate(id, timeline) == Fate::AwaitsProof)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::journal::Rules;
+    use super::*;
+    use crate::archive::Archive;
+    use crate::audit::Findings;
+    use crate::periods::tests::catalog;
+    use crate::succession::tests::descendant;
+    use shoal_protocol::SlotRanges;
+
+    struct Process {
+        journal: Journal,
+        review: LossReview,
+    }
+
+    impl Process {
+        fn start(catalog: Catalog) -> Self {
+            let rules = Rules { follows: true, batch_ms: 1000, keep: None, writer: 1 };
+            let archive = Archive { catalog, next_batch: 1, ..Archive::default() };
+            let (journal, _) = Journal::new(archive, &Findings::default(), rules, 0);
+            let settings = Settings {
+                rules,
+                address: String::new(),
+                location: "/backup".to_owned(),
+                operator: shoal_manager::Operator::default(),
+                exits_on_refusal: false,
+                snapshot_age_ms: 0,
+            };
+            let mut review = LossReview::new(&settings, journal.catalog());
+            review.primaries = vec![Primary::alone(Address::Tcp { host: "primary".to_owned(), port: 1 })];
+            review.servers = vec![review.primaries[0].address.clone()];
+            Self { journal, review }
+        }
+
+        /// Returns the next step. A count finds 7 keys.
+        fn step(&mut self, is_accepted: bool) -> String {
+            if self.review.review(&self.journal, &Notices::default()).is_some() {
+                let counted =
+                    CountedLoss { time_ms: 1900, slots: SlotRanges::all(), later: vec![1], keys: 7 };
+                self.review.see_counted(0, Some(counted), &mut self.journal);
+                return "count".to_owned();
+            }
+            let Some(announcement) = self.review.take_announcement() else { return String::new() };
+            let text = match &announcement.subject {
+                Subject::Report(_, loss) => format!("report {}", loss.keys),
+                Subject::Withdrawal(_) => "withdraw".to_owned(),
+            };
+            let address = is_accepted.then(|| announcement.addresses[0].clone());
+            self.review.see_announced(announcement, address, &mut self.journal);
+            text
+        }
+    }
+
+    fn rolled_back() -> Catalog {
+        let timelines = [descendant(1000, 1, &[]), descendant(3000, 2, &[(1, 40)])];
+        Catalog { next_batch: 1, ..catalog(timelines.map(|one| Timeline { keys: Some((50, 50)), ..one })) }
+    }
+
+    #[test]
+    fn a_loss_is_reported_once_and_withdrawn_when_it_is_revised() {
+        let mut first = Process::start(rolled_back());
+        assert_eq!([true; 3].map(|accepts| first.step(accepts)), ["count", "report 7", ""]);
+        let mut next = Process::start(first.journal.catalog().clone());
+        assert_eq!((next.step(true), next.review.count()), (String::new(), 1));
+        next.journal.amend().timelines.insert(2, descendant(5000, 3, &[(1, 100), (2, 100)]));
+        assert_eq!([true; 2].map(|accepts| next.step(accepts)), ["withdraw", ""]);
+    }
+
+    #[test]
+    fn a_server_that_refuses_a_report_is_left_alone_for_a_while() {
+        let mut process = Process::start(rolled_back());
+        assert_eq!([false; 3].map(|accepts| process.step(accepts)), ["count", "report 7", ""]);
+        process.journal.tick(RETRY_MS).unwrap();
+        assert_eq!(process.step(true), "report 7");
+    }
 }
