@@ -26,6 +26,8 @@ pub(super) struct Event {
 pub(super) struct History<'a> {
     pub points: &'a [Point],
     pub events: Vec<Event>,
+    /// The slots that it claims against another timeline, without keys and without a handover.
+    pub hollow: SlotRanges,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -53,6 +55,8 @@ struct End {
 /// The claim of a timeline to a slot. The greatest one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
+    /// The slot is not among the timeline's [`History::hollow`] ones.
+    is_founded: bool,
     since_ms: Option<u64>,
     /// The timeline is not moving the slot's keys to another one.
     keeps_slot: bool,
@@ -151,7 +155,7 @@ fn next_handover(timelines: &[History<'_>], ends: &[End]) -> Option<(usize, End)
     handovers.min_by_key(|(time_ms, ..)| *time_ms).map(|(_, index, end)| (index, end))
 }
 
-/// The slots of each timeline. If several claim a slot, the one that has got it last has it.
+/// The slots of each timeline. If several claim a slot, the greatest [`Claim`] has it.
 fn owners(timelines: &[History<'_>], ends: &[End]) -> Vec<SlotRanges> {
     let claims: Vec<SlotRanges> =
         timelines.iter().zip(ends).map(|(timeline, end)| timeline.holding_at(*end).own).collect();
@@ -180,7 +184,17 @@ fn union(sets: &[SlotRanges]) -> SlotRanges {
     all
 }
 
-impl History<'_> {
+impl<'a> History<'a> {
+    pub fn new(points: &'a [Point], events: Vec<Event>) -> Self {
+        Self { points, events, hollow: SlotRanges::default() }
+    }
+
+    /// The own slots at this time whose keys are not leaving.
+    pub fn firm_claim_at(&self, time_ms: u64) -> SlotRanges {
+        let holding = self.holding_at(self.end_at_time(time_ms));
+        holding.own.minus(&holding.migrating)
+    }
+
     /// All changes before the first point from this time on are older. But if that point is later than the
     /// wanted time, so is its change of slots.
     fn end_at_time(&self, time_ms: u64) -> End {
@@ -217,7 +231,7 @@ impl History<'_> {
         // The source of a migration learns late that it has ended. Its snapshot can be newer than the gain of
         // the target, so that time says nothing.
         let since_ms = if is_migrating && is_from_snapshot { None } else { since_ms };
-        Claim { since_ms, keeps_slot: !is_migrating }
+        Claim { is_founded: !self.hollow.contains(slot), since_ms, keeps_slot: !is_migrating }
     }
 }
 
@@ -242,10 +256,8 @@ mod tests {
     fn cut(owned: [&[(u64, &str)]; 2], events: [&[(u64, CutEvent)]; 2]) -> Outcome<Cut> {
         let points = owned.map(points);
         let event = |&(offset, event): &(u64, CutEvent)| Event { offset, time_ms: offset, event };
-        let timelines = [0, 1].map(|timeline| History {
-            points: &points[timeline],
-            events: events[timeline].iter().map(event).collect(),
-        });
+        let timelines = [0, 1]
+            .map(|timeline| History::new(&points[timeline], events[timeline].iter().map(event).collect()));
         choose(&timelines, 500, &SlotRanges::default())
     }
 
@@ -278,7 +290,7 @@ mod tests {
         for offset in [20, 10] {
             let old_owner = [point(10, 0, "0-16383"), point(offset, 500, "1-16383")];
             let new_owner = [point(10, 0, ""), point(offset, 500, "0")];
-            let timelines = [&old_owner, &new_owner].map(|points| History { points, events: Vec::new() });
+            let timelines = [&old_owner, &new_owner].map(|points| History::new(points, Vec::new()));
             let has_slot = |time_ms| {
                 choose(&timelines, time_ms, &SlotRanges::default()).unwrap().holdings[0].own.contains(0)
             };
@@ -308,9 +320,21 @@ mod tests {
         for snapshot_ms in [0, 100, 200] {
             let target = [point(0, "", ""), point(100, "0", ""), point(500, "0", "")];
             let source = [point(snapshot_ms, "0-16383", "0"), point(500, "1-16383", "")];
-            let timelines = [&target[..], &source].map(|points| History { points, events: Vec::new() });
+            let timelines = [&target[..], &source].map(|points| History::new(points, Vec::new()));
             let found = choose(&timelines, 300, &SlotRanges::default()).unwrap();
             assert!(found.holdings[0].own.contains(0), "{snapshot_ms}");
+        }
+    }
+
+    #[test]
+    fn a_later_claim_without_keys_does_not_take_a_slot() {
+        for given_up_ms in [700, 2000] {
+            let owner = points(&[(0, "0-16383"), (given_up_ms, "1-16383")]);
+            let claimant = points(&[(0, ""), (300, "0")]);
+            let hollow = History { hollow: SlotRanges::one(0), ..History::new(&claimant, Vec::new()) };
+            let found =
+                choose(&[History::new(&owner, Vec::new()), hollow], 500, &SlotRanges::default()).unwrap();
+            assert!(found.holdings[0].own.contains(0), "{given_up_ms}");
         }
     }
 

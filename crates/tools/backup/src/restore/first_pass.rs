@@ -11,7 +11,7 @@ use shoal_manager::restore::read_events;
 use shoal_protocol::command::Categories;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, Request, keys};
+use shoal_protocol::{Command, CommandId, Request, SlotSet, keys};
 use shoal_source::slots::Holding;
 use shoal_source::{Outcome, head};
 use shoal_spanning::plans::reads_other_keys;
@@ -33,6 +33,8 @@ pub(super) struct UsedKeys {
     follows_links: bool,
     /// The stream uses no database from this one on.
     pub databases: usize,
+    /// The slots of the keys that the commands name.
+    pub slots: SlotSet,
 }
 
 impl UsedKeys {
@@ -58,7 +60,10 @@ impl UsedKeys {
         self.follows_links |= command.categories.contains(Categories::TIMESERIES)
             || matches!(command.id, CommandId::Rename | CommandId::Renamenx);
         self.has_all |= reads_other_keys(command, request);
-        keys::for_each(command, request, |key| _ = self.hashes.insert(crc64(key) as u32));
+        keys::for_each(command, request, |key| {
+            self.hashes.insert(crc64(key) as u32);
+            self.slots.insert(key_slot(key));
+        });
         let places = if command.id == CommandId::Swapdb { 1..request.len() } else { 0..0 };
         for place in places.chain(keys::target_databases(command, request)) {
             self.add_database(

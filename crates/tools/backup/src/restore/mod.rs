@@ -7,6 +7,7 @@
 
 mod census;
 pub(crate) mod choice;
+mod claims;
 pub(crate) mod commands;
 mod copy;
 mod cut;

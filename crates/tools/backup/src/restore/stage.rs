@@ -1,5 +1,6 @@
 //! Turns the timelines of one time into ordinary RDB files. Each key is in one of them.
 
+use super::claims::{self, Claimant};
 use super::copy;
 use super::cut::{self, Cut, History};
 use super::download::{self, LocalTimeline};
@@ -80,11 +81,25 @@ pub(crate) fn at(
     let mut used = Vec::new();
     for timeline in &local {
         let (events, keys) = first_pass::run(timeline, time_ms)?;
-        histories.push(History { points: &timeline.points, events });
+        histories.push(History::new(&timeline.points, events));
         used.push(keys);
     }
     let unserved = if selection.is_partial { SlotRanges::all() } else { catalog.unserved_at(time_ms) };
+    let claimants = timelines.iter().zip(&local).zip(&used);
+    let claimants =
+        Vec::from_iter(claimants.map(|(((_, timeline), local), used)| Claimant { timeline, local, used }));
+    let disputed = claims::examine(operator, &claimants, &mut histories, time_ms)?;
     let cut = cut::choose(&histories, time_ms, &unserved)?;
+    for ((_, timeline), holding) in timelines.iter().zip(&cut.holdings) {
+        let won = holding.own.intersection(&disputed);
+        if !won.is_empty() {
+            operator.warn(&format!(
+                "Two nodes claim the slots {} at this time, and neither has got them from the other. Their keys come from {}.",
+                won.with_commas(),
+                timeline.address
+            ));
+        }
+    }
     let clock_ms = labels::clock_ms(catalog, time_ms);
     // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
     let mut libraries = Vec::new();
