@@ -65,11 +65,23 @@ impl Scratch {
     }
 }
 
-/// The directory for temporary files. A container can lack the usual one, and then the working directory is
-/// used.
+/// The directory for temporary files. In a container, the usual one can be missing or read-only, and then the
+/// working directory is used.
 pub fn temporary_directory() -> PathBuf {
+    temporary_directory_or(None)
+}
+
+/// As [`temporary_directory`], with a last choice.
+pub fn temporary_directory_or(last: Option<&Path>) -> PathBuf {
     let usual = std::env::temp_dir();
-    if usual.is_dir() || std::env::var_os("TMPDIR").is_some() { usual } else { ".".into() }
+    if std::env::var_os("TMPDIR").is_some() {
+        return usual;
+    }
+    first_writable([&usual, Path::new(".")].into_iter().chain(last)).unwrap_or(usual)
+}
+
+fn first_writable<'a>(mut directories: impl Iterator<Item = &'a Path>) -> Option<PathBuf> {
+    directories.find(|directory| tempfile::tempfile_in(directory).is_ok()).map(Path::to_owned)
 }
 
 fn remove_abandoned(parent: &Path) {
@@ -97,6 +109,13 @@ fn ends_at_hangup() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_that_takes_no_file_is_passed_over() {
+        let writable = tempfile::tempdir().unwrap();
+        let directories = [Path::new("/proc"), &writable.path().join("missing"), writable.path()];
+        assert_eq!(first_writable(directories.into_iter()).as_deref(), Some(writable.path()));
+    }
 
     #[test]
     fn only_the_directory_of_an_ended_process_is_removed() {

@@ -68,7 +68,8 @@ pub(crate) struct Content {
     missing: SlotRanges,
     pub files: Vec<PathBuf>,
     settings: Option<Settings>,
-    scratch: Scratch,
+    /// A whole file needs no temporary files, so it can be restored without this directory.
+    scratch: Outcome<Scratch>,
 }
 
 /// # Errors
@@ -80,10 +81,12 @@ pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Ou
         operator.print("Nothing was changed, because of --dry-run.");
         return Ok(());
     }
-    let Restored { keys, expired, kept, unserved, libraries, evicted } = destination.restore(&content.files).map_err(|error| {
-        let advice = "A part of the keys is restored. Remove the cause, and repeat the command with --replace or --keep-existing.";
-        Error::from(error).reworded(|text| format!("{text}\n{advice}"))
-    })?;
+    let Restored { keys, expired, kept, unserved, libraries, evicted } =
+        destination.restore(&content.files).map_err(|error| {
+            let advice = "A part of the keys is restored. Remove the cause, and repeat the command. \
+            Add --keep-existing unless you have used --replace.";
+            Error::from(error).reworded(|text| format!("{text}\n{advice}"))
+        })?;
     if options.has_settings
         && let Some(settings) = content.settings
     {
@@ -183,7 +186,7 @@ fn plan(
     match options.existing {
         _ if present == 0 => {}
         Existing::Refuse => {
-            fail!(Refused: "Existing keys are in the way: {present}. --replace overwrites them, and --keep-existing leaves them.")
+            fail!(Refused: "Existing keys are in the way: {present}. --keep-existing leaves them. --replace overwrites them, which undoes all newer writes to them.")
         }
         Existing::Replace => operator.print("  These keys are replaced. Keys that the backup lacks stay."),
         Existing::Keep => operator.print("  These keys keep their values."),
@@ -248,7 +251,7 @@ impl Content {
         wish: RestorePoint,
         selection: Selection<'_>,
     ) -> Outcome<Self> {
-        let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
+        let scratch = Scratch::create(&target.scratch(), INTERRUPTED);
         let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
         let mut content = Self {
             time_ms: None,
@@ -269,7 +272,11 @@ impl Content {
                     "{target} begins an append-only file. Its snapshot lacks the writes since the last rewrite."
                 ));
             }
-            content.files = select_all(operator, snapshots, selection, content.scratch.path())?;
+            content.files = if selection.has_all_keys() {
+                snapshots
+            } else {
+                select_all(operator, &snapshots, selection, &content.scratch_path()?)?
+            };
         } else {
             let (catalog, choice) = open_at(target, wish)?;
             choice.warnings.iter().for_each(|text| operator.warn(text));
@@ -279,7 +286,7 @@ impl Content {
                 ));
             }
             let staged =
-                stage::at(operator, target, &catalog, choice.time_ms, selection, content.scratch.path())
+                stage::at(operator, target, &catalog, choice.time_ms, selection, &content.scratch_path()?)
                     .map_err(|error| explain_removal(target, choice.time_ms, error))?;
             content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
             let unserved = catalog.unserved_at(choice.time_ms);
@@ -294,10 +301,15 @@ impl Content {
             content.files = staged.into_iter().map(|shard| shard.path).collect();
         }
         stage::warn_of_misses(operator, &content.files, selection)?;
-        selection.into.into_iter().try_for_each(|into| {
-            stage::move_into(operator, &mut content.files, into, content.scratch.path())
-        })?;
+        if let Some(into) = selection.into {
+            let scratch = content.scratch_path()?;
+            stage::move_into(operator, &mut content.files, into, &scratch)?;
+        }
         Ok(content)
+    }
+
+    fn scratch_path(&self) -> Outcome<PathBuf> {
+        self.scratch.as_ref().map(|scratch| scratch.path().to_owned()).map_err(Error::clone)
     }
 }
 
@@ -365,13 +377,10 @@ pub(crate) fn directory_of_manager(target: &Target) -> Option<&Path> {
 
 fn select_all(
     operator: &Operator,
-    snapshots: Vec<PathBuf>,
+    snapshots: &[PathBuf],
     selection: Selection<'_>,
     scratch: &Path,
 ) -> Outcome<Vec<PathBuf>> {
-    if selection.has_all_keys() {
-        return Ok(snapshots);
-    }
     let select = |(index, snapshot): (usize, &PathBuf)| {
         let path = scratch.join(format!("{index}.rdb"));
         stage::select(operator, snapshot, &path, selection).map(|()| path)

@@ -6,7 +6,7 @@ mod directory;
 mod s3;
 
 use crate::object;
-use shoal_source::scratch::temporary_directory;
+use shoal_source::scratch::temporary_directory_or;
 use shoal_source::{Error, ErrorKind, Outcome, fail};
 use std::fmt;
 use std::fs::File;
@@ -91,7 +91,8 @@ impl Target {
     /// The directory for the temporary files of a reader, which may lack the permission to write to the
     /// target.
     pub(crate) fn scratch(&self) -> PathBuf {
-        self.spool.clone().unwrap_or_else(temporary_directory)
+        let beside_file = self.path().filter(|path| path.is_file()).and_then(Path::parent);
+        self.spool.clone().unwrap_or_else(|| temporary_directory_or(beside_file))
     }
 
     /// A file without a name, for data on their way to the target.
