@@ -3,6 +3,7 @@
 mod destinations;
 mod faults_of_sources_and_targets;
 mod histories;
+mod losses;
 mod modules;
 mod sources;
 mod targets;
