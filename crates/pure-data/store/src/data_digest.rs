@@ -7,6 +7,7 @@ use crate::digest::Digest;
 use crate::entry::{Entry, Value};
 use crate::keyspace::Keyspace;
 use crate::table::Item;
+use crate::types::stream::{Stream, StreamId};
 use crate::types::{Collection, Type};
 
 /// The number of a type in Redis digests.
@@ -54,6 +55,40 @@ pub fn content_digest(value: Value<'_>) -> Digest {
     let mut digest = Digest::default();
     mix_content(&mut digest, value);
     digest
+}
+
+/// The digest of the parts of a value that [`content_digest`] leaves out: the expiries of a hash's fields,
+/// the last ID and the groups of a stream, or the cursor of an array.
+pub fn details_digest(value: Value<'_>) -> Digest {
+    let mut digest = Digest::default();
+    match value {
+        Value::Hash(hash) if hash.expiring_len() > 0 => {
+            for (name, _) in hash.iter() {
+                name.with_text(|name| {
+                    let expiry_ms = hash.expiry_ms(name).unwrap_or(0);
+                    digest.xor(&[&expiry_ms.to_le_bytes(), name].concat());
+                });
+            }
+        }
+        Value::Stream(stream) => mix_groups(&mut digest, stream),
+        Value::Array(array) => digest.mix(&array.cursor().to_le_bytes()),
+        _ => {}
+    }
+    digest
+}
+
+/// Leaves out what Redis does not replicate exactly: the times of consumers, and the times and numbers of
+/// deliveries.
+fn mix_groups(digest: &mut Digest, stream: &Stream) {
+    digest.mix(&stream.log().last_id().text());
+    for (name, group) in stream.groups() {
+        digest.mix(name);
+        digest.mix(&group.last_id.text());
+        group.consumers().for_each(|consumer| digest.mix(consumer.name()));
+        for (id, pending) in group.pending_from(StreamId::MIN) {
+            digest.mix(&[&id.text(), b" ".as_slice(), group.owner_name(pending)].concat());
+        }
+    }
 }
 
 fn mix_value(digest: &mut Digest, entry: &Entry) {

@@ -89,7 +89,7 @@ impl Builder {
 ///
 /// # Errors
 /// See [`BadValue`].
-pub(super) fn whole<'a>(value: RdbValue<'a>, options: &BuildOptions) -> Result<NewValue<'a>, BadValue> {
+pub fn whole_value<'a>(value: RdbValue<'a>, options: &BuildOptions) -> Result<NewValue<'a>, BadValue> {
     let (layout, bytes) = match value {
         RdbValue::String(RdbString::Integer(integer)) => return Ok(NewValue::Integer(integer)),
         RdbValue::String(RdbString::Bytes(bytes)) => return Ok(NewValue::compact(bytes)),
@@ -109,7 +109,7 @@ pub(super) fn whole<'a>(value: RdbValue<'a>, options: &BuildOptions) -> Result<N
 /// # Errors
 /// See [`BadValue`].
 pub fn check_whole(value: RdbValue<'_>, options: &BuildOptions) -> Result<(), BadValue> {
-    whole(value, options).map(drop)
+    whole_value(value, options).map(drop)
 }
 
 /// Reads the value of a payload and passes it to `use_value`. A refused value changes nothing.
@@ -123,7 +123,7 @@ pub fn read_value<R>(
 ) -> Result<R, BadValue> {
     const ENDS_EARLY: BadValue = BadValue::Malformed("the value ends too early");
     let mut builder = match reader.next()?.ok_or(ENDS_EARLY)? {
-        ValueEvent::Value(value) => return whole(value, options).map(use_value),
+        ValueEvent::Value(value) => return whole_value(value, options).map(use_value),
         ValueEvent::Open { layout, count } => Builder::new(layout, count, options),
         ValueEvent::Element(_) | ValueEvent::Close => return Err(ENDS_EARLY),
     };

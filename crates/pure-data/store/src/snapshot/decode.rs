@@ -1,7 +1,7 @@
 //! Decodes and checks an RDB file, and builds its entries.
 //! This work needs no keyspace, so another thread can do it.
 
-use super::build::{Builder, whole};
+use super::build::{Builder, whole_value};
 use super::load::{LoadError, LoadOptions};
 use crate::bad_value::BadValue;
 use crate::database::{HashedKey, Layout};
@@ -157,7 +157,7 @@ impl Decoder {
                     CheckedRecord::Expired(key.into())
                 }
                 RdbEvent::Entry(RdbEntry { key, value, notes }) => {
-                    step_of(shape, *database, key, notes, whole(value, &options.build))?
+                    step_of(shape, *database, key, notes, whole_value(value, &options.build))?
                 }
                 RdbEvent::Open(open) if is_left_out(open.notes) => CheckedRecord::Expired(open.key.into()),
                 RdbEvent::Open(open) => {

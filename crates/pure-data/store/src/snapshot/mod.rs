@@ -19,7 +19,7 @@ mod stream;
 
 pub use crate::bad_value::BadValue;
 pub use crate::value_sink::ValueSink;
-pub use build::{Builder, check_whole, read_value};
+pub use build::{Builder, check_whole, read_value, whole_value};
 pub use build_options::BuildOptions;
 pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};
 pub use emit::dump;
@@ -90,6 +90,8 @@ pub struct SnapshotOptions {
     pub lineage: Option<String>,
     /// The same as a record, for a base of commands. `None` if the lineage has no streams.
     pub lineage_record: Option<String>,
+    /// Further auxiliary fields, as names and values.
+    pub aux: Vec<(&'static str, Vec<u8>)>,
     /// The code of the function libraries.
     pub functions: Vec<Vec<u8>>,
     /// The kind of access clock.
@@ -117,6 +119,7 @@ impl SnapshotOptions {
             copy_record: None,
             lineage: None,
             lineage_record: None,
+            aux: Vec::new(),
             functions: Vec::new(),
             access: AccessNotes::None,
             memory: Account::default(),
@@ -301,6 +304,9 @@ impl<'a> Snapshot<'a> {
             && let Some(lineage) = &options.lineage
         {
             writer.aux(LINEAGE_AUX, RdbString::Bytes(lineage.as_bytes()));
+        }
+        for (name, value) in &options.aux {
+            writer.aux(name, RdbString::Bytes(value));
         }
         writer.aux("aof-base", RdbString::Integer(i64::from(options.aof_base)));
     }

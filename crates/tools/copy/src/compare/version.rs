@@ -5,10 +5,9 @@ use super::streams::StreamState;
 use crate::questions::Dump;
 use crate::rules::is_series;
 use shoal_formats::dump_payload;
-use shoal_store::data_digest::content_digest;
+use shoal_store::data_digest::{content_digest, details_digest};
 use shoal_store::digest::Digest;
 use shoal_store::snapshot::{BuildOptions, read_value};
-use shoal_store::types::stream::{Stream, StreamId};
 use shoal_store::{Entry, Hasher, StoreOptions, Value};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -98,42 +97,10 @@ impl Versions {
             kind: Some(entry.type_name()),
             is_series: is_series(payload),
             value: content_digest(value),
-            details: details_of(value),
+            details: details_digest(value),
             stream,
             expiry,
             ..Version::default()
-        }
-    }
-}
-
-fn details_of(value: Value<'_>) -> Digest {
-    let mut digest = Digest::default();
-    match value {
-        Value::Hash(hash) if hash.expiring_len() > 0 => {
-            for (name, _) in hash.iter() {
-                name.with_text(|name| {
-                    let expiry_ms = hash.expiry_ms(name).unwrap_or(0);
-                    digest.xor(&[&expiry_ms.to_le_bytes(), name].concat());
-                });
-            }
-        }
-        Value::Stream(stream) => mix_groups(&mut digest, stream),
-        Value::Array(array) => digest.mix(&array.cursor().to_le_bytes()),
-        _ => {}
-    }
-    digest
-}
-
-/// Leaves out what Redis does not replicate exactly: the times of consumers, and the times and numbers of
-/// deliveries.
-fn mix_groups(digest: &mut Digest, stream: &Stream) {
-    digest.mix(&stream.log().last_id().text());
-    for (name, group) in stream.groups() {
-        digest.mix(name);
-        digest.mix(&group.last_id.text());
-        group.consumers().for_each(|consumer| digest.mix(consumer.name()));
-        for (id, pending) in group.pending_from(StreamId::MIN) {
-            digest.mix(&[&id.text(), b" ".as_slice(), group.owner_name(pending)].concat());
         }
     }
 }
