@@ -56,6 +56,11 @@ impl Loss {
         numbered_fields(info, LOSS_FIELD).filter_map(|(_, text)| Self::parse(text)).collect()
     }
 
+    /// The reason as a value in a list of INFO.
+    pub fn plain_reason(&self) -> String {
+        plain(&self.reason)
+    }
+
     /// Parses the text of [`fmt::Display`]. Unknown properties are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let value = |name| property(text, ',', name);

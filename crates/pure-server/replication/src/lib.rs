@@ -21,8 +21,9 @@ pub use handshake::{Failure, Handshake, HandshakeSettings, LINE_MAX_BYTES, Note,
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 pub use lineage::{
-    Basis, Comparison, DataPoint, History, LINEAGE_PREFIX, Lineage, LineageRecord, Permit, Proof, ProofRule,
-    Stake, Successor, Verdict, compare, has_lost_most_keys, has_lost_nearly_all_keys, surplus,
+    Basis, CHANGED_KEYS_AUX, ChangedKeys, Comparison, DataPoint, History, LINEAGE_PREFIX, Lineage,
+    LineageRecord, Permit, Proof, ProofRule, Stake, Start, Successor, Verdict, compare, has_lost_most_keys,
+    has_lost_nearly_all_keys, surplus,
 };
 pub use stream::Stream;
 pub use sync_buffer::announced_sync_buffer;

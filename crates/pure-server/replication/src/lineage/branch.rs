@@ -23,4 +23,10 @@ impl Lineage {
             contains(self) && contains(other)
         })
     }
+
+    /// The slots whose whole history is known, and has no stream of `other`.
+    pub fn slots_unrelated_to(&self, other: &Self) -> SlotRanges {
+        let related = self.ancestors.iter().filter(|own| other.streams().any(|id| id == own.id));
+        related.fold(self.complete.clone(), |slots, ancestor| slots.minus(&ancestor.slots))
+    }
 }

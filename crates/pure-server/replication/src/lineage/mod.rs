@@ -10,6 +10,7 @@
 //! "unknown".
 
 mod branch;
+mod changed_keys;
 mod history;
 mod permit;
 mod proof;
@@ -18,6 +19,7 @@ mod stakes;
 mod tests;
 mod text;
 
+pub use changed_keys::{CHANGED_KEYS_AUX, ChangedKeys, Start};
 pub use history::{Comparison, History};
 pub use permit::{Basis, Permit};
 pub use proof::{DataPoint, Proof, ProofRule, Successor, Verdict, compare};
