@@ -34,6 +34,7 @@ mod module_defaults;
 mod number;
 mod ports;
 mod reconfigure;
+mod retention;
 mod rewrite;
 mod sharing;
 mod substitutes;

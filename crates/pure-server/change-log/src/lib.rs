@@ -20,9 +20,10 @@ pub use marks::Marks;
 pub use stream::StreamLog;
 
 use shoal_config::Config;
+use shoal_protocol::command::Properties;
 use shoal_protocol::value::encode_request;
-use shoal_protocol::{Command, CommandId, OwnedRequest, Request};
-use shoal_replication::ReplicationId;
+use shoal_protocol::{Command, CommandId, OwnedRequest, Request, keys};
+use shoal_replication::{ChangedKeys, ReplicationId};
 use shoal_state_machine::Now;
 use shoal_store::Effects;
 use shoal_store::context::Propagation;
@@ -48,9 +49,19 @@ impl Recipients {
 struct Collected {
     database: usize,
     request: OwnedRequest,
-    /// The command, if the request is that of a client.
-    command: Option<&'static Command>,
+    cause: Cause,
     recipients: Recipients,
+}
+
+/// The origin of a request in the log.
+#[derive(Clone, Copy, Debug)]
+enum Cause {
+    /// A client has sent it.
+    Client(&'static Command),
+    /// The server has worded it, mostly as the effect of a client's command.
+    Server,
+    /// It deletes keys that have expired, were evicted, or belong to another node.
+    Removal,
 }
 
 /// Passes the effects of commands to their receivers, and groups them into transactions.
@@ -59,6 +70,10 @@ pub struct ChangeLog {
     pub stream: StreamLog,
     pub aof: AofBuffer,
     pub exported: ExportedChanges,
+    /// `None` if the changes since the start or the promotion are unknown.
+    changed_keys: Option<ChangedKeys>,
+    /// `changed_keys` needs each effect.
+    records_keys: bool,
     /// A transaction or a script is running, so its effects are collected.
     is_collecting: bool,
     /// The receivers of the effects that are collected now.
@@ -74,6 +89,8 @@ impl ChangeLog {
             stream: StreamLog::new(id, is_following),
             aof: AofBuffer::default(),
             exported: ExportedChanges::default(),
+            changed_keys: None,
+            records_keys: false,
             is_collecting: false,
             recipients: Recipients::ALL,
             collected: Vec::new(),
@@ -84,7 +101,26 @@ impl ChangeLog {
     /// Whether there is any receiver of effects.
     #[inline]
     pub fn has_consumers(&self) -> bool {
-        self.stream.takes_effects() || self.aof.is_open() || self.exported.takes_effects()
+        self.stream.takes_effects()
+            || self.aof.is_open()
+            || self.exported.takes_effects()
+            || self.records_keys
+    }
+
+    /// Whether a receiver needs the effects of a primary's commands. Replicas get its original bytes.
+    #[inline]
+    pub fn takes_replicated_effects(&self) -> bool {
+        self.aof.is_open() || self.records_keys
+    }
+
+    pub fn changed_keys(&self) -> Option<&ChangedKeys> {
+        self.changed_keys.as_ref()
+    }
+
+    /// Adds the keys of all further effects to this record, until it is exhausted.
+    pub fn set_changed_keys(&mut self, changed_keys: Option<ChangedKeys>) {
+        self.records_keys = changed_keys.as_ref().is_some_and(ChangedKeys::needs_keys);
+        self.changed_keys = changed_keys;
     }
 
     /// Sets the time of the commands that follow.
@@ -145,7 +181,7 @@ impl ChangeLog {
         self.stream.has_new_module_command |= command.family.is_some();
         let is_verbatim = matches!(effects.propagation, Propagation::Verbatim);
         if !self.is_collecting && effects.expired_deletions.is_empty() && is_verbatim {
-            self.feed(database, Some(command), request, Recipients::ALL);
+            self.feed(database, Cause::Client(command), request, Recipients::ALL);
             return;
         }
         let recipients = self.recipients;
@@ -156,15 +192,16 @@ impl ChangeLog {
         collected.extend(expired.map(|(database, request)| Collected {
             database,
             request,
-            command: None,
+            cause: Cause::Removal,
             recipients: Recipients::ALL,
         }));
         if effects.dirty > 0 {
-            let mut add =
-                |command, request| collected.push(Collected { database, request, command, recipients });
+            let mut add = |cause, request| collected.push(Collected { database, request, cause, recipients });
             match std::mem::take(&mut effects.propagation) {
-                Propagation::Verbatim => add(Some(command), OwnedRequest::copy(request)),
-                Propagation::Instead(requests) => requests.into_iter().for_each(|request| add(None, request)),
+                Propagation::Verbatim => add(Cause::Client(command), OwnedRequest::copy(request)),
+                Propagation::Instead(requests) => {
+                    requests.into_iter().for_each(|request| add(Cause::Server, request))
+                }
             }
         }
         if !self.is_collecting
@@ -173,7 +210,7 @@ impl ChangeLog {
             // The expired keys that SCAN and RANDOMKEY find are independent of each other.
             // So they need no transaction.
             for effect in &collected {
-                self.feed(effect.database, effect.command, &effect.request.as_request(), effect.recipients);
+                self.feed(effect.database, effect.cause, &effect.request.as_request(), effect.recipients);
             }
             return;
         }
@@ -202,13 +239,23 @@ impl ChangeLog {
             Recipients { aof: has_several(|to| to.aof), replicas: has_several(|to| to.replicas) };
         let is_transaction = of_transaction.aof || of_transaction.replicas;
         if is_transaction {
-            self.feed(first.database, None, &OwnedRequest::new(["MULTI"]).as_request(), of_transaction);
+            self.feed(
+                first.database,
+                Cause::Server,
+                &OwnedRequest::new(["MULTI"]).as_request(),
+                of_transaction,
+            );
         }
         for effect in &collected {
-            self.feed(effect.database, effect.command, &effect.request.as_request(), effect.recipients);
+            self.feed(effect.database, effect.cause, &effect.request.as_request(), effect.recipients);
         }
         if is_transaction {
-            self.feed(last.database, None, &OwnedRequest::new(["EXEC"]).as_request(), of_transaction);
+            self.feed(
+                last.database,
+                Cause::Server,
+                &OwnedRequest::new(["EXEC"]).as_request(),
+                of_transaction,
+            );
         }
     }
 
@@ -219,13 +266,19 @@ impl ChangeLog {
         I::Item: AsRef<[u8]>,
     {
         if self.has_consumers() {
-            let request = OwnedRequest::new(words);
-            if self.is_collecting {
-                let recipients = self.recipients;
-                self.collected.push(Collected { database, request, command: None, recipients });
-            } else {
-                self.feed(database, None, &request.as_request(), Recipients::ALL);
-            }
+            self.add(database, OwnedRequest::new(words), Cause::Server);
+        }
+    }
+
+    /// Propagates the deletion of keys that have expired, were evicted, or belong to another node.
+    /// It is not a write that can get lost.
+    pub fn add_removal<I>(&mut self, database: usize, words: I)
+    where
+        I: IntoIterator,
+        I::Item: AsRef<[u8]>,
+    {
+        if self.has_consumers() {
+            self.add(database, OwnedRequest::new(words), Cause::Removal);
         }
     }
 
@@ -243,14 +296,21 @@ impl ChangeLog {
         self.aof.note_place(self.stream.place());
     }
 
+    fn add(&mut self, database: usize, request: OwnedRequest, cause: Cause) {
+        if self.is_collecting {
+            self.collected.push(Collected { database, request, cause, recipients: self.recipients });
+        } else {
+            self.feed(database, cause, &request.as_request(), Recipients::ALL);
+        }
+    }
+
     /// Passes a command to its receivers. Each of them has its own selected database.
-    fn feed(
-        &mut self,
-        database: usize,
-        command: Option<&'static Command>,
-        request: &Request<'_>,
-        recipients: Recipients,
-    ) {
+    fn feed(&mut self, database: usize, cause: Cause, request: &Request<'_>, recipients: Recipients) {
+        let command = if let Cause::Client(command) = cause { Some(command) } else { None };
+        let is_removal = matches!(cause, Cause::Removal);
+        if self.records_keys && !is_removal {
+            self.record_keys(command, request);
+        }
         self.scratch.clear();
         encode(request, &mut self.scratch);
         if recipients.replicas && self.stream.takes_effects() {
@@ -258,6 +318,9 @@ impl ChangeLog {
             // As in Redis, the first effect of a transaction selects its database after MULTI.
             let database = if matches!(own_name, b"MULTI" | b"EXEC") { None } else { Some(database) };
             self.stream.append(database, &self.scratch, !matches!(own_name, b"PUBLISH" | b"SPUBLISH"));
+            if is_removal {
+                self.stream.mark_removal(self.scratch.len());
+            }
         }
         if recipients.aof && self.aof.is_open() {
             self.aof.append(database, &self.scratch);
@@ -269,6 +332,26 @@ impl ChangeLog {
             self.scratch = Vec::new();
         }
     }
+
+    #[cold]
+    fn record_keys(&mut self, command: Option<&'static Command>, request: &Request<'_>) {
+        let Some(changed) = &mut self.changed_keys else { return };
+        if !changed_keys_of(command, request, |key| changed.add(key)) || changed.is_exhausted() {
+            self.set_changed_keys(None);
+        }
+    }
+}
+
+/// Visits the keys that a request of the log names. Returns false if it can change other keys too.
+/// `command` saves the search for it.
+pub fn changed_keys_of(
+    command: Option<&'static Command>,
+    request: &Request<'_>,
+    visit: impl FnMut(&[u8]),
+) -> bool {
+    let Some(command) = command.or_else(|| Command::lookup(request.argument(0))) else { return false };
+    keys::for_each(command, request, visit);
+    !command.has(Properties::FLUSH) && command.id != CommandId::Swapdb
 }
 
 /// Encodes a command in the format of client requests.

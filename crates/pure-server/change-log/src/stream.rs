@@ -27,6 +27,11 @@ use shoal_formats::ReplicationPlace;
 use shoal_replication::{Lineage, ReplicationId, Resume, Stream};
 use shoal_state_machine::Rng;
 use shoal_store::snapshot::{LINEAGE_AUX, Loaded};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// The number of runs of removals that are remembered. Older ones count as writes of clients.
+const REMOVALS_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub struct StreamLog {
@@ -62,6 +67,8 @@ pub struct StreamLog {
     received_until: u64,
     /// This replica was a primary, and the stream still ends with its own writes.
     has_own_tail: bool,
+    /// The offsets of the last deletions by expiry and eviction, in their order.
+    removals: VecDeque<Range<u64>>,
     /// The ID and the last change of the stream when this primary lost its last slot.
     served_until: Option<(ReplicationId, u64)>,
 }
@@ -86,6 +93,7 @@ impl StreamLog {
             changed_until: 0,
             received_until: 0,
             has_own_tail: false,
+            removals: VecDeque::new(),
             served_until: None,
         }
     }
@@ -198,9 +206,28 @@ impl StreamLog {
         self.selected_database.unwrap_or(0)
     }
 
-    /// Whether this former primary still has its own writes. Returns true only once.
-    pub fn take_own_tail(&mut self) -> bool {
-        std::mem::take(&mut self.has_own_tail)
+    /// Whether this former primary still has its own writes.
+    pub fn has_own_tail(&self) -> bool {
+        self.has_own_tail
+    }
+
+    /// Whether the command at this offset is known to come from [`super::ChangeLog::add_removal`].
+    pub fn is_removal(&self, offset: u64) -> bool {
+        let index = self.removals.partition_point(|run| run.end <= offset);
+        self.removals.get(index).is_some_and(|run| run.start <= offset)
+    }
+
+    /// Records that the last bytes are a removal.
+    pub(super) fn mark_removal(&mut self, bytes: usize) {
+        let end = self.end();
+        let start = end - bytes as u64;
+        match self.removals.back_mut() {
+            Some(last) if last.end == start => last.end = end,
+            _ => {
+                self.removals.drain(..(self.removals.len() + 1).saturating_sub(REMOVALS_MAX));
+                self.removals.push_back(start..end);
+            }
+        }
     }
 
     /// The current position, for files. `None` if writes are not recorded.
@@ -331,6 +358,8 @@ impl StreamLog {
         self.followed_database = database;
         self.changed_until = self.changed_until.min(offset);
         self.received_until = offset;
+        self.has_own_tail = false;
+        self.removals.clear();
     }
 
     /// Restores the position from a file at the start. A replica continues from there.

@@ -44,6 +44,6 @@ pub use host::{
     SnapshotReport, SnapshotStart, SnapshotTarget, Snapshots, Spool, SpoolOrder,
 };
 pub use node::{Node, NodeSettings};
-pub use persistence::FileRefusal;
+pub use persistence::{FileRefusal, SET_ASIDE_SUFFIX};
 pub use replication::has_confirmed_writes_on_disk;
 pub use shoal_server_core::{ClientService, CoreHost, Handle, RequestStatus, Service, ShutdownRequest};

@@ -31,7 +31,7 @@ pub use show::show;
 pub use spool::TestSpool;
 pub use view::cluster_view;
 
-use crate::host::{Action, SnapshotReport};
+use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::node::{Node, NodeSettings};
 use shoal_config::{Config, SetContext};
 use shoal_protocol::quoting::split_arguments;
@@ -332,6 +332,24 @@ impl Fixture {
     pub fn end_snapshot(&mut self, result: Result<SnapshotReport, String>) {
         self.node.snapshot_ended(self.host.clock, &mut self.host, result);
         self.settle();
+    }
+
+    /// Ends the running snapshot if it sets data aside.
+    pub fn finish_set_aside(&mut self) {
+        while self.node.base.snapshots().is_writing(SnapshotTarget::SetAside) && self.host.walk.is_some() {
+            self.settle();
+        }
+        if self.node.base.snapshots().is_writing(SnapshotTarget::SetAside)
+            && let Some(image) = self.host.images.pop()
+        {
+            self.host.store_image(SnapshotTarget::SetAside, image);
+            self.end_snapshot(Ok(SnapshotReport::default()));
+        }
+    }
+
+    /// The unresolved losses, the newest first.
+    pub fn losses(&mut self) -> Vec<shoal_protocol::loss::Loss> {
+        shoal_protocol::loss::Loss::all_in(&self.text("INFO persistence"))
     }
 
     /// Runs one turn. It performs the actions of the node, and closes connections.

@@ -30,6 +30,7 @@ use shoal_cluster::MachineMessage;
 use shoal_coordinator::{Forwarding, Spanning, awaits_shards};
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
+use shoal_replication::{ChangedKeys, Start};
 use shoal_server_core::{
     ClientCore, ClientKind, ClientService, Close, Handle, Identity, LinkFailure, RequestStatus, Service,
     Session, ShutdownRequest,
@@ -86,6 +87,9 @@ impl Service for Node {
             self.defragmentation.run_slice(below);
         }
         self.keep_budget(now, host);
+        if self.persistence.set_aside.has_work(&self.base) {
+            self.continue_set_aside(now, host);
+        }
         self.settle(now, host);
         if self.has_piece_to_load() {
             // The piece may take a while, so the cluster state machine must know that this node is alive.
@@ -131,6 +135,7 @@ impl Service for Node {
             || self.defragmentation.has_work()
             || Compressor::has_work(&self.base)
             || self.base.snapshots().has_work()
+            || self.persistence.set_aside.has_work(&self.base)
             || self.long_reads.has_work(&self.base)
             || self.replication.primary.can_read_spool(&self.base)
             || self.cluster.migrations.imports.has_keys_to_drop() && !self.base.pauses().awaits_replica()
@@ -443,6 +448,7 @@ impl Node {
             core.mode = "cluster";
         }
         let mut base = Base::new(core, Rng::new(seed), Hasher::new(hash_key.0, hash_key.1));
+        base.changes_mut().set_changed_keys(Some(ChangedKeys::new(Start::Empty, now.unix_s())));
         let mut cluster = ClusterState::default();
         if base.config().shares_settings() {
             let seed = base.rng().next_u64();
@@ -503,6 +509,7 @@ impl Node {
                 SnapshotTarget::File | SnapshotTarget::Stream => {
                     persistence.saves.snapshot_ended(below, snapshot, &result);
                 }
+                SnapshotTarget::SetAside => persistence.set_aside.snapshot_ended(below, &result),
                 SnapshotTarget::Slots => {}
             }
             cluster.migrations.snapshot_ended(below, &result);
@@ -600,6 +607,19 @@ impl Node {
         self.replication.connection().is_some_and(PrimaryConnection::has_piece_to_load)
     }
 
+    /// Continues to set data aside, and then the deletion that has waited for their file.
+    #[cold]
+    fn continue_set_aside(&mut self, now: Now, host: &mut dyn Host) {
+        self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
+            if persistence.set_aside.work(below) {
+                replication.pass_gate(below, persistence);
+                cluster.tick_taken_slots(below, persistence);
+                below.resume_deferred();
+            }
+        });
+        self.apply_stream(now, host);
+    }
+
     /// Whether a connection to the primary must not be read now.
     fn holds_input(&self, handle: Handle) -> bool {
         self.replication.holds_input(handle) || self.base.budget().pace.holds_stream(handle)
@@ -655,6 +675,7 @@ impl Node {
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
             cluster.migrations.tick(below, |offset, heirs| replication.has_spread(offset, heirs));
             cluster.tick_taken_slots(below, persistence);
+            persistence.set_aside.tick(below);
             // The null reply of a timeout would reveal that the keys are empty. No majority can confirm that
             // now, so the client gets an error instead.
             let refusal = below.pauses().gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);

@@ -13,6 +13,7 @@
 //! written to such a file, and the node begins another one.
 
 use crate::disk::{self, DiskFile, DiskWriter, SharedDisk};
+use crate::removal::remove_large_file;
 use shoal_config::AppendFsync;
 use shoal_event_loop::error_text;
 use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext};
@@ -395,16 +396,8 @@ impl AppendOnlyFiles for AofFiles {
     }
 
     fn remove(&mut self, name: &str) {
-        let path = self.path(name);
-        // The name is removed immediately, because a new file may get it.
-        // Freeing a large file takes long, so another thread does it. A file that remains does no harm.
-        let file = self.disk.open(&path);
-        let _ = self.disk.remove(&path);
-        let free = move || {
-            run_as(Work::Background);
-            drop(file);
-        };
-        let _ = std::thread::Builder::new().name("removing".to_owned()).spawn(free);
+        // A file that remains does no harm.
+        let _ = remove_large_file(&*self.disk, &self.path(name));
     }
 
     fn size(&mut self, name: &str) -> Result<u64, String> {

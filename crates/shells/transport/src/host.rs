@@ -8,6 +8,7 @@ use crate::exchange::Exchanges;
 use crate::process_stats;
 use crate::reading_threads::ReadingThreads;
 use crate::received_snapshot::ReceivedSnapshot;
+use crate::removal::remove_large_file;
 use crate::snapshot::SnapshotWriter;
 use crate::snapshot_thread::SnapshotThread;
 use crate::spool_thread::SpoolThread;
@@ -28,7 +29,7 @@ use shoal_store::long_read::Job;
 use shoal_store::mover::Heap;
 use shoal_store::{Garbage, Keyspace};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::{Read, Seek as _, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -309,6 +310,30 @@ impl Configuration for ShellHost {
         let renamed = self.disk.rename(Path::new(from), Path::new(to));
         let synced = renamed.and_then(|()| self.disk.sync_directory(disk::directory_of(Path::new(to))));
         synced.map_err(|error| format!("{from}: {error}"))
+    }
+
+    fn size(&mut self, path: &str) -> Result<Option<u64>, String> {
+        match self.disk.size(Path::new(path)) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(format!("{path}: {error}")),
+        }
+    }
+
+    fn read_piece(&mut self, path: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
+        let mut attempt = || {
+            let mut file = self.disk.open(Path::new(path))?;
+            file.seek(std::io::SeekFrom::Start(offset))?;
+            file.read(buffer)
+        };
+        attempt().map_err(|error| format!("{path}: {error}"))
+    }
+
+    fn remove_file(&mut self, path: &str) -> Result<(), String> {
+        match remove_large_file(&*self.disk, Path::new(path)) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(format!("{path}: {error}")),
+            _ => Ok(()),
+        }
     }
 
     fn names(&mut self) -> Result<Vec<String>, String> {

@@ -26,6 +26,7 @@ mod nodes_file_writer;
 mod process_stats;
 mod reading_threads;
 mod received_snapshot;
+mod removal;
 mod server;
 mod snapshot;
 mod snapshot_thread;

@@ -87,22 +87,6 @@ impl shoal_node::SnapshotFile for ReceivedSnapshot {
         Ok(size)
     }
 
-    fn keep_old(&mut self, name: &str) -> Result<String, String> {
-        let kept = format!("{}.before-sync", self.file_name);
-        let path = Path::new(&kept);
-        self.disk.rename(Path::new(name), path).map_err(|error| error.to_string())?;
-        self.disk.sync_directory(disk::directory_of(path)).map_err(|error| error.to_string())?;
-        Ok(kept)
-    }
-
-    fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String> {
-        match self.disk.size(Path::new(name)) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("{name}: {error}")),
-        }
-    }
-
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
         self.try_read(offset, buffer).map_err(|error| error.to_string())
     }

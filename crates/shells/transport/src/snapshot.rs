@@ -135,7 +135,7 @@ impl SnapshotWriter {
         let (mut sender, receiver) = self.new_pipe(registry)?;
         // Without this page, the snapshot is still written, but its progress is unknown.
         self.report = ChildReport::new().ok();
-        let path = PathBuf::from(&self.file_name);
+        let path = self.path_of(target);
         let parent = std::process::id();
         let began = Instant::now();
         let forked_at = SystemTime::now();
@@ -181,7 +181,7 @@ impl SnapshotWriter {
         let (mut sender, receiver) = self.new_pipe(registry)?;
         let process_id = std::process::id();
         let began_at = SystemTime::now();
-        let path = Path::new(&self.file_name);
+        let path = &self.path_of(target);
         let (temporary, path) = match target {
             SnapshotTarget::AofBase => (temporary_of(process_id, target, path), aof::child_file(process_id)),
             // DEBUG RELOAD can save under the usual name meanwhile.
@@ -223,6 +223,11 @@ impl SnapshotWriter {
         self.report = None;
         self.child = Some(Child::new(Worker::Thread(thread), target, receiver, temporary));
         Ok(SnapshotStart { process_id, fork_us: None })
+    }
+
+    fn path_of(&self, target: SnapshotTarget) -> PathBuf {
+        let suffix = if target == SnapshotTarget::SetAside { shoal_node::SET_ASIDE_SUFFIX } else { "" };
+        PathBuf::from(format!("{}{suffix}", self.file_name))
     }
 
     fn new_pipe(&self, registry: &Registry) -> Result<(pipe::Sender, pipe::Receiver), String> {
@@ -401,7 +406,7 @@ fn run_child(
     let snapshot = Snapshot::new(keyspace, &context.options);
     let written = match target {
         SnapshotTarget::Stream | SnapshotTarget::Slots => job.write_stream(snapshot, pipe),
-        SnapshotTarget::File => job.write_file(snapshot, disk, &temporary, path),
+        SnapshotTarget::File | SnapshotTarget::SetAside => job.write_file(snapshot, disk, &temporary, path),
         SnapshotTarget::AofBase => job.write_file(snapshot, disk, &temporary, &aof::child_file(process_id)),
     };
     // The parent does not wait for the end of this process while the pipe is open.
@@ -555,7 +560,10 @@ fn finish(
         // Replicas receive the size before the file.
         return match child.target {
             SnapshotTarget::File => disk.size(Path::new(file_name)).map_err(|error| error.to_string()),
-            SnapshotTarget::Stream | SnapshotTarget::Slots | SnapshotTarget::AofBase => Ok(0),
+            SnapshotTarget::Stream
+            | SnapshotTarget::Slots
+            | SnapshotTarget::AofBase
+            | SnapshotTarget::SetAside => Ok(0),
         };
     }
     let _ = disk.remove(&child.temporary);

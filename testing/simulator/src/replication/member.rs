@@ -189,6 +189,8 @@ impl Member {
         let size_bytes = writing.image.len() as u64;
         if writing.target == SnapshotTarget::File {
             self.file = std::mem::take(&mut writing.image);
+        } else {
+            host.store_image(writing.target, std::mem::take(&mut writing.image));
         }
         self.writing = None;
         node.snapshot_ended(host.clock, host, Ok(SnapshotReport { size_bytes, ..SnapshotReport::default() }));

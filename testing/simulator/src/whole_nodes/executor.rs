@@ -349,7 +349,9 @@ impl<H: NodeHost> Turn<'_, H> {
             let files = self.host.files();
             files.encoder_bytes = 0;
             let result = match target {
-                SnapshotTarget::File => files.check_space().map(|()| files.host.snapshot_file = image),
+                SnapshotTarget::File | SnapshotTarget::SetAside => {
+                    files.check_space().map(|()| outside(|| files.host.store_image(target, image)))
+                }
                 _ => Ok(()),
             };
             node.snapshot_ended(now, self.host, result.map(|()| report));

@@ -49,13 +49,16 @@ use shoal_protocol::Features;
 use shoal_protocol::request::SharedBytes;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Command, Request, keys};
-use shoal_replication::{LineageRecord, ReplicationId};
+use shoal_replication::{ChangedKeys, LineageRecord, ReplicationId, Start};
 use shoal_server_core::{ClientCore, Close, Handle, Session, own_bytes};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::snapshot::{AccessNotes, Loaded, SnapshotOptions};
-use shoal_store::{Effects, Hasher};
+use shoal_store::{Effects, Hasher, Keyspace};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+
+/// The auxiliary field of a snapshot from before the first stream of its data. See [`Start::Founder`].
+pub(crate) const FOUNDER_AUX: &str = "shoal-founder";
 
 /// A fact for a subsystem above the one that has found it. `Node::settle` delivers it before the next input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -474,6 +477,14 @@ impl Below<'_> {
         }
     }
 
+    /// Records the keys that change from now on, if this node is a primary. `start` describes its present
+    /// data.
+    pub fn begin_changed_keys(&mut self, start: Option<Start>) {
+        let since_unix_s = self.now.unix_s();
+        let start = if self.is_replica() { None } else { start };
+        self.changes.set_changed_keys(start.map(|start| ChangedKeys::new(start, since_unix_s)));
+    }
+
     /// The settings of a snapshot that starts now, including the data of its header.
     pub fn snapshot_context(&mut self) -> SnapshotContext {
         if self.dataset.options().rdb_version < VERSION
@@ -494,6 +505,9 @@ impl Below<'_> {
         options.lineage = Some(lineage.to_string());
         if !lineage.is_blank() {
             options.lineage_record = Some(LineageRecord::Whole(lineage.clone()).to_string());
+        }
+        if !self.changes.stream.has_backlog() && lineage.is_blank() {
+            options.aux.push((FOUNDER_AUX, self.changes.stream.id().as_bytes().to_vec()));
         }
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
@@ -531,6 +545,19 @@ impl Below<'_> {
             self.stats.last_fork_us = fork_us;
         }
         Ok(start)
+    }
+
+    /// Like [`Below::begin_snapshot`], for a few keys that are not the dataset.
+    ///
+    /// # Errors
+    /// A description of the failure, for the log.
+    pub fn begin_snapshot_of(
+        &mut self,
+        keys: Keyspace,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String> {
+        self.base.snapshots.begin_of(self.host, keys, target, context)
     }
 
     /// Continues a snapshot without fork for a short time.

@@ -51,17 +51,16 @@ impl Base {
                     self.changes.stream.misleads_replicas |= self.is_replica() && !session.is_internal;
                     self.changes.aof.has_result_of_redis |= session.is_internal;
                 }
-                // Replicas receive the original bytes of the primary. The append-only file receives effects.
                 if self.changes.has_consumers()
                     && !session.is_internal
-                    && (session.kind != ClientKind::Primary || self.changes.aof.is_open())
+                    && (session.kind != ClientKind::Primary || self.changes.takes_replicated_effects())
                 {
                     self.changes.add_command(&mut self.effects, session.database, command, request);
                 }
             }
             _ => {
                 for (database, request) in self.effects.expired_deletions.drain(..) {
-                    self.changes.add_own(database, request.as_request().iter());
+                    self.changes.add_removal(database, request.as_request().iter());
                 }
             }
         }

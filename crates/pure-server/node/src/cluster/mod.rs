@@ -15,6 +15,7 @@ mod fences;
 mod forwarding_tests;
 mod handovers;
 mod healing;
+mod leaving;
 mod leftovers;
 mod routing;
 mod shared;
@@ -43,7 +44,6 @@ use fences::Fences;
 use handovers::Handovers;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
-use shoal_change_log::StreamLog;
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{
@@ -53,7 +53,7 @@ use shoal_cluster::{
 use shoal_config::Config;
 use shoal_coordinator::Forwarding;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_replication::Lineage;
+use shoal_replication::Permit;
 use shoal_server_core::{Channel, ClientCore};
 use shoal_state_machine::Monotonic;
 use slot_migration::Migrations;
@@ -84,6 +84,8 @@ pub(crate) struct ClusterState {
     handovers: Handovers,
     /// Saves the keys of slots that this node has lost without a migration, before it deletes them.
     taken_slots: TakenSlots,
+    /// The permit for the order that follows the last command to leave the shard.
+    leaving_permit: Option<Permit>,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
     /// `None` without `cluster-join`.
@@ -144,6 +146,11 @@ impl ClusterState {
             let config = Arc::new(self.machine_config(below.config()));
             below.notify(NodeMessage::ConfigChanged(config));
         }
+    }
+
+    /// Must precede a command with which a replica leaves its shard, because that deletes all keys.
+    pub fn allow_leaving(&mut self, permit: Permit) {
+        self.leaving_permit = Some(permit);
     }
 
     /// Makes the bus drop the messages of this type.
@@ -449,19 +456,10 @@ impl ClusterState {
                     self.taken_slots.protect(below, persistence, &mut self.migrations, &slots);
                     self.migrations.imports.drop_slots(below, &slots);
                 }
-                NodeOrder::DropAllKeys => {
-                    below.record_all_keys(None);
-                    below.dataset_mut().clear_keys();
-                    // A durable candidate has no stream of its own yet, so no stream records this change.
-                    if below.is_replica() {
-                        below.change_history(StreamLog::begin_history);
-                        below.stream_mut().lose_offset();
-                    }
-                    below.stream_mut().lineage = Lineage::of_empty_server();
-                    // The files must not bring the keys back at the next start.
-                    below.changes_mut().add_own(0, ["FLUSHALL"]);
-                    persistence.save_emptiness(below);
-                }
+                NodeOrder::DropAllKeys => match self.leaving_permit.take() {
+                    Some(permit) => leaving::drop_all_keys(below, persistence, permit),
+                    None => below.warn("This node has left its shard, but keeps its keys."),
+                },
             }
         }
     }
@@ -473,10 +471,10 @@ impl ClusterState {
         persistence: &mut Persistence,
         slots: &SlotRanges,
     ) -> bool {
-        self.taken_slots.protect(below, persistence, &mut self.migrations, slots)
+        self.taken_slots.protect_from_import(below, persistence, &mut self.migrations, slots)
     }
 
-    /// Tries again to save keys that wait for their deletion.
+    /// Continues to save keys that wait for their deletion.
     pub fn tick_taken_slots(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.taken_slots.tick(below, persistence, &mut self.migrations);
     }

@@ -9,13 +9,14 @@ use shoal_cluster::command::{NodeName, SetSlotAction};
 use shoal_cluster::coordination::Coordination;
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{
-    ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
+    ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags, NodeId,
     ResetKind, SlotSet, command,
 };
 use shoal_coordinator::endpoint;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
+use shoal_replication::Permit;
 use shoal_state_machine::record_situation;
 use shoal_store::commands::{ServedSlots, cluster_scan};
 use shoal_store::table::Item;
@@ -216,10 +217,14 @@ pub(super) fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<
         if !node.eq_ignore_ascii_case(b"no") || !arguments.take_keyword("one") || !arguments.is_empty() {
             return Err(errors::wrong_arity(context.command.name));
         }
+        context.node.cluster.allow_leaving(Permit::given_up("CLUSTER REPLICATE NO ONE"));
         return run(context, ClusterCommand::LeaveShard);
     }
     let database_is_empty = context.keys().is_empty();
-    run(context, ClusterCommand::Replicate { node, database_is_empty })
+    let chosen = NodeId::parse(&node);
+    run(context, ClusterCommand::Replicate { node, database_is_empty })?;
+    chosen.into_iter().for_each(|node| context.node.replication.record_choice_of_user(node));
+    Ok(())
 }
 
 pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -258,6 +263,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     };
     arguments.finish()?;
     let database_is_empty = context.keys().is_empty();
+    context.node.cluster.allow_leaving(Permit::given_up("CLUSTER RESET"));
     run(context, ClusterCommand::Reset { kind, database_is_empty })?;
     for database in context.keys().indexed().to_vec() {
         let own = Some((context.handle, &mut *context.session));

@@ -13,7 +13,7 @@ use shoal_change_log::StreamLog;
 use shoal_cluster::ClusterCommand;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
-use shoal_replication::{Lineage, ReplicationId};
+use shoal_replication::{Lineage, Permit, ReplicationId};
 use shoal_store::data_digest::{keyspace_digest, value_digest};
 use shoal_store::populate::Populate;
 use shoal_store::table::Item;
@@ -322,7 +322,7 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         let (observers, mut audience) = below.observers_with(Some((context.handle, context.session)));
         let changes = observers.watchers.foresee(&mut audience, context.now, &emptied);
         Watchers::apply(&mut audience, changes);
-        below.dataset_mut().clear_keys();
+        below.dataset_mut().clear_keys(Permit::given_up("DEBUG RELOAD"));
         below.dataset_mut().libraries.flush();
     }
     if let Err(reason) = load_again(below, merge) {
@@ -337,6 +337,7 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
             below.raise(Event::HistoryChanged);
         }
         below.stream_mut().lineage = Lineage::default();
+        below.begin_changed_keys(None);
     }
     below.dataset_mut().count_saved(u64::MAX);
     below.warn("DB reloaded by DEBUG RELOAD");
@@ -349,7 +350,7 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.node.parts(context.now, context.host);
     persistence.aof.flush(below);
     below.record_all_keys(Some((context.handle, context.session)));
-    below.dataset_mut().clear_keys();
+    below.dataset_mut().clear_keys(Permit::given_up("DEBUG LOADAOF"));
     if let Err(reason) = replay_all(context) {
         // The dataset in memory is incomplete. It must not replace the files.
         context.warn(&reason);

@@ -1,14 +1,16 @@
 //! DESTINATION: the requests of `shoal copy` to the servers that it writes.
 //! `docs/development/copy.md` has the protocol.
 
-use crate::base::{Base, ROLE_CHANGED, end_blocking};
+use crate::base::{Base, Below, ROLE_CHANGED, end_blocking};
 use crate::context::NodeContext;
 use crate::node::Parts;
+use crate::persistence::{Class, Endangered, Persistence, Risk, Saving, Selection};
 use shoal_formats::crc64::crc64;
 use shoal_formats::destination::CopyRecord;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
-use shoal_server_core::ClientKind;
+use shoal_loss::KeyListHead;
+use shoal_protocol::{Arguments, ErrorReply, Outcome, Request, SlotRanges, errors};
 use shoal_server_core::info::one_line;
+use shoal_server_core::{ClientKind, Session};
 
 /// The silence after which another process may become the writer.
 const WRITER_SILENCE_MS: u64 = 10_000;
@@ -177,25 +179,70 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
 /// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of
 /// the file. The name is empty if the server has no keys, or if `set-aside-files` is 0.
 fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
-    let base = &context.node.base;
-    base.dataset().destination.check_writer(context.session)?;
-    let record = base.dataset().destination.record().filter(|record| record.is_closed()).ok_or(NOT_CLOSED)?;
-    let tag = crc64(record.to_string().as_bytes());
-    if base.dataset().is_empty() || base.config().set_aside_files_max == 0 {
+    let Some(tag) = tag_to_keep(&context.node.base, context.session)? else {
         context.reply().bulk(b"");
         return Ok(());
-    }
+    };
     let Parts { below, persistence, .. } = &mut context.parts();
-    if below.snapshots().is_saving() {
-        below.cancel_snapshot();
-    }
+    let saved = match persistence.set_aside.poll(below, tag) {
+        Saving::Saved(saved) => Ok(saved),
+        Saving::Failed(error) => Err(error),
+        // A transaction cannot wait for the file.
+        Saving::Unrequested | Saving::Running => {
+            let data = endangered(below, tag, reason);
+            persistence.set_aside.save_now(below, &data)
+        }
+    };
+    let name = saved
+        .map_err(|error| ErrorReply::from(format!("ERR Cannot set the data aside: {}", one_line(&error))))?
+        .name;
     let reason = String::from_utf8_lossy(reason);
-    let name = persistence
-        .set_aside(below, Some(tag), &reason)
-        .map_err(|error| ErrorReply::from(format!("ERR Cannot set the data aside: {}", one_line(&error))))?;
     below.warn(&format!("A copy replaces the data. They are kept in the file {name}. {}", one_line(&reason)));
     context.reply().bulk(name.as_bytes());
     Ok(())
+}
+
+/// Begins to save the data for DESTINATION KEEP. Returns true while that request must wait for the file.
+pub(crate) fn waits_for_file(
+    below: &mut Below<'_>,
+    persistence: &mut Persistence,
+    session: &Session,
+    request: Request<'_>,
+) -> bool {
+    if request.len() != 3 || !request.argument(1).eq_ignore_ascii_case(b"KEEP") {
+        return false;
+    }
+    let Ok(Some(tag)) = tag_to_keep(below, session) else { return false };
+    if !persistence.set_aside.knows(below, tag) {
+        if below.snapshots().is_saving() {
+            below.cancel_snapshot();
+        }
+        let data = endangered(below, tag, request.argument(2));
+        persistence.set_aside.request(below, data);
+    }
+    persistence.set_aside.is_saving(tag)
+}
+
+/// Returns `None` if there is nothing to save.
+fn tag_to_keep(base: &Base, session: &Session) -> Result<Option<u64>, ErrorReply> {
+    base.dataset().destination.check_writer(session)?;
+    let record = base.dataset().destination.record().filter(|record| record.is_closed()).ok_or(NOT_CLOSED)?;
+    let has_data = !base.dataset().is_empty() && base.config().set_aside_files_max > 0;
+    Ok(has_data.then(|| crc64(record.to_string().as_bytes())))
+}
+
+/// The lineage of a destination says nothing about its source, so the key list gets none.
+fn endangered(below: &Below<'_>, tag: u64, reason: &[u8]) -> Endangered {
+    let slots = below.view().map_or_else(SlotRanges::all, |view| view.shard_slots().iter().collect());
+    Endangered {
+        tag,
+        selection: Selection::All,
+        class: Class::Counted,
+        risk: Risk::Unknown.unless_cache(below.config()),
+        since_unix_s: below.now.unix_s(),
+        head: KeyListHead { slots, ..KeyListHead::default() },
+        reason: String::from_utf8_lossy(reason).into_owned(),
+    }
 }
 
 fn parse(text: &[u8]) -> Result<CopyRecord, ErrorReply> {

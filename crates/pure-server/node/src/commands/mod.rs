@@ -16,6 +16,7 @@ mod functions;
 mod hot_keys;
 mod info;
 mod lolwut;
+mod loss;
 mod memory;
 mod migrate;
 mod migration_tasks;
@@ -37,6 +38,7 @@ mod tracking;
 mod transaction;
 mod trials;
 
+pub(crate) use destination::waits_for_file;
 pub(crate) use info::info;
 pub(crate) use migrate::waits_for_name;
 pub(crate) use replay::replay_piece;

@@ -93,9 +93,12 @@ impl Dataset {
 
     /// Whether it has no keys, no functions and no search indexes.
     pub fn is_empty(&self) -> bool {
-        self.keyspace.is_empty()
-            && self.libraries.function_count() == 0
-            && !self.keyspace.features().has(Features::SEARCH)
+        self.keyspace.is_empty() && !self.has_definitions()
+    }
+
+    /// Whether it has functions or search definitions.
+    pub fn has_definitions(&self) -> bool {
+        self.libraries.function_count() > 0 || self.keyspace.features().has(Features::SEARCH)
     }
 
     /// The parts of a `KeyContext`. Only its methods can change these keys, and they note each change.

@@ -5,6 +5,7 @@ use super::{Dataset, OwnKeys, Workspace};
 use shoal_protocol::request::UpcomingWords;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
+use shoal_replication::Permit;
 use shoal_spanning::Participant;
 use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Now, Rng};
@@ -35,7 +36,7 @@ impl Dataset {
     }
 
     /// Replaces all keys. Returns the old ones.
-    pub fn replace_keys(&mut self, keyspace: Keyspace) -> Keyspace {
+    pub fn replace_keys(&mut self, keyspace: Keyspace, _: &Permit) -> Keyspace {
         self.keyspace.release_listings();
         let old = std::mem::replace(&mut self.keyspace, keyspace);
         self.keyspace.frozen_pages = old.frozen_pages;
@@ -49,7 +50,7 @@ impl Dataset {
         old
     }
 
-    pub fn clear_keys(&mut self) {
+    pub fn clear_keys(&mut self, _: Permit) {
         self.keyspace.clear_all();
         self.spans.clear();
         self.destination.set_record(None, 0);

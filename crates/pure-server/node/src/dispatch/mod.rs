@@ -178,6 +178,7 @@ impl Node {
             | Wait::Pause
             | Wait::Script
             | Wait::HostName
+            | Wait::SetAside
             | Wait::MovingSlot
             | Wait::Indexing => {
                 // The reader of the primary's stream keeps the request and retries it.

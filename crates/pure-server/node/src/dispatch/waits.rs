@@ -3,7 +3,7 @@
 use super::{indexed, locks};
 use crate::base::{Base, Hold, Needs, PauseKind, Runs};
 use crate::cluster::RequestKeys;
-use crate::commands::waits_for_name;
+use crate::commands::{waits_for_file, waits_for_name};
 use crate::host::Host;
 use crate::node::Node;
 use shoal_protocol::command::Properties;
@@ -26,6 +26,8 @@ pub(super) enum Wait {
     Script,
     /// The address of the target of MIGRATE is known.
     HostName,
+    /// The data that a copy replaces are saved.
+    SetAside,
     /// The slot of the keys has moved to another node.
     MovingSlot,
     /// A search index has all its documents, or has deleted them.
@@ -54,6 +56,10 @@ pub(super) fn find(
         .or_else(|| for_script(base, session))
         .or_else(|| for_host_name(host, session, needs))
         .or_else(|| for_moving_slot(base, session, keys, needs));
+    if wait.is_none() && needs.command.id == CommandId::Destination && needs.runs != Runs::Nothing {
+        let below = &mut node.base.below(now, host);
+        wait = waits_for_file(below, &mut node.persistence, session, needs.request).then_some(Wait::SetAside);
+    }
     if wait.is_none() {
         wait = indexed::must_wait(node, now, handle, session, needs)?.then_some(Wait::Indexing);
     }

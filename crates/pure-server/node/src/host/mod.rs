@@ -94,6 +94,8 @@ pub enum SnapshotTarget {
     AofBase,
     /// A pipe to the node. The bytes are the keys of slots that move to another node.
     Slots,
+    /// The file whose name is that of the snapshot file with [`crate::SET_ASIDE_SUFFIX`].
+    SetAside,
 }
 
 /// Facts about a snapshot that has started.
@@ -283,18 +285,6 @@ pub trait SnapshotFile {
     /// # Errors
     /// A description of the failure. The old snapshot file still exists.
     fn finish(&mut self) -> Result<u64, String>;
-
-    /// Renames this snapshot file, so that no later snapshot replaces it. Returns the new name.
-    ///
-    /// # Errors
-    /// A description of the failure.
-    fn keep_old(&mut self, name: &str) -> Result<String, String>;
-
-    /// The size in bytes of a file that was kept earlier. `None` if it does not exist.
-    ///
-    /// # Errors
-    /// A description of the failure.
-    fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String>;
 
     /// Reads from the last completed file at an offset. Returns the number of bytes, or 0 at the end.
     ///
@@ -594,6 +584,24 @@ pub trait Configuration {
     /// # Errors
     /// A description of the failure.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), String>;
+
+    /// The size of a file in bytes, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn size(&mut self, path: &str) -> Result<Option<u64>, String>;
+
+    /// Reads from a file at an offset. Returns the number of bytes, or 0 at the end.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn read_piece(&mut self, path: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String>;
+
+    /// Deletes a file, if it exists.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn remove_file(&mut self, path: &str) -> Result<(), String>;
 
     /// The names of the files in the working directory.
     ///

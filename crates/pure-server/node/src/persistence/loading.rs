@@ -6,10 +6,11 @@
 
 use super::aof::{Aof, AofLoad};
 use super::saves::Saves;
-use crate::base::{Base, Below};
+use crate::base::{Base, Below, FOUNDER_AUX};
 use crate::dataset::Dataset;
 use shoal_formats::ReplicationPlace;
 use shoal_protocol::number;
+use shoal_replication::{ReplicationId, Start};
 use shoal_state_machine::Now;
 use shoal_store::snapshot::{LoadError, LoadOptions, Loaded, Loader};
 
@@ -119,6 +120,8 @@ impl StartupLoad {
                 saves.record_loaded(loaded.keys, loaded.expired);
                 below.keep_beside_keys(loaded, false);
                 below.stream_mut().take_lineage(loaded);
+                let founder = loaded.aux_value(FOUNDER_AUX).and_then(ReplicationId::parse);
+                below.begin_changed_keys(founder.map(Start::Founder));
                 log_summary(below, loaded);
                 // Replicas still have the expired keys that were not loaded.
                 // If the names of these keys are unknown, the replicas need a full synchronisation.
@@ -293,6 +296,7 @@ mod tests {
         let image = image();
         fixture.node.begin_startup_load(fixture.host.clock, image.len() as u64);
         let view = std::sync::Arc::new(cluster_view(2, SlotOwners::none()));
+        fixture.node.cluster.allow_leaving(shoal_replication::Permit::given_up("CLUSTER RESET"));
         let orders = vec![NodeOrder::DropAllKeys];
         let message = MachineMessage::View { view, orders };
         fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);

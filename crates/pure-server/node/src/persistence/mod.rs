@@ -10,15 +10,17 @@ mod set_aside;
 pub(crate) use aof::{Aof, AofLoad, RewriteAnswer};
 pub(crate) use loading::{LoadProgress, Restored, StartupLoad, load_again};
 pub use refusal::FileRefusal;
+pub use set_aside::SET_ASIDE_SUFFIX;
+pub(crate) use set_aside::{
+    Class, ComparisonPlan, Endangered, Risk, Saved, Saving, Selection, SetAside, dataset_tag, key_list_name,
+};
 
 use crate::base::{Base, Below};
 use config_file::ConfigFile;
 use saves::Saves;
-pub(crate) use set_aside::AtLimit;
-use set_aside::{SavedFile, SetAside};
 use shoal_config::Config;
-use shoal_protocol::{ErrorReply, SlotRanges, errors};
-use shoal_replication::Lineage;
+use shoal_protocol::{ErrorReply, errors};
+use shoal_replication::{Lineage, Permit, Start};
 use shoal_server_core::info::Lines;
 use shoal_state_machine::Now;
 use shoal_store::snapshot::Loaded;
@@ -29,7 +31,7 @@ pub(crate) struct Persistence {
     pub config_file: ConfigFile,
     /// The files that are being loaded at the start.
     pub startup_load: Option<StartupLoad>,
-    set_aside: SetAside,
+    pub set_aside: SetAside,
 }
 
 impl Persistence {
@@ -60,54 +62,6 @@ impl Persistence {
         }
     }
 
-    /// Saves the data in a file that no later snapshot replaces, and returns its name.
-    /// The whole server waits. If the newest such file has this `tag`, it has these data already.
-    ///
-    /// # Errors
-    /// A description of the failure.
-    pub fn set_aside(
-        &mut self,
-        below: &mut Below<'_>,
-        tag: Option<u64>,
-        reason: &str,
-    ) -> Result<String, String> {
-        if let Some(name) = tag.and_then(|tag| self.set_aside.find(below, tag)) {
-            return Ok(name);
-        }
-        self.save_now(below)?;
-        let name = below.config().dbfilename.clone();
-        let saved = SavedFile { name, keys: below.keys().len(), tag: tag.unwrap_or(0) };
-        self.set_aside.keep(below, &saved, reason)
-    }
-
-    /// Like [`Persistence::set_aside`], but saves only the keys of these slots, and leaves the snapshot file
-    /// as it is.
-    ///
-    /// # Errors
-    /// A description of the failure.
-    pub fn set_slots_aside(
-        &mut self,
-        below: &mut Below<'_>,
-        slots: &SlotRanges,
-        reason: &str,
-        at_limit: AtLimit,
-    ) -> Result<String, String> {
-        if at_limit == AtLimit::Wait {
-            self.set_aside.check_room(below)?;
-        }
-        let mut context = below.snapshot_context();
-        context.options.only_slots = Some(slots.as_slice().to_vec());
-        // These fields describe the whole dataset, which the file does not have.
-        context.options.replication = None;
-        context.options.copy_record = None;
-        context.options.imports.clear();
-        context.options.spans.clear();
-        let name = format!("{}.before-sync.new", below.config().dbfilename);
-        below.host.snapshots().save_as(&name, below.base.keys(), &context)?;
-        let keys = slots.iter().map(|slot| below.keys().slot_len(slot)).sum();
-        self.set_aside.keep(below, &SavedFile { name, keys, tag: 0 }, reason)
-    }
-
     /// Writes a snapshot to the file. The whole server waits.
     ///
     /// # Errors
@@ -130,6 +84,7 @@ impl Persistence {
 
     pub fn begin_load(&mut self, base: &mut Base, load: StartupLoad) {
         base.dataset_mut().set_loading(true);
+        base.changes_mut().set_changed_keys(None);
         self.startup_load = Some(load);
     }
 
@@ -148,7 +103,8 @@ impl Persistence {
         }
         self.startup_load = None;
         let empty = below.keys().empty_like();
-        drop(below.dataset_mut().replace_keys(empty));
+        drop(below.dataset_mut().replace_keys(empty, &Permit::saved()));
+        below.begin_changed_keys(Some(Start::Empty));
         below.keep_beside_keys(&Loaded::default(), false);
         below.stream_mut().lineage = Lineage::of_empty_server();
         below.dataset_mut().count_saved(u64::MAX);
@@ -160,7 +116,7 @@ impl Persistence {
     pub fn info(&mut self, below: &mut Below<'_>, lines: &mut Lines) {
         self.saves.info(below, lines);
         self.aof.info(below, lines);
-        self.set_aside.info(below, lines);
+        self.set_aside.list.info(below, lines);
     }
 }
 

@@ -4,8 +4,9 @@
 use super::aof::Aof;
 use super::{seconds, status};
 use crate::base::Below;
-use crate::host::{SnapshotReport, SnapshotTarget};
+use crate::host::{SnapshotContext, SnapshotReport, SnapshotTarget};
 use crate::snapshots::RunningSnapshot;
+use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys};
 use shoal_server_core::info::{Hundredths, Lines};
 use shoal_state_machine::{Monotonic, Now};
 
@@ -102,15 +103,14 @@ impl Saves {
         self.is_scheduled = false;
         self.last_try_at = Some(below.now.monotonic);
         self.is_file_for_replicas = false;
-        self.begin(below, aof, SnapshotTarget::File, below.dataset().options().rdb_version).inspect_err(
-            |reason| {
-                self.failures += 1;
-                below.warn(&format!("Can't save in background: {reason}"));
-            },
-        )
+        let context = aof.snapshot_context(below);
+        self.begin_with(below, SnapshotTarget::File, &context).inspect_err(|reason| {
+            self.failures += 1;
+            below.warn(&format!("Can't save in background: {reason}"));
+        })
     }
 
-    /// Begins a background snapshot of all data, with at most this RDB version.
+    /// Begins a background snapshot for replicas, with at most this RDB version.
     ///
     /// # Errors
     /// A description of the failure, for the log.
@@ -123,7 +123,18 @@ impl Saves {
     ) -> Result<(), String> {
         let mut context = aof.snapshot_context(below);
         context.options.store.rdb_version = version;
-        let start = below.begin_snapshot(target, &context)?;
+        let changed_keys = below.changes().changed_keys().map(ChangedKeys::encode);
+        context.options.aux.extend(changed_keys.map(|bytes| (CHANGED_KEYS_AUX, bytes)));
+        self.begin_with(below, target, &context)
+    }
+
+    fn begin_with(
+        &mut self,
+        below: &mut Below<'_>,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<(), String> {
+        let start = below.begin_snapshot(target, context)?;
         self.running_since = Some(below.now.monotonic);
         self.changes_in_running = below.dataset().unsaved_changes();
         let what =

@@ -37,13 +37,13 @@ use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
 use outdated::Outdated;
 use quorum::Wiring;
-use replica::{Answer, Guard, Keeper, Permit, Standing};
+use replica::{Allowed, Answer, Guard, Keeper, Release, Standing};
 use shoal_change_log::StreamLog;
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
 use shoal_config::{Config, Durability};
 use shoal_protocol::{ErrorReply, Reply, errors};
 use shoal_replication::quorum::{Notice, Rule};
-use shoal_replication::{Introduction, ReplicationId};
+use shoal_replication::{Introduction, ReplicationId, Start};
 use shoal_server_core::{Close, Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 use std::fmt::Write as _;
@@ -84,7 +84,7 @@ impl Replication {
     pub fn new(base: &mut Base, now: Monotonic) -> Self {
         let guard = Guard::new(base.rng().clone().fork().next_u64());
         let config = base.config();
-        let permit = if config.durability == Durability::Async { Permit::Any } else { Permit::Nothing };
+        let allowed = if config.durability == Durability::Async { Allowed::Any } else { Allowed::Nothing };
         Self {
             primary: Primary::new(now),
             waits: Waits::default(),
@@ -94,7 +94,7 @@ impl Replication {
                 .replica_of
                 .0
                 .as_ref()
-                .map(|(host, port)| ReplicaLink::new(host, *port, now, permit)),
+                .map(|(host, port)| ReplicaLink::new(host, *port, now, allowed)),
             guard,
             failover: None,
             next_cron_at: now,
@@ -223,8 +223,11 @@ impl Replication {
 
     /// Refuses writes on a read-only replica, and on a primary with too few good replicas.
     pub fn check_writable(&self, config: &Config) -> Result<(), ErrorReply> {
-        match self.replica_link {
-            Some(_) if config.replica_read_only => Err(errors::READ_ONLY),
+        match &self.replica_link {
+            // The file with the old data would lack a write that arrives while it is being saved.
+            Some(link) if config.replica_read_only || link.connection.waiting_arrival().is_some() => {
+                Err(errors::READ_ONLY)
+            }
             None if wants_good_replicas(config)
                 && self.primary.replicas.good_count() < config.min_replicas_to_write as usize =>
             {
@@ -326,6 +329,18 @@ impl Replication {
         }
     }
 
+    /// Continues a full synchronisation, after the old data were saved or that has failed.
+    pub fn pass_gate(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
+        if let Some(replica_link) = self.replica_link.as_mut() {
+            replica_link.pass_gate(below, &mut Keeper { persistence, guard: &mut self.guard });
+        }
+    }
+
+    /// Records that the user has told this replica to follow that node of the cluster.
+    pub fn record_choice_of_user(&mut self, node: NodeId) {
+        self.guard.release_for(node, Release::ByUser);
+    }
+
     /// Handles the end of a connection, whichever side has closed it.
     pub fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) {
         if !self
@@ -364,7 +379,13 @@ impl Replication {
     /// Takes over the results of loading the files at the start.
     pub fn restore(&mut self, below: &mut Below<'_>, restored: Restored) {
         self.guard.record_start(!below.keys().is_empty());
+        if below.keys().is_empty() {
+            below.begin_changed_keys(Some(Start::Empty));
+        }
         let Some((place, expired)) = restored else { return };
+        if let Some(id) = ReplicationId::parse(&place.id) {
+            below.begin_changed_keys(Some(Start::Place(id, place.offset)));
+        }
         // Without its selected database, the stream cannot be continued.
         let database =
             usize::try_from(place.database).ok().filter(|index| *index < below.keys().database_count());
@@ -373,13 +394,19 @@ impl Replication {
             self.primary.backlog.keep(below.now.monotonic);
         }
         let word: &[u8] = if below.dataset().options().lazy_expire { b"UNLINK" } else { b"DEL" };
-        expired.iter().for_each(|(database, key)| below.changes_mut().add_own(*database, [word, key]));
+        expired.iter().for_each(|(database, key)| below.changes_mut().add_removal(*database, [word, key]));
     }
 
     /// Follows a primary, as the cluster state machine has ordered.
     /// Does nothing if this node follows it already.
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);
+        let shard_of = |node: NodeId| Some(below.view()?.node_by_name(node.as_bytes())?.shard_id);
+        let leaves_shard =
+            self.guard.node().and_then(shard_of).is_some_and(|old| Some(old) != shard_of(node));
+        if leaves_shard && self.followed().is_some_and(ReplicaLink::is_up) {
+            self.guard.release_for(node, Release::OriginalStays);
+        }
         self.guard.expect_node(node);
         let keeps_link = is_same_node && !self.quorum.is_fetching();
         let kept_link = if keeps_link { self.replica_link.as_mut() } else { None };
@@ -387,8 +414,8 @@ impl Replication {
             None => self.set_primary(below, address, port, Reason::Cluster),
             Some(replica_link) if replica_link.is_at(address, port) => {}
             Some(replica_link) => {
-                let permit = self.quorum.follow(below, &mut self.primary);
-                replica_link.move_to(below, address, port, permit);
+                let allowed = self.quorum.follow(below, &mut self.primary);
+                replica_link.move_to(below, address, port, allowed);
             }
         }
     }
@@ -549,7 +576,7 @@ impl Replication {
         let was_primary = !self.is_replica();
         let has_replicas = self.primary.replicas.readers().next().is_some();
         self.replica_link.take().into_iter().for_each(|mut old| old.connection.drop_link(below));
-        let permit = self.quorum.follow(below, &mut self.primary);
+        let allowed = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers().blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
             let follows = below.session(handle).is_some_and(|session| session.choices.follows_redirects);
@@ -573,7 +600,7 @@ impl Replication {
             below.core_mut().config.replica_of.0 = Some((address.to_owned(), port));
         }
         self.replica_link
-            .insert(ReplicaLink::new(address, port, below.now.monotonic, permit))
+            .insert(ReplicaLink::new(address, port, below.now.monotonic, allowed))
             .connect(below, "Connecting");
     }
 }
@@ -583,7 +610,9 @@ fn begin_own_stream(below: &mut Below<'_>, primary: &mut Primary) {
     below.dataset_mut().own_keys().clear();
     let old = below.stream().id();
     let end = below.stream().end();
+    let is_as_stream = below.stream().has_backlog() && !below.stream().lineage.has_own_writes();
     below.change_history(StreamLog::promote);
+    below.begin_changed_keys(is_as_stream.then(|| Start::Place(old, end - 1)));
     let id = below.stream().id();
     below.warn(&format!(
         "Setting secondary replication ID to {old}, valid up to offset: {end}. New replication ID is {id}"

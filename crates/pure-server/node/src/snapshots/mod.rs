@@ -1,5 +1,5 @@
-//! The running background snapshot. It serves the snapshot file, the append-only file, replicas or a slot
-//! migration. Only one can run at a time.
+//! The running background snapshot. It serves the snapshot file, the append-only file, replicas, a slot
+//! migration or data that are set aside. Only one can run at a time.
 
 mod walk;
 
@@ -8,6 +8,7 @@ use crate::host::{Host, SLICE_BYTES, SnapshotContext, SnapshotStart, SnapshotTar
 use shoal_config::{LogLevel, SnapshotMethod};
 use shoal_formats::rdb::version_to_write;
 use shoal_state_machine::Monotonic;
+use shoal_store::Keyspace;
 use walk::Walk;
 
 /// If a receiver has this much waiting output, the node takes no more bytes of the snapshot.
@@ -85,6 +86,30 @@ impl Snapshots {
         Ok(start)
     }
 
+    /// Passes all these keys to the thread at once.
+    ///
+    /// # Errors
+    /// A description of the failure, for the log.
+    pub fn begin_of(
+        &mut self,
+        host: &mut dyn Host,
+        mut keys: Keyspace,
+        target: SnapshotTarget,
+        context: &SnapshotContext,
+    ) -> Result<SnapshotStart, String> {
+        if self.running.is_some() {
+            return Err("a snapshot is being written already".to_owned());
+        }
+        let shell = host.snapshots();
+        let start = shell.open(keys.begin_walk(None), target, context)?;
+        keys.continue_walk(u64::MAX, &mut |batch| shell.write(batch));
+        shell.close();
+        let rdb_version = version_to_write(context.options.store.rdb_version, keys.features());
+        self.running =
+            Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
+        Ok(start)
+    }
+
     /// The time since the last progress of a snapshot without fork. `None` if no such snapshot is running.
     #[inline]
     pub fn stalled_ms(&self, now: Monotonic) -> Option<u64> {
@@ -129,7 +154,7 @@ impl Snapshots {
             let kind = match snapshot.target {
                 SnapshotTarget::AofBase => "AOF rewrite",
                 SnapshotTarget::Slots => "Slot migration",
-                SnapshotTarget::File | SnapshotTarget::Stream => "RDB",
+                SnapshotTarget::File | SnapshotTarget::Stream | SnapshotTarget::SetAside => "RDB",
             };
             let megabytes = |bytes: u64| bytes >> 20;
             let current = megabytes(progress.copied_bytes);

@@ -6,6 +6,7 @@ use crate::host::{
     LogLevel, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SLICE_BYTES, SnapshotContext,
     SnapshotFile, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots, Spool,
 };
+use crate::persistence::SET_ASIDE_SUFFIX;
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
@@ -26,6 +27,8 @@ pub struct TestHost {
     pub log: Vec<(LogLevel, String)>,
     /// The files by their path. The node reads and writes the configuration here.
     pub files: BTreeMap<String, Vec<u8>>,
+    /// The number of times that a dataset or slots were set aside.
+    pub kept_files: usize,
     pub facts: ProcessStats,
     /// The error of the next attempts to save or to begin a snapshot.
     pub save_error: Option<String>,
@@ -92,6 +95,7 @@ impl Default for TestHost {
             stopwatch_step_us: 0,
             log: Vec::new(),
             files: BTreeMap::new(),
+            kept_files: 0,
             facts: ProcessStats {
                 allocator_muzzy_bytes: 0,
                 used_memory_bytes: 2 << 20,
@@ -190,6 +194,17 @@ impl Host for TestHost {
     }
 }
 
+impl TestHost {
+    /// Stores the image of a background snapshot that has ended, if its target is a file.
+    pub fn store_image(&mut self, target: SnapshotTarget, image: Vec<u8>) {
+        match target {
+            SnapshotTarget::File => self.snapshot_file = image,
+            SnapshotTarget::SetAside => _ = self.files.insert(format!("dump.rdb{SET_ASIDE_SUFFIX}"), image),
+            SnapshotTarget::Stream | SnapshotTarget::AofBase | SnapshotTarget::Slots => {}
+        }
+    }
+}
+
 impl Snapshots for TestHost {
     fn save(&mut self, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
         if let Some(error) = &self.save_error {
@@ -200,11 +215,12 @@ impl Snapshots for TestHost {
         Ok(100)
     }
 
-    fn save_as(&mut self, _: &str, keyspace: &Keyspace, _: &SnapshotContext) -> Result<u64, String> {
+    fn save_as(&mut self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
         if let Some(error) = &self.save_error {
             return Err(error.clone());
         }
         self.saves.push(keyspace.len());
+        self.files.insert(name.to_owned(), Snapshot::new(keyspace, &context.options).to_vec());
         Ok(100)
     }
 
@@ -416,6 +432,24 @@ impl Configuration for TestHost {
         let snapshot = || from.ends_with(".rdb").then(|| std::mem::take(&mut self.snapshot_file));
         let text = self.files.remove(from).or_else(snapshot).ok_or("no such file")?;
         self.files.insert(to.to_owned(), text);
+        self.kept_files += usize::from(to.ends_with(".before-sync"));
+        Ok(())
+    }
+
+    fn size(&mut self, path: &str) -> Result<Option<u64>, String> {
+        Ok(self.files.get(path).map(|bytes| bytes.len() as u64))
+    }
+
+    fn read_piece(&mut self, path: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
+        let bytes = self.files.get(path).ok_or("no such file")?;
+        let rest = usize::try_from(offset).ok().and_then(|offset| bytes.get(offset..)).unwrap_or_default();
+        let count = rest.len().min(buffer.len());
+        buffer[..count].copy_from_slice(&rest[..count]);
+        Ok(count)
+    }
+
+    fn remove_file(&mut self, path: &str) -> Result<(), String> {
+        self.files.remove(path);
         Ok(())
     }
 

@@ -277,7 +277,7 @@ impl Cluster {
 
     /// The number of files in which a node has set data aside.
     pub fn kept_files(&self, node: usize) -> usize {
-        self.members[node].files.host.received_snapshot.kept_files
+        self.members[node].files.host.kept_files
     }
 
     pub fn is_synchronized(&self, node: usize) -> bool {

@@ -80,6 +80,9 @@ impl Configuration for Files {
         append(path: &str, text: &[u8]) -> Result<(), String>, if check_space;
         overwrite(path: &str, text: &[u8]) -> Result<(), String>;
         rename(from: &str, to: &str) -> Result<(), String>;
+        size(path: &str) -> Result<Option<u64>, String>;
+        read_piece(path: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, String>;
+        remove_file(path: &str) -> Result<(), String>;
         names() -> Result<Vec<String>, String>;
     }
 }
@@ -135,17 +138,6 @@ impl SnapshotFile for Files {
         let size_bytes = self.host.received_snapshot.finish()?;
         outside(|| self.host.snapshot_file.clone_from(&self.host.received_snapshot.complete));
         Ok(size_bytes)
-    }
-
-    fn keep_old(&mut self, name: &str) -> Result<String, String> {
-        if name == "dump.rdb" {
-            self.host.snapshot_file.clear();
-        }
-        self.host.received_snapshot.keep_old(name)
-    }
-
-    fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String> {
-        self.host.received_snapshot.kept_size(name)
     }
 
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {

@@ -4,7 +4,7 @@
 mod condition;
 mod port_probes;
 
-use super::ClusterState;
+use super::{ClusterState, leaving};
 use crate::base::Below;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
@@ -335,7 +335,17 @@ fn act(
         Action::Replicate(primary) => {
             ClusterCommand::Replicate { node: primary.as_bytes()[..].into(), database_is_empty }
         }
-        Action::LeaveShard => ClusterCommand::LeaveShard,
+        Action::LeaveShard if below.view().is_some_and(|view| view.role == ViewRole::Primary) => {
+            return Ok(());
+        }
+        Action::LeaveShard => {
+            // The coordinator repeats the order while the keys are being saved.
+            let Some(permit) = leaving::permit_for_healing(below, persistence, replication)? else {
+                return Ok(());
+            };
+            cluster.allow_leaving(permit);
+            ClusterCommand::LeaveShard
+        }
         Action::TakeOver => ClusterCommand::Failover { kind: FailoverKind::Coordinated },
         Action::BumpEpoch => ClusterCommand::BumpEpoch,
         Action::TakeAllSlots => ClusterCommand::AddSlots { slots: (0..SLOT_COUNT).collect() },

@@ -8,6 +8,7 @@ use crate::base::{Base, Below};
 use shoal_cluster::slot_migration::{ImportInput, JobName, Outcome};
 use shoal_cluster::{ClusterCommand, ClusterView, SlotRanges, SlotSet};
 use shoal_protocol::slot::SLOT_COUNT;
+use shoal_replication::Permit;
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
@@ -166,13 +167,13 @@ impl Imports {
         self.hide_slots(base);
     }
 
-    /// Keeps the keys of these slots until [`Imports::release`], even if their deletion is ordered.
+    /// Keeps the keys of these slots until [`Imports::release_all_but`], even if their deletion is ordered.
     pub fn hold(&mut self, slots: &SlotRanges) {
         self.drops.hold(slots);
     }
 
-    pub fn release(&mut self, base: &mut Base) {
-        self.drops.release();
+    pub fn release_all_but(&mut self, base: &mut Base, unsaved: &SlotRanges, permit: Permit) {
+        self.drops.release_all_but(unsaved, permit);
         self.hide_slots(base);
     }
 

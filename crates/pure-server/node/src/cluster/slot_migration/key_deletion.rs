@@ -5,6 +5,7 @@
 use crate::base::{Base, Below, Cause};
 use shoal_cluster::{SlotRanges, SlotSet};
 use shoal_protocol::OwnedRequest;
+use shoal_replication::Permit;
 use shoal_store::KeyContext;
 
 /// The maximum number of keys that are deleted in one turn of the event loop.
@@ -58,13 +59,13 @@ impl Drops {
         }
     }
 
-    /// Postpones each deletion of these slots until [`Drops::release`].
+    /// Postpones each deletion of these slots until [`Drops::release_all_but`].
     pub fn hold(&mut self, slots: &SlotRanges) {
         self.held.add(slots);
     }
 
-    pub fn release(&mut self) {
-        self.held = SlotRanges::default();
+    pub fn release_all_but(&mut self, unsaved: &SlotRanges, _: Permit) {
+        self.held = self.held.intersection(unsaved);
         let due = std::mem::take(&mut self.postponed);
         self.add(&due);
     }
@@ -107,7 +108,7 @@ impl Drops {
         let mut has_emptied = false;
         while left > 0 {
             let Some(slot) = self.slots().next() else { break };
-            let count = delete_keys(below, slot, left);
+            let count = delete_keys(below, slot, left, self.permit(below, slot));
             left -= count.min(left);
             self.counters.keys += count as u64;
             if below.keys().slot_len(slot) == 0 {
@@ -124,13 +125,22 @@ impl Drops {
             let unsaved = self.held.intersection(slots).with_spaces();
             below
                 .warn(&format!("The slots {unsaved} are used again, so their unsaved old keys are deleted."));
-            self.held = self.held.minus(slots);
-            self.postponed = self.postponed.minus(slots);
         }
         for slot in slots.iter() {
-            delete_keys(below, slot, usize::MAX);
+            delete_keys(below, slot, usize::MAX, self.permit(below, slot));
             self.remove(slot);
         }
+        self.held = self.held.minus(slots);
+        self.postponed = self.postponed.minus(slots);
+    }
+
+    /// `taken_slots.rs` holds each slot of which this node may have the last copy, until a permit releases
+    /// it. The other slots have the keys of an import that has failed, or keys that a successor has too.
+    fn permit(&self, base: &Base, slot: u16) -> Permit {
+        if self.held.contains(slot) {
+            return Permit::given_up("the command that assigns the slot again");
+        }
+        base.stream().lineage.permit_for_released(slot).unwrap_or_else(Permit::duplicate)
     }
 
     fn remove(&mut self, slot: u16) {
@@ -153,7 +163,7 @@ pub(super) fn invalidate_slots(base: &mut Base, slots: &SlotRanges) {
 }
 
 /// Deletes at most `limit` keys of a slot, also on the replicas. Returns the number of deleted keys.
-fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize) -> usize {
+fn delete_keys(below: &mut Below<'_>, slot: u16, limit: usize, _: Permit) -> usize {
     invalidate_slots(below, &[slot].into_iter().collect());
     below.base.change(below.now, Cause::LostSlot, None, |context| {
         let mut count = 0;

@@ -488,12 +488,14 @@ fn keys_of_lost_slots_are_reported() {
     assert_eq!(fixture.received(client), outdated(&["moved"]));
     assert_eq!(fixture.received(broadcast), outdated(&["moved"]));
     show(&mut fixture, 1, vec![NodeOrder::DropSlots { slots: [moved].into_iter().collect() }]);
+    fixture.finish_set_aside();
     while fixture.node.cluster.migrations.imports.has_keys_to_drop() {
         fixture.settle();
     }
     fixture.settle();
     assert_eq!(fixture.node.keyspace().len(), 1);
     assert!(fixture.received(client).is_empty() && fixture.received(broadcast).is_empty());
+    fixture.node.cluster.allow_leaving(shoal_replication::Permit::given_up("CLUSTER RESET"));
     show(&mut fixture, 1, vec![NodeOrder::DropAllKeys]);
     assert_eq!(fixture.received(client), [ALL_OUTDATED]);
 }

@@ -56,15 +56,13 @@ impl FullSyncs {
                     below.warn("SYNC failed. BGSAVE child returned an error");
                     below.core_mut().close(handle, Close::Now);
                 }
-                (Ok(_), SnapshotTarget::Stream | SnapshotTarget::AofBase | SnapshotTarget::Slots) => {
-                    self.finish_stream(below, replicas, handle);
-                }
                 (Ok(report), SnapshotTarget::File) => {
                     let header = format!("${}\r\n", report.size_bytes);
                     below.write_to(handle, &mut None, header.as_bytes());
                     replicas.set_stage(handle, Stage::SendFile);
                     below.ask(Action::SendSnapshotFile(handle));
                 }
+                (Ok(_), _) => self.finish_stream(below, replicas, handle),
             }
         }
         self.start_due(below, persistence, replicas);
@@ -95,7 +93,7 @@ impl FullSyncs {
             Some(SnapshotTarget::Stream) => {
                 "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC"
             }
-            Some(SnapshotTarget::AofBase | SnapshotTarget::Slots) => {
+            Some(SnapshotTarget::AofBase | SnapshotTarget::Slots | SnapshotTarget::SetAside) => {
                 "No BGSAVE in progress, but another BG operation is active. BGSAVE for replication delayed"
             }
             None => {

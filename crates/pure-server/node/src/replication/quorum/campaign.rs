@@ -4,7 +4,7 @@ use super::info::DAMAGED_MAJORITY;
 use super::peers::{Peers, address_of};
 use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
-use crate::replication::replica::{Permit, ReplicaLink};
+use crate::replication::replica::{Allowed, ReplicaLink};
 use shoal_change_log::StreamLog;
 use shoal_config::{Durability, ProtectData};
 use shoal_replication::quorum::{
@@ -248,10 +248,10 @@ fn begin_fetch(
         report.name
     ));
     wiring.guard.consent(false);
-    let permit = Permit::Process { process: report.process, is_trusted: true };
+    let allowed = Allowed::Process { process: report.process, is_trusted: true };
     wiring
         .replica_link
-        .insert(ReplicaLink::new(&host, port, below.now.monotonic, permit))
+        .insert(ReplicaLink::new(&host, port, below.now.monotonic, allowed))
         .connect(below, "Connecting");
     Some(())
 }

@@ -6,7 +6,7 @@ use super::uplink::Uplink;
 use super::{Own, facts_of};
 use crate::base::{Base, Below};
 use crate::persistence::Aof;
-use crate::replication::replica::{Permit, ReplicaLink};
+use crate::replication::replica::{Allowed, ReplicaLink};
 use shoal_replication::quorum::{Facts, Lead, Notice, Report};
 use shoal_state_machine::Monotonic;
 
@@ -81,8 +81,8 @@ impl Following {
         {
             return;
         }
-        let permit = if is_leaving { Permit::Any } else { self.obey(below, own, replica_link) };
-        replica_link.set_permit(below, aof, permit);
+        let allowed = if is_leaving { Allowed::Any } else { self.obey(below, own, replica_link) };
+        replica_link.set_allowed(below, aof, allowed);
         let heard = if is_leaving {
             None
         } else {
@@ -142,7 +142,7 @@ impl Following {
     }
 
     /// Votes, and returns the server whose stream this node may ask for.
-    fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, replica_link: &mut ReplicaLink) -> Permit {
+    fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, replica_link: &mut ReplicaLink) -> Allowed {
         let now = below.now.monotonic;
         let notice = self.link.heard().map(|(notice, _)| notice);
         self.replica_since = (notice == Some(&Notice::Replica)).then(|| self.replica_since.unwrap_or(now));
@@ -150,7 +150,7 @@ impl Following {
             && replica_link.connection.is_silent_for(now, BEAT_MS / 2);
         let beats = self.silent_beats.saturating_add(u32::from(self.link.is_report_due()));
         self.silent_beats = if is_silent { beats } else { 0 };
-        let Some(notice) = notice else { return Permit::Nothing };
+        let Some(notice) = notice else { return Allowed::Nothing };
         own.with_disk(below, |voter, disk| voter.hear(notice, disk));
         let has_waited = |time: Option<Monotonic>, ms| time.is_some_and(|time| now.ms_since(time) >= ms);
         match notice {
@@ -163,7 +163,7 @@ impl Following {
                 if replica_link.is_up() && (is_stalled || below.stream().id() != lead.stream) {
                     replica_link.reconnect(below);
                 }
-                Permit::Process {
+                Allowed::Process {
                     process: lead.process,
                     is_trusted: own.voter.is_of_shard(lead.members.shard),
                 }
@@ -171,17 +171,17 @@ impl Following {
             Notice::Leading(_) | Notice::Candidate(_) => {
                 self.follows_async = false;
                 replica_link.connection.drop_link(below);
-                Permit::Nothing
+                Allowed::Nothing
             }
             Notice::Twin if self.link.is_report_due() => {
                 own.leave(below, "another node has a copy of its file of members");
-                Permit::Nothing
+                Allowed::Nothing
             }
-            Notice::Twin => Permit::Nothing,
+            Notice::Twin => Allowed::Nothing,
             Notice::Replica
                 if own.voter.is_complete_member() && !has_waited(self.replica_since, PROMOTION_MS) =>
             {
-                Permit::Nothing
+                Allowed::Nothing
             }
             Notice::Async | Notice::Replica => {
                 if replica_link.is_up() {
@@ -190,7 +190,7 @@ impl Following {
                         own.leave(below, "it follows a server that is a replica, or has 'durability async'");
                     }
                 }
-                Permit::Any
+                Allowed::Any
             }
         }
     }

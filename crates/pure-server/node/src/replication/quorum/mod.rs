@@ -32,7 +32,7 @@ pub(crate) use leading::Leading;
 pub(crate) use own::record_damage;
 
 use super::primary::Primary;
-use super::replica::{Guard, Permit, ReplicaLink};
+use super::replica::{Allowed, Guard, ReplicaLink};
 use crate::base::{Base, Below, Event, Gate, Hold};
 use crate::persistence::Aof;
 use campaign::{Campaign, Founding};
@@ -312,12 +312,12 @@ impl Quorum {
     }
 
     /// Makes this node a replica, or the replica of another server.
-    /// Returns the permit for its first connection.
-    pub(super) fn follow(&mut self, below: &mut Below<'_>, primary: &mut Primary) -> Permit {
+    /// Returns the allowed for its first connection.
+    pub(super) fn follow(&mut self, below: &mut Below<'_>, primary: &mut Primary) -> Allowed {
         if matches!(self.role, Role::Starting | Role::Stopped) {
-            return Permit::Nothing;
+            return Allowed::Nothing;
         }
-        let Some(own) = &mut self.own else { return Permit::Any };
+        let Some(own) = &mut self.own else { return Allowed::Any };
         // A shard in which nothing has happened must not elect this node later.
         if below.stream().offset() == 0 && own.is_alone() {
             own.leave(below, "it follows another node");
@@ -328,10 +328,10 @@ impl Quorum {
         self.force_at = None;
         below.set_gate(None);
         if !below.is_durable() {
-            return Permit::Any;
+            return Allowed::Any;
         }
         primary.disconnect_replicas(below);
-        Permit::Nothing
+        Allowed::Nothing
     }
 
     /// Makes this replica a primary. Returns false if it needs no election.
@@ -714,7 +714,7 @@ fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool
     below.core_mut().config.durability = level;
     if let Some(replica_link) = wiring.replica_link {
         replica_link.connection.drop_link(below);
-        replica_link.set_permit(below, wiring.aof, Permit::Nothing);
+        replica_link.set_allowed(below, wiring.aof, Allowed::Nothing);
     }
 }
 

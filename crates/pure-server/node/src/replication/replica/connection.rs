@@ -20,14 +20,13 @@
 //! *held* while the shell must not read the connection. The stream is *delayed* while a pause, such as CLIENT
 //! PAUSE, stops its next command.
 //!
-//! Before a snapshot replaces the dataset, `set_aside_old_dataset` saves the old one in a file if it may have
-//! data that the snapshot lacks. If that fails, the old dataset stays and the synchronisation fails.
+//! A complete snapshot waits at `gate.rs` while the old dataset is saved in a file. If that fails, the old
+//! dataset stays and the synchronisation fails.
 
 use super::dual_channel::{DualChannel, Fault, Joined, converse};
+use super::gate::Keeper;
 use super::guard::{Guard, Standing};
-use super::install::{
-    Keeper, cancel_snapshot_for_load, install_dataset, replace_keyspace, set_aside_old_dataset,
-};
+use super::install::{cancel_snapshot_for_load, install_dataset, replace_keyspace};
 use super::retries::is_stopped_by_disk;
 use super::snapshot_receive::{Arrival, LoadKind, SnapshotReceiver};
 use super::stream::Incoming;
@@ -67,8 +66,7 @@ enum Link {
     Transfer(Box<Single>),
     /// A snapshot is arriving on a separate connection.
     Dual(Box<DualChannel>),
-    /// The connection has ended while a complete snapshot is loaded from its file.
-    /// The old dataset is deleted already.
+    /// The connection has ended while a complete snapshot waits at the gate, or is loaded from its file.
     Loading(Box<SnapshotReceiver>),
     /// The stream is arriving.
     Up(Box<Incoming>),
@@ -127,8 +125,13 @@ impl PrimaryConnection {
     pub fn has_piece_to_load(&self) -> bool {
         match &self.link {
             Link::Up(incoming) => incoming.has_kept(),
-            link => link.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
+            link => link.snapshot_receiver().is_some_and(SnapshotReceiver::is_loading_file),
         }
+    }
+
+    /// See [`SnapshotReceiver::waiting_arrival`].
+    pub(in crate::replication) fn waiting_arrival(&self) -> Option<Arrival> {
+        self.link.snapshot_receiver()?.waiting_arrival()
     }
 
     /// The bytes of the stream that have arrived, but are not applied yet.
@@ -341,7 +344,8 @@ impl PrimaryConnection {
         let handle = self.link.handle();
         self.held_input = None;
         match std::mem::replace(&mut self.link, Link::Waiting) {
-            Link::Waiting | Link::Loading(_) => return,
+            Link::Waiting => return,
+            Link::Loading(receiver) => return receiver.discard(below.host),
             Link::Connecting { .. } | Link::Handshake { .. } => {}
             Link::Transfer(single) => single.receiver.discard(below.host),
             Link::Dual(mut dual) => {
@@ -485,9 +489,12 @@ impl PrimaryConnection {
         keeper: &mut Keeper<'_>,
         arrival: Arrival,
     ) -> Result<(), Fault> {
+        if arrival != Arrival::Incomplete && !self.pass_gate(below, keeper).map_err(Fault::Snapshot)? {
+            return Ok(());
+        }
         match (arrival, &mut self.link) {
             (Arrival::Incomplete, _) => {}
-            (Arrival::InFile, _) => self.begin_file_load(below, keeper).map_err(Fault::Snapshot)?,
+            (Arrival::InFile, _) => self.begin_file_load(below).map_err(Fault::Snapshot)?,
             (Arrival::Loaded, Link::Dual(dual)) => dual.finish_channel(below)?,
             (Arrival::Loaded, _) => self.finish_transfer(below, keeper)?,
         }
@@ -498,9 +505,7 @@ impl PrimaryConnection {
             let has_kept = !kept.is_empty();
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            set_aside_old_dataset(below, keeper, &loaded.facts(Some((end.id, end.offset))))
-                .map_err(Fault::Snapshot)?;
-            install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
+            install_dataset(below, keeper, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
             adopt_stream_id(below, stream_id);
             self.finish_synchronisation(below, keeper, Incoming::new(main, false, kept));
             self.hold(below, main, has_kept);
@@ -509,15 +514,26 @@ impl PrimaryConnection {
         Ok(())
     }
 
+    /// Returns false while a complete snapshot must wait. Its connection is not read meanwhile.
+    fn pass_gate(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<bool, String> {
+        let end = if let Link::Dual(dual) = &self.link { dual.snapshot_end() } else { None };
+        let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(true) };
+        let has_passed = receiver.pass_gate(below, keeper, end.or(receiver.origin))?;
+        if !has_passed && let Link::Transfer(single) = &self.link {
+            self.held_input = Some(single.handle);
+        }
+        Ok(has_passed)
+    }
+
     /// Drops the old dataset, and begins to load the snapshot from its file.
-    fn begin_file_load(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), String> {
+    fn begin_file_load(&mut self, below: &mut Below<'_>) -> Result<(), String> {
         cancel_snapshot_for_load(below);
         let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
-        set_aside_old_dataset(below, keeper, &receiver.check_file()?)?;
         receiver.begin_file(below)?;
+        let permit = receiver.permit().ok_or("The old data must stay.")?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
         let empty = below.keys().empty_like();
-        replace_keyspace(below, empty);
+        replace_keyspace(below, empty, permit);
         below.notice("MASTER <-> REPLICA sync: Loading DB in memory");
         if let Link::Transfer(single) = &self.link {
             self.held_input = Some(single.handle);
@@ -527,18 +543,13 @@ impl PrimaryConnection {
 
     /// Replaces the old dataset with the loaded snapshot.
     fn finish_transfer(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), Fault> {
-        let mut finish = |below: &mut Below<'_>, receiver: SnapshotReceiver| {
-            let origin = receiver.origin;
-            let loaded = receiver.finish()?;
-            set_aside_old_dataset(below, keeper, &loaded.facts(origin)).map(|()| loaded)
-        };
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // The connection has ended. The next one can continue the stream behind the snapshot.
             Link::Loading(receiver) => {
                 let origin = receiver.origin;
                 let began = receiver.began.monotonic;
-                let loaded = finish(below, *receiver).map_err(Fault::Snapshot)?;
-                install_dataset(below, loaded, origin, false);
+                let loaded = receiver.finish().map_err(Fault::Snapshot)?;
+                install_dataset(below, keeper, loaded, origin, false);
                 self.record_lost_link(below, Some(began));
                 keeper.persistence.aof.restart(below);
             }
@@ -547,12 +558,12 @@ impl PrimaryConnection {
                 let origin = receiver.origin;
                 let is_marked = receiver.is_marked();
                 let kind = receiver.kind();
-                let loaded = finish(below, receiver).map_err(|reason| {
+                let loaded = receiver.finish().map_err(|reason| {
                     below.core_mut().clients.remove(handle);
                     below.ask(Action::DisconnectPrimary);
                     Fault::Link(reason)
                 })?;
-                install_dataset(below, loaded, origin, kind == LoadKind::Hidden);
+                install_dataset(below, keeper, loaded, origin, kind == LoadKind::Hidden);
                 let mut incoming = Incoming::new(handle, origin.is_none(), VecDeque::new());
                 if !early.is_empty() {
                     incoming.feed(&early);

@@ -98,6 +98,11 @@ impl DualChannel {
         self.main
     }
 
+    /// The ID and the offset at which the snapshot ends.
+    pub fn snapshot_end(&self) -> Option<(ReplicationId, u64)> {
+        self.end.map(|end| (end.id, end.offset))
+    }
+
     /// The snapshot connection, if there is one.
     fn channel(&self) -> Option<Handle> {
         match self.channel {

@@ -26,7 +26,7 @@ pub(crate) enum Standing {
 /// The servers whose stream a replica may ask for.
 /// With `durability`, only an elected leader may change its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Permit {
+pub(crate) enum Allowed {
     Any,
     Nothing,
     Process {
@@ -36,7 +36,16 @@ pub(crate) enum Permit {
     },
 }
 
-impl Permit {
+/// The reason why a replica may delete data that have nothing in common with those of its new primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Release {
+    /// The user has chosen that primary, with REPLICAOF or CLUSTER REPLICATE.
+    ByUser,
+    /// The cluster has moved the replica to another shard, while its link to the old primary was up.
+    OriginalStays,
+}
+
+impl Allowed {
     pub fn is_trusted(self) -> bool {
         matches!(self, Self::Process { is_trusted: true, .. })
     }
@@ -66,8 +75,12 @@ pub(crate) struct Guard {
     objection: Option<Objection>,
     /// The first offset that differs between this replica and the server of the present attempt.
     common_end: Option<u64>,
-    /// The writes from that offset on are saved in a file.
-    has_saved_tail: bool,
+    /// The tag of the dataset whose last writes are in the file of discarded writes.
+    saved_tail: Option<u64>,
+    /// That server is the elected leader of this node's durable shard.
+    is_trusted: bool,
+    /// The node of a cluster for which the data are released, and the reason.
+    released_for: Option<(NodeId, Release)>,
     /// A Sentinel has given the consent, so no user has given up the data.
     is_sent_by_sentinel: bool,
     /// The offset up to which a durable shard may have confirmed the data of this node.
@@ -112,8 +125,7 @@ impl Guard {
         let primary = base.view().and_then(|view| view.node(view.node(view.myself)?.primary?));
         let has_keys = |slot| keys.slot_len(slot) > 0;
         // A node without persistence can have loaded the snapshot of a full synchronisation of any age.
-        let is_left_over = !config.appendonly
-            && config.save.0.is_empty()
+        let is_left_over = !config.has_persistence()
             && self.has_started_with_keys
             && base.dataset().unsaved_changes() == 0
             && standing == Some(Standing::NeverUp);
@@ -132,19 +144,30 @@ impl Guard {
         self.objection
     }
 
-    /// Whether a user has chosen the server of the present attempt with REPLICAOF, and has thus given up the
-    /// old data.
-    pub fn has_consent_of_user(&self) -> bool {
-        matches!(self.consent, Consent::Next | Consent::Process(_)) && !self.is_sent_by_sentinel
+    /// Whether the old data are released for the server of the present attempt.
+    pub fn release(&self) -> Option<Release> {
+        if matches!(self.consent, Consent::Next | Consent::Process(_)) && !self.is_sent_by_sentinel {
+            return Some(Release::ByUser);
+        }
+        self.released_for.filter(|(node, _)| Some(*node) == self.node).map(|(_, release)| release)
     }
 
-    /// Records that a file has the writes from [`Guard::common_end`] on.
-    pub fn record_saved_tail(&mut self) {
-        self.has_saved_tail = true;
+    pub fn release_for(&mut self, node: NodeId, release: Release) {
+        self.released_for = Some((node, release));
     }
 
-    pub fn has_saved_tail(&self) -> bool {
-        self.has_saved_tail
+    /// Returns false if the file of discarded writes has those of the dataset with this tag already.
+    pub fn record_saved_tail(&mut self, tag: u64) -> bool {
+        self.saved_tail.replace(tag) != Some(tag)
+    }
+
+    pub fn is_trusted(&self) -> bool {
+        self.is_trusted
+    }
+
+    pub fn record_attempt(&mut self, allowed: Allowed) {
+        self.is_trusted = allowed.is_trusted();
+        self.common_end = None;
     }
 
     pub fn common_end(&self) -> Option<u64> {
@@ -155,10 +178,10 @@ impl Guard {
         self.vouched_until = Some(offset);
     }
 
-    /// Whether the server of the present attempt may lack writes that were confirmed with the help of this
-    /// node.
-    pub fn risks_confirmed_writes(&self) -> bool {
-        self.vouched_until.is_some_and(|offset| self.common_end.is_none_or(|from| from <= offset))
+    /// Whether writes from this offset on can have been confirmed with the help of this node.
+    /// `None` means all its writes.
+    pub fn has_vouched_from(&self, from: Option<u64>) -> bool {
+        self.vouched_until.is_some_and(|offset| from.is_none_or(|from| from <= offset))
     }
 
     /// Records the order of the cluster to follow this node.
@@ -228,11 +251,9 @@ impl Guard {
         } else if matches!(self.consent, Consent::Process(_)) {
             self.consent = Consent::None;
         }
-        let common_end = own.common_end(other);
-        self.has_saved_tail &= common_end == self.common_end;
         self.objection = None;
         self.was_primary = false;
-        self.common_end = common_end;
+        self.common_end = own.common_end(other);
     }
 
     /// Returns whether the objection is new.
@@ -253,6 +274,7 @@ impl Guard {
             node: self.node,
             sentinel_seen_at: self.sentinel_seen_at,
             vouched_until: None,
+            released_for: None,
             ..self.reset()
         };
     }
@@ -262,6 +284,8 @@ impl Guard {
         Self {
             has_started_with_keys: self.has_started_with_keys,
             vouched_until: self.vouched_until,
+            saved_tail: self.saved_tail,
+            released_for: self.released_for,
             ..Self::new(self.process)
         }
     }

@@ -7,6 +7,7 @@
 mod connection;
 mod discarded;
 mod dual_channel;
+mod gate;
 mod guard;
 mod install;
 mod retries;
@@ -15,8 +16,8 @@ mod snapshot_receive;
 mod stream;
 
 pub(crate) use connection::PrimaryConnection;
-pub(crate) use guard::{Guard, Permit, Standing};
-pub(crate) use install::Keeper;
+pub(crate) use gate::Keeper;
+pub(crate) use guard::{Allowed, Guard, Release, Standing};
 pub(crate) use snapshot_receive::LoadKind;
 pub(crate) use stream::Stop;
 
@@ -40,7 +41,7 @@ pub(crate) struct ReplicaLink {
     /// The address of the primary.
     host: String,
     port: u16,
-    permit: Permit,
+    allowed: Allowed,
     retries: Retries,
     pub connection: PrimaryConnection,
 }
@@ -56,9 +57,9 @@ pub(super) enum Answer {
 
 impl ReplicaLink {
     /// Creates the state for a primary without a connection.
-    pub(super) fn new(host: &str, port: u16, now: Monotonic, permit: Permit) -> Self {
+    pub(super) fn new(host: &str, port: u16, now: Monotonic, allowed: Allowed) -> Self {
         let connection = PrimaryConnection::new(now);
-        Self { host: host.to_owned(), port, permit, retries: Retries::default(), connection }
+        Self { host: host.to_owned(), port, allowed, retries: Retries::default(), connection }
     }
 
     pub fn is_up(&self) -> bool {
@@ -73,9 +74,9 @@ impl ReplicaLink {
         (&self.host, self.port)
     }
 
-    /// Sets the server that the next connection may reach. A new permit begins a connection at once.
-    pub(super) fn set_permit(&mut self, below: &mut Below<'_>, aof: &Aof, permit: Permit) {
-        let is_new = std::mem::replace(&mut self.permit, permit) != permit && permit != Permit::Nothing;
+    /// Sets the server that the next connection may reach. A new one begins a connection at once.
+    pub(super) fn set_allowed(&mut self, below: &mut Below<'_>, aof: &Aof, allowed: Allowed) {
+        let is_new = std::mem::replace(&mut self.allowed, allowed) != allowed && allowed != Allowed::Nothing;
         if is_new && !self.is_up() && !self.is_synchronising() && !self.retries.is_paused(below, aof) {
             self.reconnect(below);
         }
@@ -87,7 +88,7 @@ impl ReplicaLink {
 
     /// Asks the shell to connect to the primary. The log line begins with `verb`.
     pub(super) fn connect(&mut self, below: &mut Below<'_>, verb: &str) {
-        if self.permit == Permit::Nothing || self.host.is_empty() {
+        if self.allowed == Allowed::Nothing || self.host.is_empty() {
             return;
         }
         below.notice(&format!("{verb} to MASTER {}:{}", self.host, self.port));
@@ -98,10 +99,10 @@ impl ReplicaLink {
     }
 
     /// Connects to the same primary at its new address. The data of this replica are as recent as before.
-    pub(super) fn move_to(&mut self, below: &mut Below<'_>, host: &str, port: u16, permit: Permit) {
+    pub(super) fn move_to(&mut self, below: &mut Below<'_>, host: &str, port: u16, allowed: Allowed) {
         self.host = host.to_owned();
         self.port = port;
-        self.permit = permit;
+        self.allowed = allowed;
         self.reconnect(below);
     }
 
@@ -134,7 +135,8 @@ impl ReplicaLink {
             guard.expectation(own, core.config.replica_protect_data, core.started_at.monotonic, now);
         // A cluster node that never takes over would keep its keys for nothing.
         expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).may_fail_over();
-        self.permit.limit(&mut expectation);
+        self.allowed.limit(&mut expectation);
+        guard.record_attempt(self.allowed);
         let settings =
             HandshakeSettings { expectation: Some(expectation), is_failover, ..self.settings(below) };
         self.connection.begin_handshake(below, handle, settings);
@@ -194,6 +196,13 @@ impl ReplicaLink {
     pub(super) fn load_piece(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) {
         if let Some(arrival) = self.connection.load_piece(below) {
             self.advance(below, keeper, arrival.map_err(Fault::Snapshot));
+        }
+    }
+
+    /// Continues with a snapshot that has waited while the old data were being saved.
+    pub(super) fn pass_gate(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) {
+        if let Some(arrival) = self.connection.waiting_arrival() {
+            self.advance(below, keeper, Ok(arrival));
         }
     }
 
@@ -305,14 +314,6 @@ impl ReplicaLink {
         output: Output,
         answer: &mut Option<Answer>,
     ) -> Result<Arrival, Fault> {
-        if matches!(output, Output::DualChannel | Output::Snapshot { .. })
-            && (below.stream_mut().take_own_tail() || below.is_durable())
-            && (!self.permit.is_trusted() || guard.risks_confirmed_writes())
-            && let Some(from) = guard.common_end()
-            && discarded::save(below, from)
-        {
-            guard.record_saved_tail();
-        }
         match output {
             Output::Introduced(other) => {
                 let own = guard.introduction(below, Some(self.connection.standing()));

@@ -2,7 +2,11 @@
 //! So a replica keeps its dataset if it cannot load the snapshot.
 
 use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_replication::CHANGED_KEYS_AUX;
 use shoal_store::snapshot::LINEAGE_AUX;
+
+/// The auxiliary fields by which the replica judges the snapshot.
+const KEPT_AUX: [&str; 2] = [LINEAGE_AUX, CHANGED_KEYS_AUX];
 
 /// The state of the check.
 #[derive(Debug)]
@@ -10,7 +14,8 @@ pub(super) struct SnapshotCheck {
     reader: RdbReader,
     databases: u64,
     keys: u64,
-    lineage: Option<Vec<u8>>,
+    /// The values of [`KEPT_AUX`].
+    aux: [Option<Vec<u8>>; 2],
     is_complete: bool,
 }
 
@@ -20,7 +25,7 @@ impl SnapshotCheck {
             reader: RdbReader::new(true),
             databases: databases as u64,
             keys: 0,
-            lineage: None,
+            aux: Default::default(),
             is_complete: false,
         }
     }
@@ -34,8 +39,10 @@ impl SnapshotCheck {
         loop {
             match self.reader.next() {
                 Ok(Some(RdbEvent::Entry(_) | RdbEvent::Open(_))) => self.keys += 1,
-                Ok(Some(RdbEvent::Aux { name, value })) if name == LINEAGE_AUX.as_bytes() => {
-                    self.lineage = Some(value.to_vec());
+                Ok(Some(RdbEvent::Aux { name, value })) => {
+                    if let Some(index) = KEPT_AUX.iter().position(|kept| kept.as_bytes() == name) {
+                        self.aux[index] = Some(value.to_vec());
+                    }
                 }
                 Ok(Some(RdbEvent::End { .. })) => self.is_complete = true,
                 Ok(Some(RdbEvent::SelectDatabase(index))) if index >= self.databases => {
@@ -54,9 +61,8 @@ impl SnapshotCheck {
         }
     }
 
-    /// The text of the snapshot's lineage.
-    pub(super) fn lineage(&self) -> Option<&[u8]> {
-        self.lineage.as_deref()
+    pub(super) fn aux_value(&self, name: &str) -> Option<&[u8]> {
+        self.aux[KEPT_AUX.iter().position(|kept| *kept == name)?].as_deref()
     }
 
     /// Returns the number of keys.

@@ -21,11 +21,14 @@
 //!
 //! The complete file replaces the snapshot file, so a restart finds it.
 
+use super::gate::{Clearance, Keeper, Passage};
 use super::snapshot_check::SnapshotCheck;
 use crate::base::{Base, Below, Event};
 use crate::host::Host;
 use shoal_config::DisklessLoad;
-use shoal_replication::{Framing, Lineage, Received, ReplicationId, Transfer};
+use shoal_replication::{
+    CHANGED_KEYS_AUX, ChangedKeys, Framing, Lineage, Permit, Received, ReplicationId, Transfer,
+};
 use shoal_state_machine::Now;
 use shoal_store::snapshot::{LINEAGE_AUX, LoadOptions, Loader};
 use shoal_store::{Keyspace, snapshot};
@@ -64,6 +67,8 @@ pub(crate) struct SnapshotReceiver {
     pub read_bytes: u64,
     /// The value of `key-load-delay`.
     key_delay_us: i32,
+    /// `None` until all bytes have arrived.
+    passage: Option<Passage>,
 }
 
 /// The destination of the received bytes.
@@ -79,7 +84,7 @@ enum Sink {
 
 /// The progress of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arrival {
+pub(in crate::replication) enum Arrival {
     /// There are more bytes to receive or to load.
     Incomplete,
     /// All bytes have arrived. The caller drops the old dataset, and continues with
@@ -172,17 +177,55 @@ impl SnapshotReceiver {
             total_bytes,
             read_bytes: 0,
             key_delay_us: below.config().key_load_delay_us,
+            passage: None,
         })
     }
 
     /// The effect on clients.
     pub fn kind(&self) -> LoadKind {
-        self.kind
+        if self.waiting_arrival().is_some() { LoadKind::Hidden } else { self.kind }
     }
 
     /// Whether all bytes have arrived.
     pub fn has_arrived(&self) -> bool {
+        self.passage.is_some()
+    }
+
+    /// Whether the old data are gone, and the complete file is being loaded.
+    pub fn is_loading_file(&self) -> bool {
         matches!(self.sink, Sink::FromFile(..))
+    }
+
+    /// The progress of a complete snapshot that waits while the old data are being saved.
+    pub(super) fn waiting_arrival(&self) -> Option<Arrival> {
+        let arrival = if matches!(self.sink, Sink::File(_)) { Arrival::InFile } else { Arrival::Loaded };
+        matches!(self.passage, Some(Passage::Waiting(_))).then_some(arrival)
+    }
+
+    /// Asks for the permit to replace the old data, after all bytes have arrived. `origin` is the place of
+    /// the snapshot in the stream. Returns false while these data are being saved.
+    ///
+    /// # Errors
+    /// Returns a text for the log if the snapshot is incomplete, or if the old data must stay.
+    pub(super) fn pass_gate(
+        &mut self,
+        below: &mut Below<'_>,
+        keeper: &mut Keeper<'_>,
+        origin: Option<(ReplicationId, u64)>,
+    ) -> Result<bool, String> {
+        let mut passage = match self.passage.take() {
+            Some(passage) => passage,
+            None => keeper.enter(below, self.new_data(origin)?),
+        };
+        if let Passage::Waiting(waiting) = passage {
+            passage = keeper.review(below, waiting)?;
+        }
+        Ok(matches!(self.passage.insert(passage), Passage::Granted(_)))
+    }
+
+    /// The result of [`SnapshotReceiver::pass_gate`].
+    pub(super) fn permit(&self) -> Option<&Permit> {
+        if let Some(Passage::Granted(clearance)) = &self.passage { Some(&clearance.permit) } else { None }
     }
 
     pub fn loaded_bytes(&self) -> u64 {
@@ -250,13 +293,15 @@ impl SnapshotReceiver {
         loading.feed(&[]).map_err(failed_from_socket)
     }
 
-    /// Whether the file holds a complete snapshot.
-    ///
-    /// # Errors
-    /// Returns a text for the log if the snapshot cannot be loaded.
-    pub(super) fn check_file(&self) -> Result<NewData, String> {
-        let Sink::File(check) = &self.sink else { return Ok(NewData::of(0, None, None)) };
-        Ok(NewData::of(check.finish()?, check.lineage(), self.origin))
+    fn new_data(&self, origin: Option<(ReplicationId, u64)>) -> Result<NewData, String> {
+        match &self.sink {
+            Sink::File(check) => Ok(NewData::of(check.finish()?, |name| check.aux_value(name), origin)),
+            Sink::Beside(loading) | Sink::FromFile(loading, _) => {
+                loading.check_end().map_err(failed_from_socket)?;
+                let keys = loading.keyspace.len() as u64;
+                Ok(NewData::of(keys, |name| loading.loader.loaded().aux_value(name), origin))
+            }
+        }
     }
 
     /// Begins to load the complete file into an empty keyspace.
@@ -307,11 +352,11 @@ impl SnapshotReceiver {
     /// # Errors
     /// Returns a text for the log if the dataset is not complete.
     pub(super) fn finish(self) -> Result<Loaded, String> {
-        match self.sink {
-            Sink::Beside(loading) | Sink::FromFile(loading, _) => {
-                loading.finish().map_err(failed_from_socket)
+        match (self.sink, self.passage) {
+            (Sink::Beside(loading) | Sink::FromFile(loading, _), Some(Passage::Granted(clearance))) => {
+                loading.finish(clearance).map_err(failed_from_socket)
             }
-            Sink::File(_) => Err("The snapshot has not been loaded.".to_owned()),
+            _ => Err("The snapshot has not been loaded.".to_owned()),
         }
     }
 
@@ -361,6 +406,7 @@ pub(super) struct Loaded {
     pub stream_database: usize,
     /// The information in the file besides the keys.
     pub file: snapshot::Loaded,
+    pub clearance: Clearance,
 }
 
 /// The facts about a complete snapshot that decide whether it may replace the dataset.
@@ -368,21 +414,20 @@ pub(super) struct NewData {
     pub keys: u64,
     /// It includes the stream of the snapshot.
     pub lineage: Lineage,
+    pub changed_keys: Option<ChangedKeys>,
 }
 
 impl NewData {
-    fn of(keys: u64, lineage: Option<&[u8]>, origin: Option<(ReplicationId, u64)>) -> Self {
-        let mut lineage = lineage.and_then(Lineage::parse).unwrap_or_default();
+    fn of<'a>(
+        keys: u64,
+        aux_value: impl Fn(&str) -> Option<&'a [u8]>,
+        origin: Option<(ReplicationId, u64)>,
+    ) -> Self {
+        let mut lineage = aux_value(LINEAGE_AUX).and_then(Lineage::parse).unwrap_or_default();
         if let Some((id, offset)) = origin {
             lineage.end_stream(id, offset);
         }
-        Self { keys, lineage }
-    }
-}
-
-impl Loaded {
-    pub fn facts(&self, origin: Option<(ReplicationId, u64)>) -> NewData {
-        NewData::of(self.keyspace.len() as u64, self.file.aux_value(LINEAGE_AUX), origin)
+        Self { keys, lineage, changed_keys: aux_value(CHANGED_KEYS_AUX).and_then(ChangedKeys::decode) }
     }
 }
 
@@ -399,16 +444,22 @@ impl Loading {
         self.loader.feed(&mut self.keyspace, bytes).map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Returns the loaded snapshot, or an error if its end is missing.
-    fn finish(self) -> Result<Loaded, String> {
-        if !self.loader.is_done() {
-            return Err(format!("it ends at offset {}", self.loader.offset()));
+    fn check_end(&self) -> Result<(), String> {
+        if self.loader.is_done() {
+            Ok(())
+        } else {
+            Err(format!("it ends at offset {}", self.loader.offset()))
         }
+    }
+
+    /// Returns the loaded snapshot, or an error if its end is missing.
+    fn finish(self, clearance: Clearance) -> Result<Loaded, String> {
+        self.check_end()?;
         let file = self.loader.loaded().clone();
         let stream_database = file
             .replication()
             .map_or(0, |place| place.database as usize)
             .min(self.keyspace.database_count() - 1);
-        Ok(Loaded { keyspace: self.keyspace, stream_database, file })
+        Ok(Loaded { keyspace: self.keyspace, stream_database, file, clearance })
     }
 }

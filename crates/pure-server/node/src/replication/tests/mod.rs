@@ -9,6 +9,7 @@ mod garbage;
 mod groups;
 mod identity;
 mod loading;
+mod losses;
 mod net;
 mod outdated;
 mod senders;

@@ -380,6 +380,8 @@ impl Net {
         let is_base = writing.target == SnapshotTarget::AofBase;
         if is_base {
             host.images.push(image);
+        } else if writing.target == SnapshotTarget::SetAside {
+            host.store_image(writing.target, image);
         } else {
             member.file = image;
         }

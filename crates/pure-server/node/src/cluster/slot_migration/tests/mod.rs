@@ -72,7 +72,7 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
         Pair::drop_keys(&mut pair.source);
         assert_eq!(pair.source.node.keyspace().len(), if is_hidden_only { count } else { 1 });
     }
-    assert_eq!(pair.source.host.received_snapshot.kept_files, 0);
+    assert_eq!(pair.source.host.kept_files, 0);
 }
 
 const TRIM: &str = "TRIMSLOTS RANGES 1 15495 15495";
@@ -609,7 +609,7 @@ fn keys_of_a_slot_that_leaves_without_them_stay_until_they_are_saved() {
     source.host.save_error = None;
     source.advance_ms(6000);
     Pair::drop_keys(&mut source);
-    assert_eq!(source.host.received_snapshot.kept_files, 1);
+    assert_eq!(source.host.kept_files, 1);
     assert_eq!(source.node.keyspace().len(), 0);
 }
 
@@ -623,21 +623,21 @@ fn source_without_room_for_a_lost_slot() -> Fixture {
         let order = NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) };
         show(&mut source, view(SOURCE, TARGET), vec![order]);
         Pair::drop_keys(&mut source);
-        source.host.received_snapshot.kept_bytes = Some(100);
     }
-    assert_eq!(source.host.received_snapshot.kept_files, 1);
+    assert_eq!(source.host.kept_files, 1);
     assert_eq!(source.node.keyspace().len(), 1);
     assert!(source.host.has_logged("They stay hidden until they can be saved: 'set-aside-files' is 1"));
+    assert!(source.run("INFO persistence").contains(&format!("keys=1,slots={SLOT},copy=memory")));
     source
 }
 
 #[test]
 fn keys_of_a_lost_slot_wait_until_the_user_makes_room_for_a_file() {
     let mut source = source_without_room_for_a_lost_slot();
-    source.host.received_snapshot.kept_bytes = None;
+    source.host.files.remove("dump.rdb.before-sync");
     source.advance_ms(6000);
     Pair::drop_keys(&mut source);
-    assert_eq!(source.host.received_snapshot.kept_files, 2);
+    assert_eq!(source.host.kept_files, 2);
     assert_eq!(source.node.keyspace().len(), 0);
 }
 
@@ -645,8 +645,19 @@ fn keys_of_a_lost_slot_wait_until_the_user_makes_room_for_a_file() {
 fn waiting_keys_are_saved_before_their_slot_is_used_again() {
     let mut source = source_without_room_for_a_lost_slot();
     show(&mut source, view(SOURCE, SOURCE), Vec::new());
-    assert_eq!(source.host.received_snapshot.kept_files, 2);
+    assert_eq!(source.host.kept_files, 2);
     assert!(!source.host.has_logged("their unsaved old keys are deleted"));
+    source.advance_ms(1000);
+    assert!(source.run("INFO persistence").contains("set_aside_files:2"), "no last copy gives way");
+}
+
+#[test]
+fn hidden_keys_are_deleted_when_the_user_dismisses_their_loss() {
+    let mut source = source_without_room_for_a_lost_slot();
+    let id = source.losses()[0].id;
+    source.check(&format!("LOSS DISMISS {id}"), "+OK");
+    Pair::drop_keys(&mut source);
+    assert_eq!((source.node.keyspace().len(), source.losses().len()), (0, 1));
 }
 
 #[test]
@@ -656,5 +667,6 @@ fn an_export_that_has_not_ended_releases_no_keys() {
     let target = view(SOURCE, SOURCE).node(TARGET).unwrap().id;
     source.check(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {target}"), "+OK");
     show(&mut source, view(SOURCE, TARGET), vec![NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) }]);
-    assert_eq!(source.host.received_snapshot.kept_files, 1);
+    source.finish_set_aside();
+    assert_eq!(source.host.kept_files, 1);
 }

@@ -182,6 +182,7 @@ impl Pair {
     }
 
     pub fn drop_keys(fixture: &mut Fixture) {
+        fixture.finish_set_aside();
         while fixture.node.cluster.migrations.imports.has_keys_to_drop() {
             fixture.settle();
         }
