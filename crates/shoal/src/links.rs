@@ -9,6 +9,7 @@ use crate::backup::{backup_main, restore_main};
 use crate::compare::compare_main;
 use crate::completions;
 use crate::copy::copy_main;
+use crate::recover::recover_main;
 use crate::sentinel::sentinel_main;
 use crate::server::startup::server_main;
 use shoal_check::aof::check_aof_main;
@@ -36,6 +37,7 @@ enum Program {
     Console,
     Backup,
     Restore,
+    Recover,
     Copy,
     Compare,
     InstallLinks,
@@ -107,6 +109,7 @@ const NAMES: &[Name] = &[
         "backs up a cluster, Sentinel group or server, once or continuously",
     ),
     name(Program::Restore, None, Some("restore"), "restores a backup, with point-in-time recovery"),
+    name(Program::Recover, None, Some("recover"), "brings back lost keys, without undoing newer writes"),
     name(Program::Copy, None, Some("copy"), "migrates live data into Shoal, or keeps a standby"),
     name(
         Program::Compare,
@@ -194,6 +197,7 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
         Program::Copy => copy_main(arguments),
         Program::Compare => compare_main(arguments),
         Program::Backup => backup_main(arguments),
+        Program::Recover => recover_main(arguments),
         Program::Restore => restore_main(arguments),
         Program::CreateCluster => shoal_launcher::create_cluster_main(arguments, shoal_cli::cli_main),
         Program::InstallLinks => install_links(&arguments),

@@ -90,7 +90,8 @@ impl Copy {
         assert!(shoal_client::wait_for(what, LATER * 2, is_true).is_ok(), "{what}\n{}", self.log());
     }
 
-    /// Runs another form of the command, which must succeed. A busy machine can keep the lag too high for one switch.
+    /// Runs another form of the command, which must succeed. A busy machine can keep the lag too high for one
+    /// switch.
     #[track_caller]
     fn order(&self, line: &str) -> String {
         let is_early = |outcome: &Result<String, String>| {

@@ -10,7 +10,7 @@
 //!
 //! | modules | concern |
 //! |---|---|
-//! | `save`, `restore`, `inspect`, `for_manager` | the commands |
+//! | `save`, `restore`, `recover`, `inspect`, `for_manager` | the commands |
 //! | `periods`, `labels` | the times that a catalog can restore, and their names by the clocks |
 //! | `flushes`, `losses` | the mistakes that have removed keys within these times |
 //! | `succession`, `forks` | whether later timelines contain an earlier one, or have replaced it |
@@ -38,6 +38,7 @@ mod losses;
 mod lost_keys;
 mod object;
 mod periods;
+pub mod recover;
 pub mod restore;
 pub mod save;
 mod shortfalls;

@@ -3,7 +3,7 @@
 //!
 //! | modules | concern |
 //! |---|---|
-//! | `live`, `compare` | `shoal copy` and `shoal compare` |
+//! | `live`, `compare`, `recover` | `shoal copy`, `shoal compare` and `shoal recover` |
 //! | `choice`, `databases`, `scan`, `questions`, `rules` | the chosen keys, their list, and their values |
 //! | `topology` | the parts of a side, and the part that has a key |
 //! | `pool` | the file of a proxy as such parts |
@@ -19,6 +19,7 @@ mod links;
 pub mod live;
 mod pool;
 mod questions;
+pub mod recover;
 mod rules;
 mod scan;
 mod side;

@@ -42,6 +42,12 @@ pub(crate) trait Question {
         None
     }
 
+    /// Queues one of the commands for the key with this index.
+    fn queue(&self, link: &mut Link, command: &str, _index: usize, key: &[u8]) {
+        let words = command.split(' ').map(str::as_bytes).chain([key]);
+        link.client.queue(&Vec::from_iter(words.chain(self.option().map(str::as_bytes))));
+    }
+
     /// Whether a refusal gives the default answer, instead of an error.
     fn is_optional(&self) -> bool {
         false
@@ -318,8 +324,7 @@ fn exchange<Q: Question>(
         open.iter().flat_map(|key| question.commands().iter().map(move |command| (key, command)))
     {
         key.asked.iter().for_each(|_| link.client.queue(&["ASKING"]));
-        let words = command.split(' ').map(str::as_bytes).chain([keys[key.index]]);
-        link.client.queue(&Vec::from_iter(words.chain(question.option().map(|word| word.as_bytes()))));
+        question.queue(link, command, key.index, keys[key.index]);
     }
     let host = if let Address::Tcp { host, .. } = address { host.as_str() } else { "" };
     let mut further = Vec::new();

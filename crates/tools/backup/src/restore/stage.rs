@@ -30,6 +30,8 @@ pub(crate) struct Staged {
     pub address: String,
     pub path: PathBuf,
     pub slots: SlotRanges,
+    /// The offset of the last byte of the stream that the file includes.
+    pub offset: u64,
 }
 
 /// The keys that a restore wants.
@@ -114,6 +116,7 @@ pub(crate) fn at(
             address: timeline.address.clone(),
             path,
             slots: cut.holdings[index].own.clone(),
+            offset: cut.offsets[index],
         });
     }
     add_arrivals(operator, &staged, &arrivals)?;

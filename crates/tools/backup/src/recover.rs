@@ -1,0 +1,220 @@
+//! The side of `shoal recover` that reads a backup. It restores the last time before a loss into local files,
+//! and lets `shoal-loss` compare them with the first snapshots after the loss.
+//!
+//! The object `recoveries/ID` records that a loss was recovered. A repetition would otherwise bring back the
+//! keys that clients have deleted since.
+
+use crate::archive::{self, Archive};
+use crate::catalog::{Catalog, Snapshot as StoredSnapshot, Timeline};
+use crate::losses::{self, PresentLoss};
+use crate::restore::stage::{self, Selection, Staged};
+use crate::{Target, bridges};
+use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
+use shoal_manager::Operator;
+use shoal_protocol::SlotRanges;
+use shoal_protocol::loss::{Loss, LossId};
+use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys, Lineage, LineageRecord, Start};
+use shoal_source::scratch::Scratch;
+use shoal_source::{ErrorKind, Outcome, fail};
+use shoal_store::snapshot::LINEAGE_AUX;
+use std::fs::File;
+use std::io::Read as _;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+const FOLDER: &str = "recoveries";
+const PIECE_BYTES: usize = 256 * 1024;
+const INTERRUPTED: &str = "The recovery was interrupted. It is safe to repeat it.";
+
+/// The losses of a storage location.
+pub struct BackupLosses<'a> {
+    target: &'a Target,
+    catalog: Catalog,
+    present: Vec<PresentLoss>,
+}
+
+/// The auxiliary fields of a stored snapshot.
+#[derive(Default)]
+struct Head {
+    lineage: Lineage,
+    changed_keys: Option<ChangedKeys>,
+}
+
+struct StagedFile<'a>(&'a Path);
+
+struct StoredFile<'a> {
+    target: &'a Target,
+    snapshot: &'a StoredSnapshot,
+}
+
+impl<'a> BackupLosses<'a> {
+    /// # Errors
+    /// The storage location has no backup, or cannot be read.
+    pub fn open(target: &'a Target) -> Outcome<Self> {
+        let Archive { mut catalog, .. } = Archive::open_existing(target)?;
+        bridges::build(&mut catalog);
+        let present = losses::present(&catalog, &target.location());
+        Ok(Self { target, catalog, present })
+    }
+
+    /// The oldest comes first.
+    pub fn list(&self) -> Vec<Loss> {
+        self.present.iter().map(|loss| loss.record.clone()).collect()
+    }
+
+    /// # Errors
+    /// The storage location cannot be read.
+    pub fn progress(&self, id: LossId) -> Outcome<Progress> {
+        progress(self.target, id)
+    }
+
+    /// # Errors
+    /// The storage location cannot be written.
+    pub fn record_progress(&self, id: LossId, progress: Progress) -> Outcome {
+        self.target.replace(&format!("{FOLDER}/{id}"), progress.word().as_bytes())
+    }
+
+    /// `may_evict` says that the servers of the backup can evict keys.
+    ///
+    /// # Errors
+    /// The backup or a server has failed. Some keys may be recovered already, and a repetition is safe.
+    pub fn recover(
+        &self,
+        operator: &Operator,
+        id: LossId,
+        may_evict: bool,
+        recovery: Recovery<'_>,
+    ) -> Outcome<Tally> {
+        let Self { target, catalog, present } = self;
+        let Some(loss) = present.iter().find(|loss| loss.record.id == id) else {
+            fail!(Missing: "{target} no longer has the loss {id}.")
+        };
+        let Some(timeline) = catalog.timelines.get(&loss.timeline) else {
+            fail!(Missing: "{target} no longer has the data of the loss {id}.")
+        };
+        let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
+        let selection = Selection { is_partial: loss.is_partial, ..Selection::default() };
+        let staged = stage::at(operator, target, catalog, loss.time_ms, selection, scratch.path())?;
+        let slots = &loss.record.slots;
+        let staged = Vec::from_iter(staged.iter().filter(|shard| shard.slots.intersects(slots)));
+        let lineage = self.lineage_of(timeline)?;
+        let later = loss.later.iter().flatten().filter_map(|id| catalog.timelines.get(id));
+        let mut files = Vec::new();
+        for later in later {
+            let Some(snapshot) = own_snapshot(later) else { continue };
+            let own = later.owned.first().map(|first| first.slots.clone()).unwrap_or_default();
+            // Another shard has got the slots without their keys, so its own start says nothing about them.
+            if own.minus(&slots_of(timeline)).is_empty() {
+                let later_writes = self.later_writes(later, &own.intersection(slots), &lineage, &staged)?;
+                files.push((own, StoredFile { target, snapshot }, later_writes));
+            }
+        }
+        let later = Vec::from_iter(files.iter().map(|(slots, file, later_writes)| LaterSnapshot {
+            slots: slots.clone(),
+            file,
+            later_writes: later_writes.clone(),
+            may_evict,
+        }));
+        let lost = Vec::from_iter(staged.iter().map(|shard| StagedFile(&shard.path)));
+        let lost = Vec::from_iter(lost.iter().map(|file| file as &dyn Snapshot));
+        // Without the state after the loss, a restart from an old file looks like an empty start.
+        let lineage = loss.later.is_some().then_some(lineage);
+        let head = KeyListHead { slots: slots.clone(), lineage, ..KeyListHead::default() };
+        recover_from_snapshots(&lost, &head, &later, recovery).map_err(|text| ErrorKind::Server.error(text))
+    }
+
+    /// The catalog has only the ancestors that still await a proof, but the snapshot has all.
+    fn lineage_of(&self, timeline: &Timeline) -> Outcome<Lineage> {
+        let mut lineage = timeline.lineage.clone().unwrap_or_default();
+        timeline.stream_id().into_iter().for_each(|id| lineage.end_stream(id, timeline.end));
+        lineage.apply(&LineageRecord::Inherited(self.head(timeline)?.lineage));
+        Ok(lineage)
+    }
+
+    /// The keys that have changed before the snapshot of `later`, if all others are older than the staged
+    /// ones.
+    fn later_writes(
+        &self,
+        later: &Timeline,
+        slots: &SlotRanges,
+        lost: &Lineage,
+        staged: &[&Staged],
+    ) -> Outcome<Option<ChangedKeys>> {
+        let Head { lineage, changed_keys } = self.head(later)?;
+        let is_evidence = |changed: &ChangedKeys| {
+            // The last moments of a timeline cannot be restored, and the later data can have their writes.
+            let is_newer = matches!(changed.start(), Start::Place(_, offset) if staged.iter().any(|shard| shard.offset < offset));
+            !is_newer && changed.precedes(lost, &lineage, slots)
+        };
+        Ok(changed_keys.filter(is_evidence))
+    }
+
+    fn head(&self, timeline: &Timeline) -> Outcome<Head> {
+        let mut head = Head::default();
+        let Some(snapshot) = own_snapshot(timeline) else {
+            return Ok(head);
+        };
+        let mut reader = RdbReader::new(false);
+        self.target.read_pieces(&snapshot.name, |piece| {
+            reader.feed(piece);
+            loop {
+                match reader.next() {
+                    Ok(Some(RdbEvent::Aux { name, value })) if name == LINEAGE_AUX.as_bytes() => {
+                        head.lineage = Lineage::parse(value).unwrap_or_default();
+                    }
+                    Ok(Some(RdbEvent::Aux { name, value })) if name == CHANGED_KEYS_AUX.as_bytes() => {
+                        head.changed_keys = ChangedKeys::decode(value);
+                    }
+                    Ok(Some(RdbEvent::Begin { .. } | RdbEvent::Aux { .. })) => {}
+                    Ok(None) => return Ok(ControlFlow::Continue(())),
+                    // The comparison reads the whole file, and reports damage.
+                    Ok(Some(_)) | Err(_) => return Ok(ControlFlow::Break(())),
+                }
+            }
+        })?;
+        Ok(head)
+    }
+}
+
+pub(crate) fn progress(target: &Target, id: LossId) -> Outcome<Progress> {
+    match target.read(&format!("{FOLDER}/{id}")) {
+        // A record that this release does not understand must not let a recovery overwrite keys.
+        Ok(word) => Ok(Progress::parse(&word).unwrap_or(Progress::Conflicts)),
+        Err(error) if error.kind == ErrorKind::Missing => Ok(Progress::Open),
+        Err(error) => Err(error),
+    }
+}
+
+/// A bridged timeline names the snapshot of an earlier one.
+fn own_snapshot(timeline: &Timeline) -> Option<&StoredSnapshot> {
+    if timeline.is_bridged { None } else { timeline.snapshot.as_ref() }
+}
+
+/// All slots that a timeline has had.
+fn slots_of(timeline: &Timeline) -> SlotRanges {
+    let mut slots = SlotRanges::default();
+    timeline.owned.iter().for_each(|dated| slots.add(&dated.slots));
+    slots
+}
+
+impl Snapshot for StagedFile<'_> {
+    fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
+        let failed = |error| format!("Cannot read {}: {error}", self.0.display());
+        let mut file = File::open(self.0).map_err(failed)?;
+        let mut piece = vec![0; PIECE_BYTES];
+        loop {
+            match file.read(&mut piece).map_err(failed)? {
+                0 => return Ok(()),
+                count => take(&piece[..count])?,
+            }
+        }
+    }
+}
+
+impl Snapshot for StoredFile<'_> {
+    fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
+        let take = |piece: &[u8]| take(piece).map_err(|text| ErrorKind::Server.error(text));
+        archive::read_snapshot(self.target, self.snapshot, take).map_err(|error| error.to_string())
+    }
+}

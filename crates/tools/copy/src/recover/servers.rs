@@ -1,0 +1,173 @@
+//! The conversation of a recovery with the servers: with the node that lists a loss, and with the primaries
+//! that get its keys.
+
+use crate::links::Link;
+use crate::side::{Question, Shard, Side};
+use shoal_client::Address;
+use shoal_loss::{Keeper, KeyRequest, Part, Primaries, Progress};
+use shoal_protocol::info::{info_field, numbered_fields, property};
+use shoal_protocol::loss::{Loss, LossId};
+use shoal_protocol::value::Value;
+use shoal_protocol::{ErrorCode, SlotRanges};
+use shoal_replication::Lineage;
+use shoal_source::{Error, ErrorKind, Outcome};
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// The maximum number of servers that are asked for their lists.
+const SERVERS_MAX: usize = 4096;
+/// The pause while a node is still looking for the lost keys, and the number of such pauses in an hour.
+const COMPARISON_PAUSE: Duration = Duration::from_millis(200);
+const COMPARISON_PAUSES_MAX: usize = 18_000;
+
+/// The lists of all servers of a side.
+#[derive(Default)]
+pub(super) struct Lists {
+    pub losses: Vec<(Shard, Loss)>,
+    /// The number of servers that have answered.
+    pub servers: usize,
+    pub failures: Vec<Error>,
+}
+
+/// One entry in the list of one node.
+pub(super) struct ListedAt<'a> {
+    pub side: &'a mut Side,
+    pub node: &'a Shard,
+    pub id: LossId,
+}
+
+/// Sends the requests of a recovery through [`Side::ask`].
+struct Requests<'a>(&'a [KeyRequest]);
+
+/// Asks the primaries, the other servers that the Sentinels or the cluster know, and the replicas of all
+/// these.
+pub(super) fn read_lists(side: &mut Side) -> Lists {
+    let mut lists = Lists::default();
+    let named = side.topology.parts.first().map(|servers| servers.address.clone());
+    let beside = |address| Shard { part: 0, address, slots: None, node_id: None };
+    let mut open =
+        VecDeque::from_iter(side.shards().iter().chain(side.reserves()).cloned().chain(named.map(beside)));
+    let mut addresses = BTreeSet::new();
+    let mut processes = BTreeSet::new();
+    while addresses.len() < SERVERS_MAX
+        && let Some(node) = open.pop_front()
+    {
+        if !addresses.insert(node.address.to_string()) {
+            continue;
+        }
+        let info = match side.at(&node, |link| Ok(link.client.text(&["INFO"])?)) {
+            Ok(info) => info,
+            Err(error) => {
+                lists.failures.push(error);
+                continue;
+            }
+        };
+        let is_new = processes.insert(info_field(&info, "run_id").unwrap_or_default().to_owned());
+        if !is_new || info_field(&info, "redis_mode") == Some("sentinel") {
+            continue;
+        }
+        lists.servers += 1;
+        lists.losses.extend(Loss::all_in(&info).into_iter().map(|loss| (node.clone(), loss)));
+        if info_field(&info, "cluster_enabled") != Some("1") {
+            open.extend(numbered_fields(&info, "slave").filter_map(|(_, list)| replica_in(list)).map(beside));
+        }
+    }
+    lists
+}
+
+/// Whether a primary of this side can evict keys.
+pub(super) fn may_evict(side: &mut Side) -> Outcome<bool> {
+    let infos = ask_primaries(side, "memory")?;
+    Ok(infos.iter().any(|(_, info)| {
+        info_field(info, "maxmemory") != Some("0")
+            && info_field(info, "maxmemory_policy") != Some("noeviction")
+    }))
+}
+
+impl ListedAt<'_> {
+    pub fn progress(&mut self) -> Outcome<Progress> {
+        let reply = self.call("PROGRESS", &[])?;
+        Ok(reply.as_bytes().and_then(Progress::parse).unwrap_or(Progress::Conflicts))
+    }
+
+    /// Sends `LOSS VERB ID`, with further arguments.
+    pub fn call(&mut self, verb: &str, arguments: &[&str]) -> Outcome<Value> {
+        let id = self.id.to_string();
+        let words = [&["LOSS", verb, &id], arguments].concat();
+        for _ in 0..COMPARISON_PAUSES_MAX {
+            let reply = self.side.at(self.node, |link| Ok(link.client.call(&words)?))?;
+            match reply.as_error() {
+                None => return Ok(reply),
+                Some(_) if reply.error_code() == Some(ErrorCode::TryAgain) => {
+                    std::thread::sleep(COMPARISON_PAUSE)
+                }
+                Some(text) => {
+                    return Err(
+                        Error::of_reply(&text).reworded(|text| format!("{}: {text}", self.node.address))
+                    );
+                }
+            }
+        }
+        Err(ErrorKind::Busy.error(format!("{} is still looking for the lost keys.", self.node.address)))
+    }
+}
+
+impl Keeper for ListedAt<'_> {
+    fn read(&mut self, part: Part, offset: u64) -> Result<Vec<u8>, String> {
+        match self.call("READ", &[part.word(), &offset.to_string()]).map_err(|error| error.to_string())? {
+            Value::Bulk(bytes) => Ok(bytes),
+            _ => Err(format!("{} has sent an invalid reply to LOSS READ.", self.node.address)),
+        }
+    }
+}
+
+impl Primaries for Side {
+    fn send(&mut self, database: u64, requests: &[KeyRequest]) -> Result<Vec<Value>, String> {
+        let keys = Vec::from_iter(requests.iter().map(|request| &request.key[..]));
+        let replies =
+            self.ask(&mut Requests(requests), database, &keys).map_err(|error| error.to_string())?;
+        let missing = || format!("{} has no database {database}.", self.topology.name);
+        replies.into_iter().map(|reply| reply.ok_or_else(missing)).collect()
+    }
+
+    fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String> {
+        let infos = ask_primaries(self, "lineage").map_err(|error| error.to_string())?;
+        let lineage =
+            |info: &str| info_field(info, "lineage").and_then(|text| Lineage::parse(text.as_bytes()));
+        let of_shard = |(shard, info): (Shard, String)| {
+            Some((shard.slots.unwrap_or_else(SlotRanges::all), lineage(&info)?))
+        };
+        Ok(infos.into_iter().filter_map(of_shard).collect())
+    }
+}
+
+impl Question for Requests<'_> {
+    type Answer = Option<Value>;
+
+    fn commands(&self) -> &'static [&'static str] {
+        &["DUMP, PEXPIRETIME or EVAL"]
+    }
+
+    fn queue(&self, link: &mut Link, _: &str, index: usize, _: &[u8]) {
+        link.client.queue(&self.0[index].words);
+    }
+
+    fn answer(&mut self, replies: &[Value]) -> Self::Answer {
+        replies.first().cloned()
+    }
+}
+
+fn ask_primaries(side: &mut Side, section: &str) -> Outcome<Vec<(Shard, String)>> {
+    side.persist(|side| {
+        let shards = side.serving();
+        let ask = |shard: Shard| {
+            Ok((shard.clone(), side.at(&shard, |link| Ok(link.client.text(&["INFO", section])?))?))
+        };
+        shards.into_iter().map(ask).collect()
+    })
+}
+
+fn replica_in(list: &str) -> Option<Address> {
+    let host = property(list, ',', "ip")?.to_owned();
+    Some(Address::Tcp { host, port: property(list, ',', "port")?.parse().ok()? })
+}
