@@ -112,3 +112,26 @@ fn every_port_gives_the_verdict_of_the_cluster() {
         assert!(output.status.code() == Some(1) && text(&output.stdout).contains(&wanted), "{output:?}");
     }
 }
+
+#[test]
+fn a_loss_fails_status_until_it_is_dismissed_but_stops_no_start() {
+    let place = Place::new("--nodes 3 --replicas 0 --detach");
+    succeed(&mut place.up(""));
+    let entry = "id=ab,since=86400,certain=1,keys=3,slots=5-9,copy=backup,location=/backups,reason=Lost.";
+    assert_eq!(place.cli(1, &format!("loss report {entry}")), "OK");
+    let [local, of_address, check] = judges(&place);
+    for judge in [local, of_address] {
+        let output = place.run(&judge);
+        let printed = text(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{printed}");
+        assert!(printed.contains("3 keys in the slots 5-9") && !printed.contains("All is well"), "{printed}");
+        let json: Value = serde_json::from_slice(&place.run(&format!("{judge} --json")).stdout).unwrap();
+        let loss = &json["unresolved_losses"][0];
+        assert!(loss["id"] == "0000000000ab" && loss["location"] == "/backups", "{json}");
+        assert_ne!(json["state"], "ok");
+    }
+    place.succeed(&check);
+    assert!(succeed(&mut place.up("")).contains("shoal recover"));
+    assert_eq!(place.cli(1, "loss dismiss ab"), "OK");
+    wait_until_well(&place);
+}
