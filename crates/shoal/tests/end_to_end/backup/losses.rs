@@ -3,6 +3,7 @@
 use super::{Target, call, now_ms, stop};
 use crate::support::{Cluster, Kind, LATER, Server, wait_for};
 use serde_json::Value as Json;
+use shoal_protocol::loss::{LastCopy, Loss};
 use shoal_protocol::slot::key_slot;
 
 const LINES: &str = "save \"\"\nrepl-diskless-sync-delay 0";
@@ -15,6 +16,10 @@ fn fill(server: &Server, value: &str) {
 fn restart(server: &mut Server) {
     server.kill();
     server.start();
+}
+
+fn listed_at(server: &Server) -> Vec<Loss> {
+    Loss::all_in(&server.call(&["INFO", "persistence"]))
 }
 
 /// The numbers of affected keys in one array of the list.
@@ -59,6 +64,27 @@ fn a_loss_disappears_when_the_replica_replaces_a_restarted_primary() {
 }
 
 #[test]
+fn a_reported_loss_is_withdrawn_when_the_server_has_the_data_again() {
+    let mut server = Server::shoal(LINES);
+    let target = Target::directory();
+    let backup = format!("backup {} TARGET", server.address());
+    target.run(&backup);
+    let files = ["old", "new"].map(|value| {
+        call(&server, &format!("SET a {value}; SAVE"));
+        std::fs::read(server.path("dump.rdb")).unwrap()
+    });
+    target.run(&backup);
+    let counts = files.map(|file| {
+        server.kill();
+        std::fs::write(server.path("dump.rdb"), file).unwrap();
+        server.start();
+        target.run(&backup);
+        listed_at(&server).len()
+    });
+    assert_eq!(counts, [1, 0], "{}", target.list());
+}
+
+#[test]
 fn small_losses_do_not_displace_a_large_one() {
     let mut server = Server::shoal(LINES);
     let target = Target::directory();
@@ -73,6 +99,9 @@ fn small_losses_do_not_displace_a_large_one() {
     target.run(&backup);
     restart(&mut server);
     let output = target.run(&backup);
+    let reported = listed_at(&server);
+    let large = Vec::from_iter(reported.iter().filter(|loss| loss.keys == 30).map(|loss| &loss.last_copy));
+    assert_eq!(large, [&LastCopy::Backup(target.name.clone())], "{reported:?}");
     assert!(output.contains("That affects 1 key,") && !output.contains("--replace"), "{output}");
     let list = target.list();
     assert_eq!(affected(&list, "set_aside"), [30], "{list}");
