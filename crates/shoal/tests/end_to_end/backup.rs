@@ -5,6 +5,7 @@ mod faults_of_sources_and_targets;
 mod histories;
 mod losses;
 mod modules;
+mod recoveries;
 mod sources;
 mod targets;
 mod transfers;

@@ -19,7 +19,8 @@ use shoal_replication::{Permit, Stake, surplus};
 use shoal_server_core::info::Lines;
 
 /// The maximum number of entries, including those whose files do not count for `set-aside-files`.
-const ENTRIES_MAX: usize = 64;
+/// It is above the maximum of that directive.
+const ENTRIES_MAX: usize = 128;
 /// The first word of an entry's line in the index.
 const LINE_MARK: &str = "loss";
 /// Release 0.4 begins the reason with these words if it had a proof or the user's consent.

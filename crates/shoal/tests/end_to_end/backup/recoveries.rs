@@ -1,0 +1,143 @@
+//! `shoal recover`, with the last copy at a node or in a backup.
+
+use super::{Target, call, stop};
+use crate::support::data::{describe_collections, fill_collections};
+use crate::support::{Cluster, Kind, LATER, Server, wait_for};
+use serde_json::Value as Json;
+use shoal_protocol::slot::key_slot;
+
+const LINES: &str = "save \"\"\nrepl-diskless-sync-delay 0\nreplica-protect-data no";
+const ALL: &str = "MGET same lost deleted early late gone fresh";
+
+/// Saves the old state, and then makes the writes that a restart loses.
+fn write_around_a_snapshot(server: &Server) {
+    call(server, "MSET same 0 lost 0 deleted 0 early 0 late 0 gone 0; SAVE");
+    call(server, "MSET lost 1 early 1 late 1 gone 1; DEL deleted; SELECT 2; SET timed 1 PXAT 4000000000000");
+}
+
+fn restart_and_write(server: &mut Server) {
+    server.kill();
+    server.start();
+    call(server, "SET early 2; DEL gone; SET fresh 2");
+}
+
+/// Checks a recovery after [`restart_and_write`]. `recover` is the command without its choices.
+fn check_recovery(target: &Target, server: &Server, recover: &str) {
+    call(server, "SET late 2");
+    let plan = target.try_run(&format!("{recover} --dry-run --json")).unwrap_err();
+    let plan: Json = serde_json::from_str(&plan[plan.find('{').unwrap()..]).unwrap();
+    let counts =
+        ["restored", "deleted", "conflicts", "missing"].map(|name| &plan["losses"][0]["result"][name]);
+    assert_eq!(counts, [2, 1, 2, 1], "{plan:#}");
+    assert_eq!(call(server, ALL), "0\n0\n0\n2\n2\n\n2");
+
+    target.refuse(recover, "conflict  \"early\"");
+    assert_eq!(call(server, ALL), "0\n1\n\n2\n2\n\n2");
+    assert_eq!(call(server, "SELECT 2; PEXPIRETIME timed"), "4000000000000");
+    target.refuse(&format!("status {}", server.address()), "only conflicts");
+
+    call(server, "SELECT 2; DEL timed");
+    target.refuse(recover, "Brought back 0 keys");
+    target.refuse(&format!("{recover} --replace --match early"), "Brought back 1 key");
+    assert_eq!(call(server, ALL), "0\n1\n\n1\n2\n\n2");
+    target.run(&format!("{recover} --dismiss"));
+    assert!(target.run(recover).contains("No loss is unresolved"));
+    assert!(target.run(&format!("status {}", server.address())).contains("All is well"));
+}
+
+#[test]
+fn a_replica_gives_back_what_its_restarted_primary_has_lost() {
+    let mut primary = Server::shoal(LINES);
+    let replica = Server::shoal(&format!("{LINES}\nreplicaof 127.0.0.1 {}", primary.port()));
+    replica.wait_for_info("replication", "master_link_status", "up");
+    write_around_a_snapshot(&primary);
+    assert_eq!(call(&primary, "SET same 0; WAIT 1 0"), "1");
+    replica.signal("STOP");
+    restart_and_write(&mut primary);
+    replica.signal("CONT");
+    replica.wait_for_info("persistence", "unresolved_loss_keys", "6");
+    check_recovery(&Target::directory(), &primary, &format!("recover {}", primary.address()));
+}
+
+#[test]
+fn a_backup_gives_back_what_a_restarted_server_has_lost() {
+    let mut server = Server::shoal(LINES);
+    let target = Target::directory();
+    let backup = format!("backup {} TARGET", server.address());
+    write_around_a_snapshot(&server);
+    target.run(&backup);
+    restart_and_write(&mut server);
+    target.run(&backup);
+    server.wait_for_info("persistence", "unresolved_losses", "1");
+    check_recovery(&target, &server, &format!("recover {}", server.address()));
+    let recover = format!("recover {} --backup TARGET", server.address());
+    assert!(target.run(&recover).contains("No loss is unresolved"));
+}
+
+#[test]
+fn all_types_return_after_an_empty_restart() {
+    let mut server = Server::shoal(&format!("{LINES}\nvalue-compression yes"));
+    let target = Target::directory();
+    let follower = target.follow(&server.address());
+    fill_collections(&mut server.connect());
+    call(&server, "JSON.SET document $ [1,2]; BF.ADD filter a; TS.ADD series 1 2; SET k newer");
+    let collections = describe_collections(&mut server.connect());
+    call(&server, "SET k lost");
+    target.wait_for_present();
+    server.kill();
+    server.start();
+    call(&server, "SET k newer");
+    wait_for("the loss", LATER, || target.list()["losses"][0].is_object());
+    stop(follower);
+    target.refuse(&format!("recover {} --backup TARGET", server.address()), "Conflicts: 1 key");
+    assert_eq!(describe_collections(&mut server.connect()), collections);
+    let replies =
+        ["JSON.GET document", "BF.EXISTS filter a", "TS.GET series", "GET k"].map(|line| call(&server, line));
+    assert_eq!(replies, ["[1,2]", "1", "1\n2", "newer"]);
+}
+
+#[test]
+fn the_keys_of_a_taken_slot_go_to_its_new_owner() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]);
+    cluster.join(2);
+    let [owner, taker] = [&cluster.nodes[0], &cluster.nodes[1]];
+    assert_eq!(call(owner, "MSET {b}lost 1 {b}written 1"), "OK");
+    call(taker, &format!("CLUSTER SETSLOT {} NODE {}; CLUSTER BUMPEPOCH", key_slot(b"b"), cluster.id(1)));
+    owner.wait_for_info("persistence", "unresolved_loss_keys", "2");
+    assert_eq!(call(taker, "SET {b}written 2"), "OK");
+    Target::directory().refuse(&format!("recover {}", taker.address()), "Brought back 1 key");
+    assert_eq!(call(taker, "MGET {b}lost {b}written"), "1\n2");
+}
+
+#[test]
+fn a_replica_that_the_user_moves_to_another_shard_saves_nothing() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("repl-diskless-sync-delay 0"); 4]);
+    cluster.join(2);
+    let [first, second, replica] = [0, 1, 2].map(|index| &cluster.nodes[index]);
+    let pairs: String = (0..10).map(|number| format!(" {{a}}{number} 1")).collect();
+    assert_eq!([call(first, "MSET {b}1 1 {b}2 2"), call(second, &format!("MSET{pairs}"))], ["OK"; 2]);
+    wait_for("the keys of the first shard", LATER, || call(replica, "DBSIZE") == "2");
+    call(replica, "CONFIG SET masteruser stranger masterauth wrong; CLIENT KILL TYPE master");
+    assert_eq!(call(replica, &format!("CLUSTER REPLICATE {}", cluster.id(1))), "OK");
+    replica.call(&["CONFIG", "SET", "masteruser", "", "masterauth", ""]);
+    wait_for("the keys of the second shard", LATER, || call(replica, "DBSIZE") == "10");
+    assert_eq!(replica.info("persistence", "rdb_kept_file"), None);
+}
+
+#[test]
+fn a_server_answers_while_it_sets_its_data_aside() {
+    let mut primary = Server::shoal(LINES);
+    let lines = format!("{LINES}\nrepl-diskless-load swapdb\nreplicaof 127.0.0.1 {}", primary.port());
+    let replica = Server::shoal(&lines);
+    replica.wait_for_info("replication", "master_link_status", "up");
+    assert_eq!(call(&primary, "MSET a 1 b 2; WAIT 1 0"), "1");
+    call(&replica, "SAVE; CONFIG SET rdb-key-save-delay 1500000");
+    primary.kill();
+    primary.start();
+    wait_for("the file is being written", LATER, || {
+        replica.info("persistence", "current_save_keys_total").as_deref() == Some("2")
+    });
+    assert_eq!([call(&replica, "PING"), call(&replica, "GET a")], ["PONG", "1"]);
+    replica.wait_for_info("persistence", "unresolved_loss_keys", "2");
+    assert!(replica.path("dump.rdb").exists());
+}
