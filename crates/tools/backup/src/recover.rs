@@ -7,7 +7,7 @@
 use crate::archive::{self, Archive};
 use crate::catalog::{Catalog, Snapshot as StoredSnapshot, Timeline};
 use crate::losses::{self, PresentLoss};
-use crate::restore::stage::{self, Selection, Staged};
+use crate::restore::stage::{self, Selection};
 use crate::{Target, bridges};
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
@@ -17,11 +17,12 @@ use shoal_protocol::loss::{Loss, LossId};
 use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys, Lineage, LineageRecord, Start};
 use shoal_source::scratch::Scratch;
 use shoal_source::{ErrorKind, Outcome, fail};
+use shoal_state_machine::record_situation;
 use shoal_store::snapshot::LINEAGE_AUX;
 use std::fs::File;
 use std::io::Read as _;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const FOLDER: &str = "recoveries";
 const PIECE_BYTES: usize = 256 * 1024;
@@ -41,7 +42,16 @@ struct Head {
     changed_keys: Option<ChangedKeys>,
 }
 
-struct StagedFile<'a>(&'a Path);
+/// The files with the last state before a loss.
+struct LostData<'a> {
+    files: Vec<Box<dyn Snapshot + 'a>>,
+    /// The slots whose keys are all in these files.
+    slots: SlotRanges,
+    /// Each file has its stream at least up to this offset.
+    offset: u64,
+}
+
+struct StagedFile(PathBuf);
 
 struct StoredFile<'a> {
     target: &'a Target,
@@ -86,6 +96,19 @@ impl<'a> BackupLosses<'a> {
         may_evict: bool,
         recovery: Recovery<'_>,
     ) -> Outcome<Tally> {
+        let scratch = Scratch::create(&self.target.scratch(), INTERRUPTED)?;
+        self.recover_in(scratch.path(), operator, id, may_evict, recovery)
+    }
+
+    /// Does the work of [`BackupLosses::recover`] with its temporary files in the directory `scratch`.
+    pub(crate) fn recover_in(
+        &self,
+        scratch: &Path,
+        operator: &Operator,
+        id: LossId,
+        may_evict: bool,
+        recovery: Recovery<'_>,
+    ) -> Outcome<Tally> {
         let Self { target, catalog, present } = self;
         let Some(loss) = present.iter().find(|loss| loss.record.id == id) else {
             fail!(Missing: "{target} no longer has the loss {id}.")
@@ -93,11 +116,12 @@ impl<'a> BackupLosses<'a> {
         let Some(timeline) = catalog.timelines.get(&loss.timeline) else {
             fail!(Missing: "{target} no longer has the data of the loss {id}.")
         };
-        let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
-        let selection = Selection { is_partial: loss.is_partial, ..Selection::default() };
-        let staged = stage::at(operator, target, catalog, loss.time_ms, selection, scratch.path())?;
-        let slots = &loss.record.slots;
-        let staged = Vec::from_iter(staged.iter().filter(|shard| shard.slots.intersects(slots)));
+        let lost = self.lost_data(scratch, operator, loss, timeline)?;
+        // The comparison takes each key that the files lack for one that a lost write has deleted.
+        let slots = &lost.slots.intersection(&loss.record.slots);
+        if slots.is_empty() {
+            fail!(Missing: "{target} cannot restore the slots of the loss {id}.");
+        }
         let lineage = self.lineage_of(timeline)?;
         let later = loss.later.iter().flatten().filter_map(|id| catalog.timelines.get(id));
         let mut files = Vec::new();
@@ -106,7 +130,8 @@ impl<'a> BackupLosses<'a> {
             let own = later.owned.first().map(|first| first.slots.clone()).unwrap_or_default();
             // Another shard has got the slots without their keys, so its own start says nothing about them.
             if own.minus(&slots_of(timeline)).is_empty() {
-                let later_writes = self.later_writes(later, &own.intersection(slots), &lineage, &staged)?;
+                let later_writes =
+                    self.later_writes(later, &own.intersection(slots), &lineage, lost.offset)?;
                 files.push((own, StoredFile { target, snapshot }, later_writes));
             }
         }
@@ -116,12 +141,40 @@ impl<'a> BackupLosses<'a> {
             later_writes: later_writes.clone(),
             may_evict,
         }));
-        let lost = Vec::from_iter(staged.iter().map(|shard| StagedFile(&shard.path)));
-        let lost = Vec::from_iter(lost.iter().map(|file| file as &dyn Snapshot));
+        let lost = Vec::from_iter(lost.files.iter().map(AsRef::as_ref));
         // Without the state after the loss, a restart from an old file looks like an empty start.
         let lineage = loss.later.is_some().then_some(lineage);
         let head = KeyListHead { slots: slots.clone(), lineage, ..KeyListHead::default() };
         recover_from_snapshots(&lost, &head, &later, recovery).map_err(|text| ErrorKind::Server.error(text))
+    }
+
+    /// Restores the last time before a loss. A timeline that is too short for that still has its snapshot.
+    fn lost_data<'t>(
+        &'t self,
+        scratch: &Path,
+        operator: &Operator,
+        loss: &PresentLoss,
+        timeline: &'t Timeline,
+    ) -> Outcome<LostData<'t>> {
+        let Self { target, catalog, .. } = self;
+        if timeline.usable_ms().is_none()
+            && let Some(snapshot) = own_snapshot(timeline)
+        {
+            record_situation("a recovery reads a timeline that is too short for a restore", || true);
+            let slots = timeline.owned.first().map(|first| first.slots.clone()).unwrap_or_default();
+            let file = Box::new(StoredFile { target, snapshot });
+            return Ok(LostData { files: vec![file], slots, offset: timeline.origin });
+        }
+        let selection = Selection { is_partial: loss.is_partial, ..Selection::default() };
+        let mut lost = LostData { files: Vec::new(), slots: SlotRanges::default(), offset: u64::MAX };
+        for shard in stage::at(operator, target, catalog, loss.time_ms, selection, scratch)? {
+            if shard.slots.intersects(&loss.record.slots) {
+                lost.files.push(Box::new(StagedFile(shard.path)));
+                lost.slots.add(&shard.slots);
+                lost.offset = lost.offset.min(shard.offset);
+            }
+        }
+        Ok(lost)
     }
 
     /// The catalog has only the ancestors that still await a proof, but the snapshot has all.
@@ -132,19 +185,19 @@ impl<'a> BackupLosses<'a> {
         Ok(lineage)
     }
 
-    /// The keys that have changed before the snapshot of `later`, if all others are older than the staged
-    /// ones.
+    /// The keys that have changed before the snapshot of `later`, if all others are older than the lost
+    /// ones, which end at `lost_offset`.
     fn later_writes(
         &self,
         later: &Timeline,
         slots: &SlotRanges,
         lost: &Lineage,
-        staged: &[&Staged],
+        lost_offset: u64,
     ) -> Outcome<Option<ChangedKeys>> {
         let Head { lineage, changed_keys } = self.head(later)?;
         let is_evidence = |changed: &ChangedKeys| {
             // The last moments of a timeline cannot be restored, and the later data can have their writes.
-            let is_newer = matches!(changed.start(), Start::Place(_, offset) if staged.iter().any(|shard| shard.offset < offset));
+            let is_newer = matches!(changed.start(), Start::Place(_, offset) if lost_offset < offset);
             !is_newer && changed.precedes(lost, &lineage, slots)
         };
         Ok(changed_keys.filter(is_evidence))
@@ -198,10 +251,10 @@ fn slots_of(timeline: &Timeline) -> SlotRanges {
     slots
 }
 
-impl Snapshot for StagedFile<'_> {
+impl Snapshot for StagedFile {
     fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
         let failed = |error| format!("Cannot read {}: {error}", self.0.display());
-        let mut file = File::open(self.0).map_err(failed)?;
+        let mut file = File::open(&self.0).map_err(failed)?;
         let mut piece = vec![0; PIECE_BYTES];
         loop {
             match file.read(&mut piece).map_err(failed)? {

@@ -159,16 +159,21 @@ impl Rehearsal {
         connections
     }
 
-    /// A reader has greeted a primary that writes marks. Returns the arguments for PSYNC.
+    /// A reader has greeted a primary, which writes marks if `is_marked`. Returns the arguments for PSYNC.
     ///
     /// # Errors
     /// The reader must end. All other methods for a reader fail for the same reason.
-    pub fn greet(&mut self, id: ReaderId, status: TimedStatus) -> Outcome<Option<ResumePoint>> {
+    pub fn greet(
+        &mut self,
+        id: ReaderId,
+        status: TimedStatus,
+        is_marked: bool,
+    ) -> Outcome<Option<ResumePoint>> {
         let reading = self.reading(status);
         let reader = self.readers.get_mut(&id).ok_or_else(out_of_order)?;
         require_primary(&reading.status, reader.primary.node_id.as_deref())?;
-        let continuation = self.recorder.see_greeting(id, &reading, true);
-        let opening = Opening { reading, is_marked: true, usual_lead_ms: reader.usual_lead_ms, continuation };
+        let continuation = self.recorder.see_greeting(id, &reading, is_marked);
+        let opening = Opening { reading, is_marked, usual_lead_ms: reader.usual_lead_ms, continuation };
         Ok(reader.opening.insert(opening).resume_point())
     }
 

@@ -2,11 +2,14 @@
 
 use crate::archive::Archive;
 use crate::catalog::Catalog;
+use crate::recover::BackupLosses;
 use crate::restore::stage::{self, Selection};
 use crate::target::{Sink, Store};
-use crate::{Target, importers, periods};
+use crate::{Target, importers, losses, periods};
 use shoal_formats::mark::STEP_MS;
+use shoal_loss::{Recovery, Tally};
 use shoal_manager::Operator;
+use shoal_protocol::loss::LossId;
 use shoal_source::{Error, Outcome, fail};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -69,6 +72,27 @@ impl Storage {
     /// The reason for the oldest state that is set aside.
     pub fn set_aside(&self) -> Option<String> {
         Some(self.catalog.set_aside.first()?.reason())
+    }
+
+    /// The times that `shoal backup list` marks with `LOSS`, the oldest first.
+    pub fn loss_times_ms(&self) -> Vec<u64> {
+        let losses = losses::of(&self.catalog, &periods::of(&self.catalog));
+        losses.iter().map(|loss| loss.times_ms.0).collect()
+    }
+
+    /// Runs [`BackupLosses::recover`] for servers that evict nothing, without its handler for signals.
+    ///
+    /// # Errors
+    /// The recovery has failed.
+    pub fn recover(&self, id: LossId, recovery: Recovery<'_>) -> Outcome<Tally> {
+        let scratch = tempfile::tempdir().map_err(Error::of_spool)?;
+        BackupLosses::open(&self.target)?.recover_in(
+            scratch.path(),
+            &Operator::default(),
+            id,
+            false,
+            recovery,
+        )
     }
 
     /// Returns the RDB files that a restore of this time would send. `is_partial` allows missing shards.

@@ -146,7 +146,7 @@ impl Running {
             fail!(Server: "it is down");
         }
         let replication_id = primary.id();
-        let offset = match self.rehearsal.greet(id, status_of(primary, now_ms))? {
+        let offset = match self.rehearsal.greet(id, status_of(primary, now_ms), true)? {
             Some(point) => {
                 self.rehearsal.continue_stream(id, None)?;
                 point.offset as usize
