@@ -17,6 +17,7 @@ use shoal_node::{
 use shoal_sentinel::SentinelHost;
 use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
+use shoal_store::Keyspace;
 use std::collections::BTreeMap;
 
 /// The number of bytes that are loaded or written in one step. Small files also need several steps.
@@ -116,6 +117,11 @@ impl Executor {
     /// The number of keys, including those that the node hides from clients.
     pub fn key_count(&self) -> usize {
         self.node.keyspace().len()
+    }
+
+    /// `None` while the node loads its files, because it then only repeats earlier changes.
+    pub fn keyspace(&self) -> Option<&Keyspace> {
+        matches!(self.stage, Stage::Serving).then(|| self.node.keyspace())
     }
 
     /// Whether the node is a primary, or has the data of its primary.

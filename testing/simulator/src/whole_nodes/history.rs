@@ -67,6 +67,16 @@ impl History {
         &mut self.writes[number as usize].outcome
     }
 
+    /// The numbers of all writes to a key that have begun.
+    pub fn writes_to(&self, key: Key) -> impl Iterator<Item = u64> {
+        (0..).zip(&self.writes).filter(move |(_, write)| write.key == key).map(|(number, _)| number)
+    }
+
+    /// Returns the write with this number, if a node has confirmed it.
+    pub fn confirmed(&self, number: u64) -> Option<&Write> {
+        self.writes.get(number as usize).filter(|write| matches!(write.outcome, Outcome::Confirmed { .. }))
+    }
+
     pub fn record_read(&mut self, key: Key, begin_us: u64, end_us: u64, last: Option<u64>) {
         let read = Operation { begin: begin_us, end: Some(end_us), action: Action::Read(last) };
         self.reads.entry(key).or_default().push(read);

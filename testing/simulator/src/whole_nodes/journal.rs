@@ -79,6 +79,17 @@ const NUMBERS_OF_HISTORIES: &[&str] = &[
     "refills",
     "killed copies",
     "crashed imports",
+    "quick restarts",
+    "stale primaries",
+    "twice missed IDs",
+    "returning shards",
+    "sources like Redis",
+    "awaited elections",
+    "writes that nodes set aside",
+    "recoveries from files",
+    "recoveries from backups",
+    "recovered keys",
+    "conflicts",
     "slots that leave without their keys",
     "copies that stop",
     "copies that set data aside",
@@ -122,7 +133,10 @@ impl Journal {
     }
 
     pub fn of_histories(keeps_log: bool) -> Self {
-        Self { report: Report::new(&[NUMBERS, NUMBERS_OF_HISTORIES].concat()), ..Self::new(keeps_log) }
+        Self {
+            report: Report::new(&[NUMBERS, NUMBERS_OF_HEALING, NUMBERS_OF_HISTORIES].concat()),
+            ..Self::new(keeps_log)
+        }
     }
 
     pub fn number(&self, name: &str) -> u64 {

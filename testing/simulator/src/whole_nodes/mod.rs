@@ -64,6 +64,7 @@ mod bus;
 mod caller;
 mod clients;
 mod cluster;
+mod contents;
 mod executor;
 mod expiry;
 mod files;

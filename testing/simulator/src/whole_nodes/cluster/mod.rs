@@ -1,6 +1,7 @@
 //! The nodes, their Sentinels and their clients on the network, and the faults that hit them.
 
 mod faults;
+mod holdings;
 mod host;
 mod names;
 mod samples;
@@ -23,6 +24,7 @@ use crate::queue::Queue;
 use crate::scenario::{Scenario, ready_configurations};
 use crate::world::PORT;
 
+pub(super) use holdings::{Deletion, Holdings};
 use names::Names;
 use shoal_cluster::{ClusterMachine, ClusterView};
 use shoal_sentinel::{Sentinel, State};
@@ -47,6 +49,8 @@ pub(super) struct Cluster {
     pub clients: Clients,
     pub settings: Settings,
     pub tool: Option<Tool>,
+    /// `None` unless a check needs the deletions of the nodes.
+    pub holdings: Option<Holdings>,
     /// The first nodes, the spare nodes, and the Sentinels.
     members: Vec<Member>,
     schedule: Queue<Event>,
@@ -114,6 +118,7 @@ impl Cluster {
             clients,
             settings,
             tool: None,
+            holdings: None,
             members: Vec::new(),
             schedule: Queue::new(),
             takeovers: BTreeSet::new(),
@@ -361,6 +366,11 @@ impl Cluster {
         };
         drop(charging);
         self.running = outer;
+        if let Program::Node(executor) = &executor
+            && let Some(keys) = executor.keyspace().filter(|_| self.members[node].life == life)
+        {
+            self.see_holding(node, keys);
+        }
         let member = &mut self.members[node];
         let Some(process) = member.process.as_mut().filter(|_| member.life == life) else { return };
         member.files.sync_aof(now_us, SYNC_INTERVAL_US);
@@ -439,6 +449,9 @@ impl Cluster {
         files.end_process();
         network.end_process(node);
         journal.count("restarts", 1);
+        if let Some(holdings) = &mut self.holdings {
+            holdings.end_process(node);
+        }
         self.schedule(self.network.now_us() + down_us, Event::Start(node));
     }
 }

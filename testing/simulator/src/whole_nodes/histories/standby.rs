@@ -1,6 +1,7 @@
 //! Carries out the actions of the shipped [`Control`] with a model of the destination. The process can end after each action.
 
-use super::source::{Snapshot, Source, Writes};
+use super::source::{Snapshot, Source};
+use crate::whole_nodes::contents::Writes;
 use shoal_copy_control::{Action, Admission, Control, Held, Observation, Origin, Primary, Settings};
 use shoal_formats::crc64::crc64;
 use shoal_protocol::info::{info_count, info_field};
@@ -15,6 +16,8 @@ pub(super) struct Standby {
     writes: Writes,
     /// `None` after the user has given the data up.
     origins: Option<Vec<Origin>>,
+    /// The loss for which the copy has ended. Each start judges it again.
+    loss: Option<String>,
     set_aside: Writes,
 }
 
@@ -35,6 +38,7 @@ impl Standby {
             process: Process::new(settings),
             writes: Writes::new(),
             origins: None,
+            loss: None,
             set_aside: Writes::new(),
         }
     }
@@ -61,9 +65,12 @@ impl Standby {
                 let held = match &self.origins {
                     _ if self.writes.is_empty() => Held::Nothing,
                     None => Held::GivenUp,
+                    Some(origins) if let Some(loss) = self.loss.clone() => {
+                        Held::LastCopy { origins: origins.clone(), loss }
+                    }
                     Some(origins) => Held::Data(origins.clone()),
                 };
-                let can_resume = self.origins.is_some() && source.rng().chance(1, 4);
+                let can_resume = self.origins.is_some() && self.loss.is_none() && source.rng().chance(1, 4);
                 Observation::Admitted(Admission { held, can_resume, takes_snapshots: true })
             }
             Action::Wait { duration_ms } => {
@@ -85,8 +92,12 @@ impl Standby {
             Action::Replace(_) | Action::Scan(_) => self.replace(source, is_broken)?,
             Action::Stop { loss } => {
                 source.cluster.journal.count("copies that stop", 1);
-                self.complaint.get_or_insert(loss);
-                self.origins = None;
+                self.complaint.get_or_insert_with(|| loss.clone());
+                self.loss = Some(loss);
+                // The user runs `shoal copy reset`. Otherwise a supervisor starts the copy again.
+                if source.rng().chance(1, 3) {
+                    self.origins = None;
+                }
                 self.process = Process::new(self.settings);
                 Observation::Failed
             }
@@ -99,7 +110,7 @@ impl Standby {
 
     /// Returns whether all primaries have answered.
     fn read(&mut self, source: &mut Source) -> bool {
-        self.process.snapshots = source.snapshots().unwrap_or_default();
+        self.process.snapshots = source.snapshots_of_chosen().unwrap_or_default();
         !self.process.snapshots.is_empty()
     }
 
@@ -123,6 +134,7 @@ impl Standby {
             writes.retain(|write| write.is_multiple_of(2));
         }
         self.writes = writes;
+        self.loss = None;
         self.origins = Some(snapshots.iter().map(origin_of).collect());
         Ok(if is_broken { Observation::Failed } else { Observation::Done })
     }

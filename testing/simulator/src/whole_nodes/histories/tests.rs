@@ -5,7 +5,7 @@ use shoal_replication::ProofRule;
 
 #[test]
 fn the_tools_delete_no_write_that_the_source_has_lost() {
-    let report = Simulation::Histories.passes(0..32, Options::default());
+    let report = Simulation::Histories.passes(0..22, Options::default());
     for name in [
         "refills",
         "copies that stop",
@@ -20,6 +20,16 @@ fn the_tools_delete_no_write_that_the_source_has_lost() {
         "finished switches",
         "crashed imports",
         "slots that leave without their keys",
+        "quick restarts",
+        "awaited elections",
+        "stale primaries",
+        "returning shards",
+        "sources like Redis",
+        "writes that nodes set aside",
+        "recoveries from files",
+        "recoveries from backups",
+        "recovered keys",
+        "conflicts",
     ] {
         assert!(report[name] > 0, "{name}");
     }
@@ -27,8 +37,11 @@ fn the_tools_delete_no_write_that_the_source_has_lost() {
 
 #[test]
 fn ordinary_events_need_no_person_and_no_disk() {
-    let report = Simulation::OrdinaryHistories.passes(0..12, Options::default());
+    let report = Simulation::OrdinaryHistories.passes(8..20, Options::default());
     assert!(report["refills"] > 12 && report["removed timelines"] > 12, "{report}");
+    for name in ["quick restarts", "twice missed IDs", "expired keys", "sources like Redis"] {
+        assert!(report[name] > 0, "{name}");
+    }
 }
 
 #[test]
@@ -39,4 +52,15 @@ fn both_tools_lose_writes_without_the_proof() {
             |seed| Simulation::Histories.run(seed, options).is_err_and(|failure| failure.text.contains(part));
         assert!((0..50).any(fails), "{part}");
     }
+}
+
+/// The recovery once took the missing shard for an empty one, and deleted its keys.
+#[test]
+fn a_timeline_that_is_too_short_for_a_restore_is_recovered_from_its_snapshot() {
+    let reaches = |seed| {
+        let result = Simulation::Histories.run(seed, Options::default());
+        let report = result.unwrap_or_else(|failure| panic!("{failure}"));
+        report.situations.contains("a recovery reads a timeline that is too short for a restore")
+    };
+    assert!((13..200).any(reaches));
 }

@@ -108,6 +108,20 @@ impl Operator {
         self.await_replies(cluster, node, words[0])
     }
 
+    /// Sends one command with binary words, in the present database.
+    pub fn call_in_database(
+        &mut self,
+        cluster: &mut Cluster,
+        node: usize,
+        words: &[Vec<u8>],
+    ) -> Result<Value, String> {
+        self.ask(cluster, node, "PING")?;
+        let mut bytes = Vec::new();
+        encode_request(words, &mut bytes);
+        self.caller.send_bytes(&mut cluster.network, node, bytes);
+        self.await_replies(cluster, node, &words[0].escape_ascii().to_string())
+    }
+
     fn await_replies(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
         let mut receive = |cluster: &mut Cluster| self.caller.receive(&mut cluster.network, node).transpose();

@@ -1,18 +1,23 @@
 //! The backups of a history. A seed has either a follower or single backups, both with a short `--keep`.
 //! They read whole nodes with PSYNC, and the checks use the shipped restore.
 
+mod election;
 mod process;
 mod reader;
 mod restores;
-mod surveys;
+pub(super) mod surveys;
 
-use super::source::{Source, Writes};
+use super::source::Source;
+use crate::whole_nodes::contents::Writes;
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::{Actor, Network};
 use crate::whole_nodes::plan::Topology;
 use process::{Launch, Process};
 use restores::Restores;
+use shoal_backup::recover::BackupLosses;
 use shoal_backup::save::rehearsal::Storage;
+use shoal_loss::Progress;
+use shoal_protocol::loss::Loss;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -27,6 +32,8 @@ const LAST_ATTEMPTS: usize = 3;
 pub(super) struct Backups {
     machine: Rc<RefCell<Machine>>,
     restores: Restores,
+    /// The writes of the newest time, at the last check.
+    newest: Writes,
     follows: bool,
     is_ordinary: bool,
 }
@@ -45,7 +52,13 @@ impl Backups {
         let woken = Rc::clone(&machine);
         source.cluster.tool =
             Some(Box::new(move |network, journal| woken.borrow_mut().run(network, journal)));
-        Self { machine, restores: Restores::default(), follows: source.rng().chance(2, 3), is_ordinary }
+        Self {
+            machine,
+            restores: Restores::default(),
+            newest: Writes::new(),
+            follows: source.rng().chance(2, 3),
+            is_ordinary,
+        }
     }
 
     /// Starts, stops or kills a process by chance, and checks the target.
@@ -80,9 +93,7 @@ impl Backups {
 
     /// After ordinary events, a restore must return exactly the writes of the source.
     pub fn check_recovery(&mut self, source: &mut Source) -> Result<(), String> {
-        let mut expected =
-            Writes::from_iter(source.snapshots()?.into_iter().flat_map(|snapshot| snapshot.writes));
-        expected.remove(&0);
+        let expected = source.served()?;
         let mut differences = Writes::new();
         for _ in 0..LAST_ATTEMPTS {
             differences = &self.catch_up(source)? ^ &expected;
@@ -93,15 +104,49 @@ impl Backups {
         Err(format!("the newest backup and the source differ in the writes {differences:?}"))
     }
 
-    /// The reason for a state that is set aside.
+    /// The reason for a state that is set aside, or a loss that `shoal backup list` shows.
     pub fn complaint(&self) -> Option<String> {
-        self.machine.borrow().storage.set_aside()
+        let storage = &self.machine.borrow().storage;
+        let loss =
+            || storage.loss_times_ms().first().map(|time_ms| format!("the backup lists a loss at {time_ms}"));
+        storage.set_aside().or_else(loss)
+    }
+
+    /// The losses that `shoal recover --backup` handles.
+    pub fn unresolved_losses(&self) -> Result<Vec<Loss>, String> {
+        let storage = &self.machine.borrow().storage;
+        if storage.times_ms().is_empty() {
+            return Ok(Vec::new());
+        }
+        let losses = BackupLosses::open(storage.target()).map_err(|error| error.to_string())?;
+        let is_unresolved = |loss: &Loss| losses.progress(loss.id).ok() != Some(Progress::Resolved);
+        Ok(losses.list().into_iter().rev().filter(is_unresolved).collect())
+    }
+
+    /// The writes that the backup has had, and that are not served. There are none unless its newest time has
+    /// exactly the served ones, because it cannot know of a loss before it has seen the later data.
+    pub fn lost_writes(&self, served: &Writes) -> Writes {
+        if self.newest == *served && !served.is_empty() {
+            self.restores.saved() - served
+        } else {
+            Writes::new()
+        }
+    }
+
+    /// Lets `work` use the target while time passes. A running backup stands still meanwhile.
+    pub fn with_storage<T>(&self, source: &mut Source, work: impl FnOnce(&mut Source, &Storage) -> T) -> T {
+        let tool = source.cluster.tool.take();
+        let result = work(source, &self.machine.borrow().storage);
+        source.cluster.tool = tool;
+        source.cluster.network.wake(Actor::Tool, 0);
+        result
     }
 
     /// Adds the numbers of this run to the report.
     pub fn count(&self, journal: &mut Journal) {
         journal.count("removed timelines", self.machine.borrow().storage.removed_timelines());
-        journal.count("backups that set data aside", self.complaint().is_some().into());
+        journal
+            .count("backups that set data aside", self.machine.borrow().storage.set_aside().is_some().into());
     }
 
     /// A process that runs already continues.
@@ -114,8 +159,13 @@ impl Backups {
             Vec::from_iter(cluster.settings.sentinels())
         };
         let entry = entries[cluster.network.rng.index(entries.len())];
-        let launch =
-            Launch { entry, is_cluster, follows: self.follows, damages_snapshots: !self.is_ordinary };
+        let launch = Launch {
+            entry,
+            is_cluster,
+            follows: self.follows,
+            damages_snapshots: !self.is_ordinary,
+            is_like_redis: source.is_like_redis,
+        };
         let mut machine = self.machine.borrow_mut();
         let process = machine.process.get_or_insert_with(|| {
             cluster.record(|| format!("backup: {launch:?}"));
@@ -152,6 +202,7 @@ impl Backups {
         });
         source.cluster.journal.count("restored writes", newest.len() as u64);
         self.restores.check(storage, &newest, &source.flushed)?;
+        self.newest.clone_from(&newest);
         Ok(newest)
     }
 }

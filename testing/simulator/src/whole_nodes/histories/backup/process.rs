@@ -29,6 +29,8 @@ pub(super) struct Launch {
     pub follows: bool,
     /// Some snapshots change on their way.
     pub damages_snapshots: bool,
+    /// The backup sees only what Redis would show.
+    pub is_like_redis: bool,
 }
 
 pub(super) struct Process {
@@ -38,6 +40,8 @@ pub(super) struct Process {
     pub clone: Option<usize>,
     launch: Launch,
     surveys: Surveys,
+    /// Those of the last survey.
+    primaries: Vec<Primary>,
     /// `None` before the first survey.
     backup: Option<Rehearsal>,
     readers: BTreeMap<u64, Reader>,
@@ -52,6 +56,7 @@ impl Process {
             clone: None,
             launch,
             surveys: Surveys::new(launch.entry, launch.is_cluster),
+            primaries: Vec::new(),
             backup: None,
             readers: BTreeMap::new(),
             output: Arc::default(),
@@ -95,6 +100,9 @@ impl Process {
             && let Some(clone) = self.clone
         {
             view.primaries = vec![Primary::alone(address_of(clone))];
+        }
+        if let Ok(view) = &survey {
+            self.primaries.clone_from(&view.primaries);
         }
         if let Some(backup) = &mut self.backup {
             backup.see_survey(survey);
@@ -147,7 +155,10 @@ impl Process {
                         continue;
                     };
                     let is_damaged = self.launch.damages_snapshots && network.rng.chance(1, 10);
-                    self.readers.insert(id, Reader::open(network, id, node, lease_s, is_damaged));
+                    let lease_s = (!self.launch.is_like_redis).then_some(lease_s);
+                    let primary = self.primaries.iter().find(|primary| primary.address == address);
+                    let election = primary.map(|primary| primary.election.clone()).unwrap_or_default();
+                    self.readers.insert(id, Reader::open(network, id, node, lease_s, election, is_damaged));
                 }
                 Connection::Close(id) => {
                     if let Some(reader) = self.readers.remove(&id) {

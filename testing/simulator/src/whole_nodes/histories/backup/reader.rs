@@ -1,12 +1,15 @@
 //! The two connections with which a backup reads one primary. They carry the real bytes of PSYNC, and the
 //! shipped handshake, transfer and parser read these.
 
+use super::election::Poll;
 use crate::whole_nodes::caller::Caller;
+use crate::whole_nodes::histories::disguise;
 use crate::whole_nodes::network::{Actor, Network, Packet, Socket};
 use shoal_backup::save::rehearsal::{Rehearsal, TimedStatus};
 use shoal_formats::rdb::RdbChecksum;
 use shoal_protocol::value::{Decoder, Value, encode_request};
 use shoal_replication::{Handshake, Lineage, Output, ReplicationId, Resume, Transfer};
+use shoal_source::election::Election;
 use shoal_source::probe::Status;
 use shoal_source::tap::SnapshotParser;
 use shoal_source::{ErrorKind, Outcome, fail};
@@ -27,6 +30,11 @@ pub(super) struct Reader {
     heard_us: u64,
     /// One bit of the snapshot changes on its way.
     is_damaged: bool,
+    /// `None` unless the primary must look like Redis.
+    disguise: Option<disguise::Stream>,
+    /// The replication IDs in the greeting.
+    shown: Lineage,
+    poll: Poll,
     prober: Caller,
     /// The time of the probe whose reply is open.
     probed_us: Option<u64>,
@@ -35,20 +43,33 @@ pub(super) struct Reader {
 
 enum Stage {
     Greeting(Decoder, Vec<Value>),
+    /// The primary has sent this status, and its replicas are asked.
+    Election(Box<TimedStatus>),
     Handshake(Box<Handshake>),
     Snapshot(Transfer, Vec<u8>),
     Stream,
 }
 
 impl Reader {
-    pub fn open(network: &mut Network, id: u64, node: usize, lease_s: u64, is_damaged: bool) -> Self {
+    /// Without a lease, the reader asks for no marks, and the primary looks like Redis.
+    pub fn open(
+        network: &mut Network,
+        id: u64,
+        node: usize,
+        lease_s: Option<u64>,
+        election: Election,
+        is_damaged: bool,
+    ) -> Self {
         let socket = network.connect(Actor::Tool, Actor::Executor(node));
         let mut bytes = Vec::new();
         encode_request(&["INFO"], &mut bytes);
         encode_request(&["CLUSTER", "NODES"], &mut bytes);
         encode_request(&Handshake::capabilities(), &mut bytes);
         encode_request(&Handshake::VERSION, &mut bytes);
-        encode_request(&["REPLCONF", "backup", &lease_s.to_string()], &mut bytes);
+        match lease_s {
+            Some(lease_s) => encode_request(&["REPLCONF", "backup", &lease_s.to_string()], &mut bytes),
+            None => encode_request(&["PING"], &mut bytes),
+        }
         network.send(socket, bytes);
         Self {
             id,
@@ -58,6 +79,9 @@ impl Reader {
             opened_us: network.now_us(),
             heard_us: network.now_us(),
             is_damaged,
+            disguise: lease_s.is_none().then(disguise::Stream::new),
+            shown: Lineage::default(),
+            poll: Poll::new(election),
             prober: Caller::new(Actor::Tool),
             probed_us: None,
             probe_due_us: 0,
@@ -82,6 +106,7 @@ impl Reader {
         if network.now_us() > self.heard_us + SILENCE_LIMIT_US {
             fail!(Server: "it is silent");
         }
+        self.await_election(network, backup)?;
         if matches!(self.stage, Stage::Stream) {
             backup.take_stream(self.id, &[], network.now_us() / 1000)?;
             self.probe(network, backup)?;
@@ -92,6 +117,7 @@ impl Reader {
     pub fn close(mut self, network: &mut Network) {
         network.close(self.socket);
         self.prober.close_all(network);
+        self.poll.close(network);
     }
 
     /// Returns the number of bytes that belong to the present stage.
@@ -106,10 +132,11 @@ impl Reader {
                 }
                 if replies.len() == GREETINGS {
                     let replies = std::mem::take(replies);
-                    self.synchronise(network, backup, &replies)?;
+                    self.end_greeting(network, &replies)?;
                 }
                 Ok(bytes.len())
             }
+            Stage::Election(_) => fail!(Server: "it sends a reply without a request"),
             Stage::Handshake(handshake) => {
                 let had_origin = handshake.origin().is_some();
                 let mut outputs = Vec::new();
@@ -129,20 +156,40 @@ impl Reader {
                 Ok(received.consumed)
             }
             Stage::Stream => {
-                backup.take_stream(self.id, bytes, network.now_us() / 1000)?;
+                let mut bytes = bytes.to_vec();
+                if let Some(disguise) = &mut self.disguise {
+                    disguise.change(&mut bytes);
+                }
+                backup.take_stream(self.id, &bytes, network.now_us() / 1000)?;
                 Ok(bytes.len())
             }
         }
     }
 
-    /// Sends PSYNC after these replies to the greeting.
-    fn synchronise(&mut self, network: &mut Network, backup: &mut Rehearsal, replies: &[Value]) -> Outcome {
+    fn end_greeting(&mut self, network: &mut Network, replies: &[Value]) -> Outcome {
         if replies[GREETINGS - 1].is_error() {
             fail!(Server: "it refuses to write marks");
         }
         let nodes = replies[1].as_text().unwrap_or_default();
-        let status = timed_status(&replies[0], &nodes, self.opened_us, network.now_us());
-        let resume = backup.greet(self.id, status)?.and_then(|point| {
+        let status = self.timed_status(&replies[0], &nodes, self.opened_us, network.now_us());
+        self.shown = Lineage::of_info(&status.status.info);
+        self.stage = Stage::Election(Box::new(status));
+        Ok(())
+    }
+
+    fn await_election(&mut self, network: &mut Network, backup: &mut Rehearsal) -> Outcome {
+        let Stage::Election(greeted) = &self.stage else { return Ok(()) };
+        let is_disguised = self.disguise.is_some();
+        if !self.poll.run(network, &greeted.status, |info| status(info, "", is_disguised))? {
+            return Ok(());
+        }
+        let status = TimedStatus { status: greeted.status.clone(), ..**greeted };
+        self.synchronise(network, backup, status)
+    }
+
+    /// Sends PSYNC.
+    fn synchronise(&mut self, network: &mut Network, backup: &mut Rehearsal, status: TimedStatus) -> Outcome {
+        let resume = backup.greet(self.id, status, self.disguise.is_none())?.and_then(|point| {
             Some(Resume {
                 id: ReplicationId::parse(point.replication_id.as_bytes())?,
                 next_offset: point.offset + 1,
@@ -185,7 +232,10 @@ impl Reader {
         if !checksum.is_intact() {
             fail!(Server: "the snapshot does not match its own checksum");
         }
-        let mut parser = SnapshotParser::new(Lineage::default());
+        if self.disguise.is_some() {
+            disguise::snapshot(&mut file);
+        }
+        let mut parser = SnapshotParser::new(self.shown.clone());
         parser.feed(&file);
         self.stage = Stage::Stream;
         backup.end_snapshot(self.id, file, parser.finish())
@@ -198,7 +248,7 @@ impl Reader {
         {
             self.probed_us = None;
             if let Ok(reply) = reply {
-                backup.see_probe(self.id, timed_status(&reply, "", asked_us, now_us))?;
+                backup.see_probe(self.id, self.timed_status(&reply, "", asked_us, now_us))?;
             }
         }
         if now_us < self.probe_due_us {
@@ -215,9 +265,14 @@ impl Reader {
         }
         Ok(())
     }
+
+    fn timed_status(&self, info: &Value, nodes: &str, asked_us: u64, answered_us: u64) -> TimedStatus {
+        let status = status(info, nodes, self.disguise.is_some());
+        TimedStatus { status, asked_ms: asked_us / 1000, answered_ms: answered_us / 1000 }
+    }
 }
 
-fn timed_status(info: &Value, nodes: &str, asked_us: u64, answered_us: u64) -> TimedStatus {
-    let status = Status::parse(info.as_text().unwrap_or_default().into_owned(), nodes);
-    TimedStatus { status, asked_ms: asked_us / 1000, answered_ms: answered_us / 1000 }
+fn status(info: &Value, nodes: &str, is_disguised: bool) -> Status {
+    let info = info.as_text().unwrap_or_default();
+    Status::parse(if is_disguised { disguise::info(&info) } else { info.into_owned() }, nodes)
 }

@@ -1,15 +1,7 @@
 //! Restores from the target, and checks that each write that was once restorable still is.
 
-use crate::whole_nodes::histories::source::Writes;
-use crate::whole_nodes::keys::numbers_in;
+use crate::whole_nodes::contents::{Writes, writes_in_snapshot};
 use shoal_backup::save::rehearsal::Storage;
-use shoal_protocol::value::Value as Reply;
-use shoal_state_machine::{Monotonic, Now};
-use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
-use shoal_store::{Collection as _, Hasher, Keyspace, Layout, StoreOptions, Text, Value};
-
-/// No run uses more databases.
-const DATABASES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Restores {
@@ -26,6 +18,10 @@ impl Restores {
         let writes = restore(storage, time_ms, false)?;
         self.saved.extend(&writes);
         Ok(writes)
+    }
+
+    pub fn saved(&self) -> &Writes {
+        &self.saved
     }
 
     /// Looks for the saved writes that are neither in `newest` nor `flushed`.
@@ -57,28 +53,10 @@ fn restore(storage: &Storage, time_ms: u64, is_partial: bool) -> Result<Writes, 
     let files = storage
         .restore(time_ms, is_partial)
         .map_err(|error| format!("the restore of {time_ms} fails: {error}"))?;
-    let hasher = Hasher::new(1, 2);
-    let options =
-        LoadOptions::new(Now::new(Monotonic(0), 0), BuildOptions::new(&StoreOptions::default(), hasher));
-    let mut keys = Keyspace::new(DATABASES, Layout::Single, hasher);
-    for file in files {
-        Loader::new(options)
-            .feed(&mut keys, &file)
-            .map_err(|error| format!("a restored file is wrong: {error}"))?;
-    }
     let mut writes = Writes::new();
-    let mut add = |text: Text<'_>| {
-        let reply = text.with_bytes(|bytes| Reply::Bulk(bytes.into()));
-        writes.extend(numbers_in(&reply).unwrap_or_default());
-    };
-    for database in keys.databases() {
-        database.for_each(|entry| match entry.value() {
-            Value::String(text) => add(text),
-            Value::List(list) => (0..list.len()).for_each(|index| _ = list.get(index, &mut add)),
-            _ => {}
-        });
+    for file in files {
+        writes
+            .extend(writes_in_snapshot(&file).map_err(|error| format!("a restored file is wrong: {error}"))?);
     }
-    // The operator's probes write this number.
-    writes.remove(&0);
     Ok(writes)
 }

@@ -113,11 +113,11 @@ impl Surveys {
     }
 }
 
-pub(super) fn address_of(node: usize) -> Address {
+pub fn address_of(node: usize) -> Address {
     Address::Tcp { host: address(node).to_string(), port: PORT.into() }
 }
 
-pub(super) fn node_of(address: &Address) -> Option<usize> {
+pub fn node_of(address: &Address) -> Option<usize> {
     let Address::Tcp { host, .. } = address else { return None };
     node_at(host)
 }
