@@ -16,7 +16,7 @@ use shoal_source::slots::{Holding, text};
 use shoal_source::view::Settings;
 use shoal_source::{ErrorKind, Fingerprint, Outcome, fail};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The maximum number of flushes that a timeline lists. The newest stay.
@@ -66,6 +66,9 @@ pub(crate) struct Catalog {
     /// The losses that a server of the source has put on its list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reported: Vec<ReportedLoss>,
+    /// The IDs of the losses that the user has recovered or dismissed. `recover.rs` has the original.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub resolved: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

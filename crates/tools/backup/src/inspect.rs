@@ -6,7 +6,7 @@ use crate::labels::{self, Span};
 use crate::losses::PresentLoss;
 use crate::periods::{self, Period};
 use crate::restore::{directory_of_manager, replay_check};
-use crate::{Target, batches, bridges, flushes, importers, losses, shortfalls};
+use crate::{Target, batches, bridges, flushes, importers, losses, recover, shortfalls};
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::RdbEvent;
@@ -64,10 +64,14 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
     let spans = labels::spans(&catalog, &periods);
     let mistakes = mistakes(&catalog, &periods);
     let present = losses::present(&catalog, &target.location());
+    let ids = Vec::from_iter(present.iter().map(|loss| loss.record.id));
+    let resolved = recover::resolved_among(target, &ids)?;
+    let is_resolved = |loss: &PresentLoss| resolved.contains(&loss.record.id.to_string());
     let branches = branches(&catalog, &periods);
     if is_json {
         let mut fields = as_json(&catalog, &spans, &mistakes, &faults);
-        fields["losses"] = present.iter().map(|loss| loss_as_json(&catalog, loss)).collect();
+        fields["losses"] =
+            present.iter().map(|loss| loss_as_json(&catalog, loss, is_resolved(loss))).collect();
         fields["discarded_branches"] = branches.iter().map(|one| branch_as_json(&catalog, one)).collect();
         operator.print(&format!("{fields:#}"));
     } else {
@@ -75,7 +79,7 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
         show_mistakes(operator, &catalog, &mistakes);
         show_branches(operator, &catalog, &branches);
         show_set_aside(operator, &catalog);
-        if present.iter().any(|loss| loss.record.is_certain) {
+        if present.iter().any(|loss| loss.record.is_certain && !is_resolved(loss)) {
             operator.print(&losses::recovery_advice("ADDRESS", &target.to_string()));
         }
         unknown_commands(&catalog).for_each(|text| operator.print(&text));
@@ -193,7 +197,7 @@ fn branches<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Branch<'a>> {
     branches.collect()
 }
 
-fn loss_as_json(catalog: &Catalog, loss: &PresentLoss) -> Json {
+fn loss_as_json(catalog: &Catalog, loss: &PresentLoss, is_resolved: bool) -> Json {
     let PresentLoss { record, time_ms, is_partial, later, .. } = loss;
     let at_ms = labels::clock_ms(catalog, *time_ms);
     let name = |id: &TimelineId| Some(&catalog.timelines.get(id)?.snapshot.as_ref()?.name);
@@ -202,6 +206,7 @@ fn loss_as_json(catalog: &Catalog, loss: &PresentLoss) -> Json {
         "at": time::show(at_ms),
         "at_ms": at_ms,
         "certain": record.is_certain,
+        "resolved": is_resolved,
         "partial": is_partial,
         "affected_keys": record.keys,
         "slots": record.slots.with_commas(),

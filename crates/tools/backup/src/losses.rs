@@ -89,9 +89,8 @@ pub(crate) fn present_among(catalog: &Catalog, shortfalls: &[Shortfall], locatio
                 (false, format!("Nothing shows that {} has all its writes of {shown}.", timeline.address))
             }
         };
-        let numbers = [shortfall.timeline, timeline.snapshot.as_ref()?.checksum, shortfall.time_ms];
         let record = LossRecord {
-            id: LossId::new(xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())),
+            id: id_of(catalog, shortfall)?,
             since_unix_s: clock_ms / 1000,
             is_certain,
             keys,
@@ -111,6 +110,17 @@ pub(crate) fn present_among(catalog: &Catalog, shortfalls: &[Shortfall], locatio
     let mut losses = Vec::from_iter(shortfalls.iter().filter_map(present));
     losses.sort_by_key(|loss| loss.time_ms);
     losses
+}
+
+/// Whether the backup has learnt that the user has recovered or dismissed this loss.
+pub(crate) fn is_resolved(catalog: &Catalog, shortfall: &Shortfall) -> bool {
+    id_of(catalog, shortfall).is_some_and(|id| catalog.resolved.contains(&id.to_string()))
+}
+
+fn id_of(catalog: &Catalog, shortfall: &Shortfall) -> Option<LossId> {
+    let snapshot = catalog.timelines.get(&shortfall.timeline)?.snapshot.as_ref()?;
+    let numbers = [shortfall.timeline, snapshot.checksum, shortfall.time_ms];
+    Some(LossId::new(xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())))
 }
 
 /// Such as `3 keys in the slots 0-99`. All slots need no mention.

@@ -19,6 +19,7 @@ use shoal_source::scratch::Scratch;
 use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_state_machine::record_situation;
 use shoal_store::snapshot::LINEAGE_AUX;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
 use std::ops::ControlFlow;
@@ -230,7 +231,18 @@ impl<'a> BackupLosses<'a> {
     }
 }
 
-pub(crate) fn progress(target: &Target, id: LossId) -> Outcome<Progress> {
+/// Returns those of `ids` that the user has recovered or dismissed.
+pub(crate) fn resolved_among(target: &Target, ids: &[LossId]) -> Outcome<BTreeSet<String>> {
+    let mut resolved = BTreeSet::new();
+    for &id in ids {
+        if progress(target, id)? == Progress::Resolved {
+            resolved.insert(id.to_string());
+        }
+    }
+    Ok(resolved)
+}
+
+fn progress(target: &Target, id: LossId) -> Outcome<Progress> {
     match target.read(&format!("{FOLDER}/{id}")) {
         // A record that this release does not understand must not let a recovery overwrite keys.
         Ok(word) => Ok(Progress::parse(&word).unwrap_or(Progress::Conflicts)),

@@ -72,6 +72,8 @@ fn a_backup_gives_back_what_a_restarted_server_has_lost() {
     check_recovery(&target, &server, &format!("recover {}", server.address()));
     let recover = format!("recover {} --backup TARGET", server.address());
     assert!(target.run(&recover).contains("No loss is unresolved"));
+    assert_eq!(target.list()["losses"][0]["resolved"], true);
+    assert!(!target.run("backup list TARGET").contains("shoal recover"));
 }
 
 #[test]

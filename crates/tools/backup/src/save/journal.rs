@@ -482,7 +482,7 @@ impl Journal {
     /// Returns the timelines that have lost a part, and the faults. The readers of these timelines must end.
     pub fn see_upkept(&mut self, upkept: Upkept) -> Outcome<(Vec<TimelineId>, Vec<Error>)> {
         match upkept {
-            Upkept::Cleaned(_) | Upkept::Counted(..) => {}
+            Upkept::Cleaned(_) | Upkept::Counted(..) | Upkept::Resolved(_) => {}
             Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
             Upkept::Merged(Ok(merged), _) => {
                 self.next_unmerged = self.next_unmerged.max(merged.end);

@@ -1,7 +1,8 @@
 //! Keeps the user and the source informed about losses. Like the recorder, it has no socket or clock.
 //!
-//! A review does one step at a time: it has the keys of a shortfall counted, puts a certain loss on the list
-//! of a server, or withdraws one whose verdict was revised. No failure of these steps ends the backup.
+//! A review does one step at a time: it has the keys of a shortfall counted, looks for recoveries, puts a
+//! certain loss on the list of a server, or withdraws one whose verdict was revised. No failure of these
+//! steps ends the backup.
 
 use super::journal::{Job, Journal};
 use super::notices::Notices;
@@ -23,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const RETRY_MS: u64 = 60_000;
 /// Further slots can leave a running timeline, so its keys are counted only after this time without that.
 const QUIET_MS: u64 = 10_000;
+/// The time between two looks for the losses that the user has resolved.
+const RECOVERIES_MS: u64 = 10_000;
 /// The number of primaries that get one announcement.
 const RECIPIENTS_MAX: usize = 3;
 
@@ -49,10 +52,11 @@ pub(super) struct LossReview {
     primaries: Vec<Primary>,
     /// The primaries and the other servers that the source names now. No other address is ever told.
     servers: Vec<Address>,
-    /// A count or an announcement has not ended yet.
+    /// A job or an announcement has not ended yet.
     is_busy: bool,
     announcement: Option<Announcement>,
     count_due_ms: u64,
+    recoveries_due_ms: u64,
     /// The times before which these losses are not announced again, by their IDs.
     retries_ms: BTreeMap<String, u64>,
     /// The timelines and times of the losses that the user knows.
@@ -76,13 +80,14 @@ impl LossReview {
             is_busy: false,
             announcement: None,
             count_due_ms: 0,
+            recoveries_due_ms: 0,
             retries_ms: BTreeMap::new(),
             told: shortfalls.iter().map(|found| (found.timeline, found.time_ms)).collect(),
             certain_losses: 0,
         }
     }
 
-    /// The number of certain losses at the last review.
+    /// The number of certain and unresolved losses at the last review.
     pub fn count(&self) -> usize {
         self.certain_losses
     }
@@ -101,7 +106,8 @@ impl LossReview {
         self.servers = primaries.chain(&view.reserves).cloned().collect();
     }
 
-    /// Begins the next step, unless one is running. A job's result goes to [`LossReview::see_counted`].
+    /// Begins the next step, unless one is running. A job's result goes to [`LossReview::see_counted`]
+    /// or [`LossReview::see_resolved`].
     pub fn review(&mut self, journal: &Journal, notices: &Notices) -> Option<Job> {
         if self.is_busy {
             return None;
@@ -109,10 +115,17 @@ impl LossReview {
         let own = of_present_source(journal.catalog());
         let shortfalls = shortfalls::of(&own);
         let mut present = losses::present_among(&own, &shortfalls, &self.location);
-        self.certain_losses = present.iter().filter(|loss| loss.record.is_certain).count();
+        let is_unresolved = |loss: &PresentLoss| !own.resolved.contains(&loss.record.id.to_string());
+        self.certain_losses =
+            present.iter().filter(|loss| loss.record.is_certain && is_unresolved(loss)).count();
         if let Some(count) = self.next_count(&own, &shortfalls, journal) {
             self.is_busy = true;
             return Some(Job::Upkeep(Upkeep::Count(Box::new(count))));
+        }
+        if present.iter().any(is_unresolved) && journal.now_ms() >= self.recoveries_due_ms {
+            self.is_busy = true;
+            let ids = present.iter().map(|loss| loss.record.id).collect();
+            return Some(Job::Upkeep(Upkeep::ReadRecoveries(ids)));
         }
         let is_counted =
             |id| shortfalls.iter().all(|found| found.timeline != id || found.counted_keys.is_some());
@@ -120,6 +133,7 @@ impl LossReview {
         self.retries_ms.retain(|_, retry_ms| *retry_ms > journal.now_ms());
         self.announcement = self.next_withdrawal(journal.catalog(), &present).or_else(|| {
             present.retain(|loss| self.reports && loss.record.is_certain && is_counted(loss.timeline));
+            present.retain(is_unresolved);
             self.next_report(journal.catalog(), &present)
         });
         self.is_busy = self.announcement.is_some();
@@ -151,6 +165,15 @@ impl LossReview {
             is_needed && !old.is_for(counted.time_ms, &counted.slots)
         });
         timeline.counted_losses.push(counted);
+    }
+
+    /// `ids` is `None` if the target has not answered.
+    pub fn see_resolved(&mut self, ids: Option<BTreeSet<String>>, journal: &mut Journal) {
+        self.is_busy = false;
+        self.recoveries_due_ms = journal.now_ms() + RECOVERIES_MS;
+        if let Some(ids) = ids.filter(|ids| *ids != journal.catalog().resolved) {
+            journal.amend().resolved = ids;
+        }
     }
 
     /// `address` is the server that has accepted the announcement, if one has.
@@ -283,6 +306,8 @@ mod tests {
     struct Process {
         journal: Journal,
         review: LossReview,
+        /// The user resolves each loss at once.
+        resolves: bool,
     }
 
     impl Process {
@@ -301,12 +326,18 @@ mod tests {
             let mut review = LossReview::new(&settings, journal.catalog());
             review.primaries = vec![Primary::alone(Address::Tcp { host: "primary".to_owned(), port: 1 })];
             review.servers = vec![review.primaries[0].address.clone()];
-            Self { journal, review }
+            Self { journal, review, resolves: false }
         }
 
         /// Returns the next step. A count finds 7 keys.
         fn step(&mut self, is_accepted: bool) -> String {
-            if self.review.review(&self.journal, &Notices::default()).is_some() {
+            let job = self.review.review(&self.journal, &Notices::default());
+            if let Some(Job::Upkeep(Upkeep::ReadRecoveries(ids))) = job {
+                let resolved = ids.iter().filter(|_| self.resolves).map(ToString::to_string).collect();
+                self.review.see_resolved(Some(resolved), &mut self.journal);
+                return self.step(is_accepted);
+            }
+            if job.is_some() {
                 let counted =
                     CountedLoss { time_ms: 1900, slots: SlotRanges::all(), later: vec![1], keys: 7 };
                 self.review.see_counted(0, Some(counted), &mut self.journal);
@@ -336,6 +367,13 @@ mod tests {
         assert_eq!((next.step(true), next.review.count()), (String::new(), 1));
         next.journal.amend().timelines.insert(2, descendant(5000, 3, &[(1, 100), (2, 100)]));
         assert_eq!([true; 2].map(|accepts| next.step(accepts)), ["withdraw", ""]);
+    }
+
+    #[test]
+    fn a_resolved_loss_is_neither_reported_nor_counted() {
+        let mut process = Process { resolves: true, ..Process::start(rolled_back()) };
+        assert_eq!([true; 2].map(|accepts| process.step(accepts)), ["count", ""]);
+        assert_eq!(process.review.count(), 0);
     }
 
     #[test]

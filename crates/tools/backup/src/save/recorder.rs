@@ -437,6 +437,10 @@ impl Recorder {
             self.losses.see_counted(timeline, counted.ok(), &mut self.journal);
             return Ok(());
         }
+        if let Upkept::Resolved(ids) = upkept {
+            self.losses.see_resolved(ids.ok(), &mut self.journal);
+            return Ok(());
+        }
         let (harmed, faults) = self.journal.see_upkept(upkept)?;
         if let Some(fault) = faults.first() {
             self.notices.warn(&format!(

@@ -73,7 +73,7 @@ struct State {
     record: SetAside,
     /// The first timeline that has lost data.
     loser: TimelineId,
-    /// It has a break.
+    /// It has a break that the user has not resolved.
     is_last_copy: bool,
     /// The affected keys of all its shards are counted.
     is_counted: bool,
@@ -269,7 +269,8 @@ fn states(catalog: &Catalog) -> Vec<State> {
         record.slots.add(&shortfall.slots);
         record.lost_keys = Some(record.affected_keys().saturating_add(shortfall.lost_keys(catalog)));
         record.is_discarded_branch &= shortfall.is_discarded_branch;
-        state.is_last_copy |= shortfall.finding != Finding::NoBreak;
+        state.is_last_copy |=
+            shortfall.finding != Finding::NoBreak && !losses::is_resolved(catalog, &shortfall);
         state.is_counted &= shortfall.counted_keys.is_some();
         state.timelines.insert(shortfall.timeline);
         // Only the first state after a loss tells a recovery which keys have changed since then.
@@ -404,6 +405,15 @@ mod tests {
         };
         assert_eq!(kept(&[3000, 1, 2]), [(1, 3000), (3, 2)]);
         assert_eq!(kept(&[3000]), [(1, 3000), (2, 3002), (3, 3003)]);
+    }
+
+    #[test]
+    fn a_resolved_loss_displaces_no_unresolved_one() {
+        let mut catalog = catalog_of(&Vec::from_iter((1..).zip([90, 0, 80, 0, 60, 0, 100])));
+        count(&mut catalog, &[90, 80, 60]);
+        catalog.resolved.insert(losses::present(&catalog, "")[0].record.id.to_string());
+        remove_from(&mut catalog, 0);
+        assert_eq!(Vec::from_iter(catalog.set_aside.iter().map(|state| state.keys)), [80, 60]);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! The work on a target that can take long, and needs no order among the batches and catalogs.
 
-use crate::Target;
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};
 use crate::batches::{self, Merged};
 use crate::catalog::{Catalog, CountedLoss, TimelineId};
 use crate::lost_keys::Count;
+use crate::{Target, recover};
+use shoal_protocol::loss::LossId;
 use shoal_source::{Error, Outcome};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,6 +19,8 @@ pub(super) enum Upkeep {
     Audit(Audit),
     Merge(Range<u64>),
     Count(Box<Count>),
+    /// Finds out which of these losses the user has resolved.
+    ReadRecoveries(Vec<LossId>),
 }
 
 /// The parts that a catalog needs.
@@ -35,6 +38,7 @@ pub(super) enum Upkept {
     /// The second result is that of deleting the single batches.
     Merged(Outcome<Merged>, Outcome),
     Counted(TimelineId, Outcome<CountedLoss>),
+    Resolved(Outcome<BTreeSet<String>>),
 }
 
 impl Upkeep {
@@ -43,6 +47,7 @@ impl Upkeep {
             Self::Clean(needed) => Upkept::Cleaned(needed.clean(target)),
             Self::Audit(audit) => Upkept::Audited(audit.run(target)),
             Self::Count(count) => Upkept::Counted(count.id, count.run(target)),
+            Self::ReadRecoveries(ids) => Upkept::Resolved(recover::resolved_among(target, ids)),
             Self::Merge(numbers) => {
                 let merged = batches::merge(target, numbers.clone());
                 let singles = numbers.start..merged.as_ref().map_or(0, |merged| merged.end);
@@ -62,6 +67,7 @@ impl Upkept {
             Self::Cleaned(cleaned) => ("cleaning", cleaned.as_ref().err()),
             Self::Audited(findings) => ("audit", findings.as_ref().err()),
             Self::Counted(_, counted) => ("counting", counted.as_ref().err()),
+            Self::Resolved(ids) => ("recoveries", ids.as_ref().err()),
             Self::Merged(merged, deleted) => ("merging", merged.as_ref().err().or(deleted.as_ref().err())),
         }
     }
