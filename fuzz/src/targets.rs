@@ -59,6 +59,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "span", run: span },
     Target { name: "backup", run: shoal_backup::fuzz },
     Target { name: "copy", run: shoal_copy::live::fuzz },
+    Target { name: "loss", run: loss },
     Target { name: "redis_conf", run: redis_conf },
     Target { name: "replication", run: replication },
     Target { name: "replication_link", run: shoal_simulator::fuzz_link },
@@ -94,6 +95,19 @@ fn span(data: &[u8]) {
         let bytes = output.to_vec();
         assert_eq!(read(&bytes), Some(message));
     }
+}
+
+/// Reads the record of a loss, the record of changed keys, and a key list.
+fn loss(data: &[u8]) {
+    use shoal_protocol::loss::Loss;
+    use shoal_replication::ChangedKeys;
+    if let Some(loss) = Loss::parse(&String::from_utf8_lossy(data)) {
+        assert_eq!(Loss::parse(&loss.to_string()).map(|again| again.last_copy), Some(loss.last_copy));
+    }
+    if let Some(changed) = ChangedKeys::decode(data) {
+        assert_eq!(ChangedKeys::decode(&changed.encode()).map(|again| again.start()), Some(changed.start()));
+    }
+    shoal_loss::fuzz_key_list(data);
 }
 
 /// Reads the requests of a client. The first byte is the length of the pieces.

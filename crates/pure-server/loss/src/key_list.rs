@@ -11,7 +11,7 @@
 
 use crate::evidence::{Finding, Version};
 use shoal_protocol::SlotRanges;
-use shoal_protocol::value::{Value, encode_request};
+use shoal_protocol::value::{Decoder, Value, encode_request};
 use shoal_replication::{Lineage, ReplicationId};
 
 const SIGNATURE: &[u8] = b"shoal-loss-1";
@@ -103,6 +103,26 @@ impl KeyRecord {
             _ => return None,
         };
         Some(Self::Saved { database, key, finding })
+    }
+}
+
+/// Reads any bytes as a key list.
+///
+/// # Panics
+/// An accepted record does not survive its encoding.
+pub fn fuzz_key_list(bytes: &[u8]) {
+    let arrays = |bytes: &[u8]| {
+        let mut decoder = Decoder::default();
+        decoder.feed(bytes);
+        std::iter::from_fn(move || decoder.next_value().ok()?)
+    };
+    for array in arrays(bytes) {
+        drop(KeyListHead::decode(&array));
+        if let Some(record) = KeyRecord::decode(&array) {
+            let mut encoded = Vec::new();
+            record.encode(&mut encoded);
+            assert_eq!(arrays(&encoded).next().as_ref().and_then(KeyRecord::decode), Some(record));
+        }
     }
 }
 

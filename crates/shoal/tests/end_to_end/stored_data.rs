@@ -189,6 +189,41 @@ fn a_backup_with_the_digests_of_its_slots_is_verified_and_restored() {
     assert_eq!(server.cli(&["-n", "2", "PEXPIRETIME", "c"]), "4102444800000");
 }
 
+/// Returns all that `shoal recover` has printed.
+fn recover(server: &Server, options: &[&str]) -> String {
+    let output = Command::new(SHOAL).args(["recover", &server.address()]).args(options).output().unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+#[test]
+fn a_file_that_an_earlier_release_has_set_aside_is_a_loss_that_can_be_recovered() {
+    let mut destination = server(&source("stored/format-25/destination"), "");
+    destination.start();
+    assert_eq!(destination.info("persistence", "unresolved_losses").unwrap(), "1");
+    let spare = Server::shoal("");
+    let printed = recover(&destination, &["--into", &spare.address(), "--add-missing"]);
+    assert_eq!(spare.call(&["GET", "a"]), "new", "{printed}");
+}
+
+#[test]
+fn a_listed_loss_is_recovered_from_the_file_of_a_node() {
+    let mut replica = server(&source("stored/format-28/loss/replica"), "");
+    replica.start();
+    let printed = recover(&replica, &[]);
+    assert_eq!(replica.call(&["MGET", "a", "b", "c", "a"]), "lost\nnewer\n\nlost", "{printed}");
+}
+
+#[test]
+fn a_backup_remembers_its_dismissed_loss_and_recovers_the_other() {
+    let backup = crate::support::directory().unwrap();
+    copy(&source("stored/format-28/loss/backup"), backup.path());
+    let mut primary = server(&source("stored/format-28/loss/primary"), "");
+    primary.start();
+    assert!(primary.info("persistence", "loss0").unwrap().starts_with("id=45edc1dc3147,"));
+    let printed = recover(&primary, &["--backup", backup.path().to_str().unwrap()]);
+    assert_eq!(primary.call(&["MGET", "a", "dismissed", "c", "b"]), "lost\n\n\nnewer", "{printed}");
+}
+
 #[test]
 fn a_forgotten_catalogue_stays_forgotten() {
     let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
