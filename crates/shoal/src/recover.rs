@@ -173,6 +173,8 @@ fn recover_and_print(
         let servers = count_text(summary.servers as u64, "server");
         let place = options.backup.clone().unwrap_or_else(|| format!("the {servers} that answered"));
         operator.print(&format!("No loss is unresolved in {place}."));
+    } else if options.into.is_some() && !options.is_dry_run && !options.dismisses {
+        operator.print("The losses stay listed, because the keys went to other servers.");
     } else if options.is_dry_run {
         operator.print("Nothing was changed, because of --dry-run.");
     }
@@ -242,7 +244,7 @@ impl Printer<'_> {
             lines.push("--limit 0 lists all keys.".to_owned());
         }
         if tally.conflicts + tally.missing > 0 {
-            lines.push("The loss stays listed until you have decided about these keys. --dismiss keeps them as they are, and --help has the other choices.".to_owned());
+            lines.push("The loss stays listed until you have decided about these keys. --loss ID --dismiss keeps them as they are, and --help has the other choices.".to_owned());
         }
         lines.iter().map(|line| format!("  {line}")).collect()
     }

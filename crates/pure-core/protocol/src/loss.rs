@@ -46,7 +46,7 @@ pub enum LastCopy {
     Memory,
     /// The storage location of a backup.
     Backup(String),
-    /// The copy has given way to larger losses.
+    /// The copy could not be written, or has given way to larger losses.
     None,
 }
 

@@ -2,11 +2,12 @@
 //! `LOSS READ`, so the recovery needs no disk, and can run on any machine.
 
 use crate::key_list::{KeyListHead, KeyRecord};
-use crate::recovery::{Recovery, Tally};
+use crate::recovery::{Options, Recovery, Tally};
 use crate::saved_keys::SavedKeys;
 use crate::uncompared::Uncompared;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::value::{Decoder, Value};
+use shoal_store::Entry;
 use shoal_store::table::Item as _;
 
 const DAMAGED_LIST: &str = "The key list of the loss is damaged, or belongs to another file.";
@@ -49,33 +50,22 @@ impl Part {
 /// safe.
 pub fn recover_from_node(keeper: &mut dyn Keeper, mut recovery: Recovery<'_>) -> Result<Tally, String> {
     let mut list = ListReader::default();
-    let head = match list.next_array(keeper)? {
-        Some(array) => KeyListHead::decode(&array).ok_or(DAMAGED_LIST)?,
-        None => KeyListHead { slots: SlotRanges::all(), ..KeyListHead::default() },
-    };
+    let head = list.head(keeper)?;
+    // The checksum is at the end of the file, and no damaged value may reach a primary.
+    visit_keys(keeper, recovery.options(), &mut |_, _, _| Ok(()))?;
     let uncompared = if head.is_compared { None } else { Some(Uncompared::of(&head, &mut recovery)?) };
     let mut record = if head.is_compared { list.next_record(keeper)? } else { KeyRecord::End };
-    let mut saved = SavedKeys::new(recovery.options().build());
-    let mut offset = 0;
-    while !saved.is_done() {
-        let bytes = keeper.read(Part::Values, offset)?;
-        if bytes.is_empty() {
-            return Err("The file with the lost values ends too early.".to_owned());
+    visit_keys(keeper, recovery.options(), &mut |keeper, number, entry| {
+        if let Some(finding) = uncompared.as_ref().and_then(|all| all.finding(entry.key())) {
+            recovery.restore(number, entry, finding)?;
+        } else if let KeyRecord::Saved { database, key, finding } = &record
+            && (*database, &key[..]) == (number, entry.key())
+        {
+            recovery.restore(number, entry, *finding)?;
+            record = list.next_record(keeper)?;
         }
-        offset += bytes.len() as u64;
-        saved.feed(&bytes);
-        let unreadable = |reason| format!("The file with the lost values cannot be read: {reason}");
-        while let Some((number, entry)) = saved.next_key().map_err(unreadable)? {
-            if let Some(finding) = uncompared.as_ref().and_then(|all| all.finding(entry.key())) {
-                recovery.restore(number, &entry, finding)?;
-            } else if let KeyRecord::Saved { database, key, finding } = &record
-                && (*database, &key[..]) == (number, entry.key())
-            {
-                recovery.restore(number, &entry, *finding)?;
-                record = list.next_record(keeper)?;
-            }
-        }
-    }
+        Ok(())
+    })?;
     while let KeyRecord::Deleted { database, key, outdated } = record {
         recovery.delete(database, key, outdated)?;
         record = list.next_record(keeper)?;
@@ -86,7 +76,41 @@ pub fn recover_from_node(keeper: &mut dyn Keeper, mut recovery: Recovery<'_>) ->
     recovery.finish()
 }
 
+/// # Errors
+/// The key list cannot be read.
+pub fn head_at_node(keeper: &mut dyn Keeper) -> Result<KeyListHead, String> {
+    ListReader::default().head(keeper)
+}
+
+/// Gets the database and the entry of a key.
+type Visitor<'a> = dyn FnMut(&mut dyn Keeper, u64, &Entry) -> Result<(), String> + 'a;
+
+fn visit_keys(keeper: &mut dyn Keeper, options: &Options, visit: &mut Visitor<'_>) -> Result<(), String> {
+    let mut saved = SavedKeys::new(options.build());
+    let mut offset = 0;
+    while !saved.is_done() {
+        let bytes = keeper.read(Part::Values, offset)?;
+        if bytes.is_empty() {
+            return Err("The file with the lost values ends too early.".to_owned());
+        }
+        offset += bytes.len() as u64;
+        saved.feed(&bytes);
+        let unreadable = |reason| format!("The file with the lost values cannot be read: {reason}");
+        while let Some((database, entry)) = saved.next_key().map_err(unreadable)? {
+            visit(keeper, database, &entry)?;
+        }
+    }
+    Ok(())
+}
+
 impl ListReader {
+    fn head(&mut self, keeper: &mut dyn Keeper) -> Result<KeyListHead, String> {
+        match self.next_array(keeper)? {
+            Some(array) => Ok(KeyListHead::decode(&array).ok_or(DAMAGED_LIST)?),
+            None => Ok(KeyListHead { slots: SlotRanges::all(), ..KeyListHead::default() }),
+        }
+    }
+
     fn next_record(&mut self, keeper: &mut dyn Keeper) -> Result<KeyRecord, String> {
         let array = self.next_array(keeper)?;
         Ok(array.as_ref().and_then(KeyRecord::decode).ok_or(DAMAGED_LIST)?)

@@ -65,9 +65,9 @@ pub fn recover_from_snapshots(
         each_key(*file, slots, &mut |database, entry| {
             let key = entry.key();
             let after = versions.remove(&name(database, entry));
-            let Some(version) = Version::of(entry, options.now_ms) else { return Ok(()) };
+            let version = Version::of(entry, options.now_ms);
             let finding = match later.iter().find(|snapshot| snapshot.slots.contains(key_slot(key))) {
-                Some(snapshot) => snapshot.evidence().judge(key, Some(version), after),
+                Some(snapshot) => snapshot.evidence().judge(key, version, after),
                 None => uncompared.finding(key),
             };
             finding.map_or(Ok(()), |finding| recovery.restore(database, entry, finding))

@@ -12,7 +12,7 @@
 use crate::evidence::{Finding, Version};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::value::{Decoder, Value, encode_request};
-use shoal_replication::{Lineage, ReplicationId};
+use shoal_replication::{DataPoint, Lineage, ReplicationId, Successor, compare};
 
 const SIGNATURE: &[u8] = b"shoal-loss-1";
 
@@ -47,6 +47,14 @@ pub enum KeyRecord {
 }
 
 impl KeyListHead {
+    /// Whether this last copy has each write of the other one. Its values are then at least as new.
+    pub fn contains(&self, other: &Self) -> bool {
+        let (Some(lineage), Some((id, offset))) = (&self.lineage, other.last_change) else { return false };
+        let slots = self.slots.intersection(&other.slots);
+        let point = DataPoint::at(Some(id), offset, slots.clone());
+        !slots.is_empty() && compare(&[point], &[Successor { slots: &slots, lineage }]).is_proof()
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let state = if self.is_compared { "compared" } else { "uncompared" };
         let slots = self.slots.with_commas();

@@ -20,7 +20,7 @@ mod tests;
 mod uncompared;
 
 pub use evidence::{Evidence, Finding, Version};
-pub use from_node::{Keeper, Part, recover_from_node};
+pub use from_node::{Keeper, Part, head_at_node, recover_from_node};
 pub use from_snapshots::{LaterSnapshot, Snapshot, recover_from_snapshots};
 pub use key_list::{KeyListHead, KeyRecord, fuzz_key_list};
 pub use recovery::{Conflicts, Fate, KeyRequest, Options, Primaries, Progress, Recovery, Tally};

@@ -43,6 +43,14 @@ pub trait Primaries {
     /// # Errors
     /// A primary cannot be reached.
     fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String>;
+
+    /// Comes before writes that need about this much memory.
+    ///
+    /// # Errors
+    /// A primary could evict keys for them.
+    fn require_room(&mut self, _bytes: u64) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +64,8 @@ pub struct KeyRequest {
 pub struct Options {
     /// Only finds out what would change.
     pub is_dry_run: bool,
-    /// An earlier recovery has brought the keys back. So a key that differs again has changed since then.
+    /// An earlier recovery has brought back these keys, or another loss has newer values of them. So each key
+    /// that differs is a conflict.
     pub is_repeated: bool,
     pub conflicts: Conflicts,
     /// If there are any, only the keys that match one are recovered.
@@ -128,10 +137,11 @@ pub struct Recovery<'a> {
 
 struct Candidate {
     key: Vec<u8>,
-    /// `None` if the key was deleted.
+    /// `None` if the key was deleted, or has expired since.
     lost: Option<Version>,
     payload: Vec<u8>,
     expiry_ms: u64,
+    memory_bytes: u64,
     finding: Finding,
 }
 
@@ -196,19 +206,25 @@ impl<'a> Recovery<'a> {
         self.primaries.lineages()
     }
 
-    /// Takes a key of the last copy. One that has expired meanwhile is not lost.
+    /// Takes a key of the last copy. One that has expired matters only if an outdated value has outlived it.
+    /// The server then gets the old expiry, so its own clock decides.
     pub(crate) fn restore(&mut self, database: u64, entry: &Entry, finding: Finding) -> Result<(), String> {
-        let Some(version) = Version::of(entry, self.options.now_ms) else { return Ok(()) };
+        let lost = Version::of(entry, self.options.now_ms);
+        if lost.is_none() && !matches!(finding, Finding::Lost { outdated: Some(_) }) {
+            return Ok(());
+        }
         let key = entry.key().to_vec();
         let payload = dump(&key, entry.value(), &self.options.store);
         let expiry_ms = entry.expiry_ms().unwrap_or(0);
-        self.add(database, Candidate { key, lost: Some(version), payload, expiry_ms, finding })
+        let memory_bytes = entry.size_bytes(0) as u64;
+        self.add(database, Candidate { key, lost, payload, expiry_ms, memory_bytes, finding })
     }
 
     /// Takes a key that a lost write has deleted.
     pub(crate) fn delete(&mut self, database: u64, key: Vec<u8>, outdated: Version) -> Result<(), String> {
         let finding = Finding::Lost { outdated: Some(outdated) };
-        self.add(database, Candidate { key, lost: None, payload: Vec::new(), expiry_ms: 0, finding })
+        let payload = Vec::new();
+        self.add(database, Candidate { key, lost: None, payload, expiry_ms: 0, memory_bytes: 0, finding })
     }
 
     pub(crate) fn finish(mut self) -> Result<Tally, String> {
@@ -254,6 +270,10 @@ impl<'a> Recovery<'a> {
             words.extend([candidate.payload.clone(), candidate.expiry_ms.to_string().into_bytes()]);
             writes.push(KeyRequest { key, words });
             written.push((fate, candidate));
+        }
+        let memory_bytes = written.iter().map(|(_, candidate)| candidate.memory_bytes).sum();
+        if memory_bytes > 0 {
+            self.primaries.require_room(memory_bytes)?;
         }
         let mut changed = Vec::new();
         for (reply, (fate, candidate)) in self.send(&writes)?.iter().zip(written) {

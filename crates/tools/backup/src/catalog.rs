@@ -80,6 +80,10 @@ pub(crate) struct ReportedLoss {
     pub timeline: TimelineId,
     /// The server that was told.
     pub address: String,
+    /// A digest of the source's replication IDs at that time. After a restart or a failover, the source may
+    /// have lost its list.
+    #[serde(default)]
+    pub streams: u64,
 }
 
 /// The number of keys that a [`crate::shortfalls::Shortfall`] affects.

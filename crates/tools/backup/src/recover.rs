@@ -86,6 +86,21 @@ impl<'a> BackupLosses<'a> {
         self.target.replace(&format!("{FOLDER}/{id}"), progress.word().as_bytes())
     }
 
+    /// The place of the last copy in its history. Its last moments can be among those that cannot be
+    /// restored.
+    ///
+    /// # Errors
+    /// The backup lacks this loss, or cannot be read.
+    pub fn head_of(&self, id: LossId) -> Outcome<KeyListHead> {
+        let (loss, timeline) = self.find(id)?;
+        Ok(KeyListHead {
+            is_compared: false,
+            slots: loss.record.slots.clone(),
+            lineage: Some(self.lineage_of(timeline)?),
+            last_change: timeline.end_point().and_then(|point| Some((point.id?, point.changed))),
+        })
+    }
+
     /// `may_evict` says that the servers of the backup can evict keys.
     ///
     /// # Errors
@@ -110,13 +125,8 @@ impl<'a> BackupLosses<'a> {
         may_evict: bool,
         recovery: Recovery<'_>,
     ) -> Outcome<Tally> {
-        let Self { target, catalog, present } = self;
-        let Some(loss) = present.iter().find(|loss| loss.record.id == id) else {
-            fail!(Missing: "{target} no longer has the loss {id}.")
-        };
-        let Some(timeline) = catalog.timelines.get(&loss.timeline) else {
-            fail!(Missing: "{target} no longer has the data of the loss {id}.")
-        };
+        let Self { target, catalog, .. } = self;
+        let (loss, timeline) = self.find(id)?;
         let lost = self.lost_data(scratch, operator, loss, timeline)?;
         // The comparison takes each key that the files lack for one that a lost write has deleted.
         let slots = &lost.slots.intersection(&loss.record.slots);
@@ -147,6 +157,17 @@ impl<'a> BackupLosses<'a> {
         let lineage = loss.later.is_some().then_some(lineage);
         let head = KeyListHead { slots: slots.clone(), lineage, ..KeyListHead::default() };
         recover_from_snapshots(&lost, &head, &later, recovery).map_err(|text| ErrorKind::Server.error(text))
+    }
+
+    fn find(&self, id: LossId) -> Outcome<(&PresentLoss, &Timeline)> {
+        let Self { target, catalog, present } = self;
+        let Some(loss) = present.iter().find(|loss| loss.record.id == id) else {
+            fail!(Missing: "{target} no longer has the loss {id}.")
+        };
+        let Some(timeline) = catalog.timelines.get(&loss.timeline) else {
+            fail!(Missing: "{target} no longer has the data of the loss {id}.")
+        };
+        Ok((loss, timeline))
     }
 
     /// Restores the last time before a loss. A timeline that is too short for that still has its snapshot.

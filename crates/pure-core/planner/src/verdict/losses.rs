@@ -30,12 +30,12 @@ pub(super) fn remark(layout: &Layout, node: &Node, loss: &Loss) -> Remark {
             "The keys are hidden in its memory, because set-aside-files is reached or its disk is full. A restart can lose them.".to_owned()
         }
         LastCopy::Backup(location) => format!("The backup in {location} has the data."),
-        LastCopy::None => "No copy of the data is left, because larger losses have displaced it.".to_owned(),
+        LastCopy::None => "No copy of the data is left.".to_owned(),
     };
     let text = format!(
         "{address} reports the {kind} {id}, of {keys} {noun}{slots} since {since}. {reason}. {place}"
     );
-    let dismissal = format!("`shoal recover {address} --dismiss` accepts the loss.");
+    let dismissal = format!("`shoal recover {address} --loss {id} --dismiss` accepts the loss.");
     let advice = if loss.last_copy == LastCopy::None {
         dismissal
     } else {
@@ -90,7 +90,7 @@ mod tests {
             let alarm = verdict.alarm().unwrap();
             let facts = "a:01 reports the loss 0000000000ab, of 3 keys in the slots 5-9 12 since 1970-01-02T00:00:00Z. A reason. ";
             assert!(alarm.text.starts_with(facts) && alarm.text.contains(place), "{alarm}");
-            assert!(alarm.advice.contains("`shoal recover a:01 --dismiss`"), "{alarm}");
+            assert!(alarm.advice.contains("`shoal recover a:01 --loss 0000000000ab --dismiss`"), "{alarm}");
             assert_eq!(alarm.advice.contains("--dry-run"), copy != "none");
             assert_eq!(verdict.headline(), "All nodes work, but a loss of data is unresolved.");
             assert!(!verdict.is_all_well());

@@ -119,9 +119,9 @@ fn a_replica_that_the_user_moves_to_another_shard_saves_nothing() {
     let pairs: String = (0..10).map(|number| format!(" {{a}}{number} 1")).collect();
     assert_eq!([call(first, "MSET {b}1 1 {b}2 2"), call(second, &format!("MSET{pairs}"))], ["OK"; 2]);
     wait_for("the keys of the first shard", LATER, || call(replica, "DBSIZE") == "2");
-    call(replica, "CONFIG SET masteruser stranger masterauth wrong; CLIENT KILL TYPE master");
+    cut_link(replica);
     assert_eq!(call(replica, &format!("CLUSTER REPLICATE {}", cluster.id(1))), "OK");
-    replica.call(&["CONFIG", "SET", "masteruser", "", "masterauth", ""]);
+    mend_link(replica);
     wait_for("the keys of the second shard", LATER, || call(replica, "DBSIZE") == "10");
     assert_eq!(replica.info("persistence", "rdb_kept_file"), None);
 }
@@ -142,4 +142,154 @@ fn a_server_answers_while_it_sets_its_data_aside() {
     assert_eq!([call(&replica, "PING"), call(&replica, "GET a")], ["PONG", "1"]);
     replica.wait_for_info("persistence", "unresolved_loss_keys", "2");
     assert!(replica.path("dump.rdb").exists());
+}
+
+/// A primary, and a replica that lists the loss after each [`crash`].
+fn primary_and_replica() -> (Server, Server) {
+    let primary = Server::shoal(LINES);
+    let replica = replica_of(&primary);
+    (primary, replica)
+}
+
+fn replica_of(primary: &Server) -> Server {
+    let replica = Server::shoal(&format!("{LINES}\nreplicaof 127.0.0.1 {}", primary.port()));
+    replica.wait_for_info("replication", "master_link_status", "up");
+    replica
+}
+
+/// Makes the writes in `lost`, and then restarts the primary from its snapshot.
+fn crash(primary: &mut Server, replica: &Server, lost: &str) {
+    assert_eq!(call(primary, &format!("{lost}; WAIT 1 0")), "1");
+    primary.kill();
+    primary.start();
+    wait_for_new_stream(primary, replica);
+}
+
+fn wait_for_new_stream(primary: &Server, replica: &Server) {
+    wait_for("the replica has the new stream", LATER, || {
+        replica.info("replication", "master_link_status").as_deref() == Some("up")
+            && replica.info("replication", "master_replid") == primary.info("replication", "master_replid")
+    });
+}
+
+fn cut_link(replica: &Server) {
+    call(replica, "CONFIG SET masteruser stranger masterauth wrong; CLIENT KILL TYPE master");
+}
+
+fn mend_link(replica: &Server) {
+    replica.call(&["CONFIG", "SET", "masteruser", "", "masterauth", ""]);
+}
+
+fn recover(server: &Server, options: &str) -> Result<String, String> {
+    Target::directory().try_run(format!("recover {} {options}", server.address()).trim_end())
+}
+
+#[test]
+fn a_look_at_a_spare_server_leaves_the_loss_open() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "SET k lost");
+    let spare = Server::shoal("");
+    recover(&primary, &format!("--into {}", spare.address())).unwrap();
+    assert_eq!([call(&spare, "GET k"), call(&primary, "GET k")], ["lost", ""]);
+    recover(&primary, "").unwrap();
+    assert_eq!(call(&primary, "GET k"), "lost");
+}
+
+#[test]
+fn the_newest_of_two_lost_values_stays_after_a_replacement() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "SET k first");
+    let first_s = call(&primary, "TIME").lines().next().map(str::to_owned);
+    wait_for("the next second", LATER, || call(&primary, "TIME").lines().next() != first_s.as_deref());
+    crash(&mut primary, &replica, "SET k second");
+    recover(&primary, "--replace").unwrap();
+    assert_eq!(call(&primary, "GET k"), "second");
+}
+
+#[test]
+fn a_stale_copy_of_a_loss_changes_no_key() {
+    let (mut primary, stale) = primary_and_replica();
+    let current = replica_of(&primary);
+    assert_eq!(call(&primary, "SET k 0; SAVE; MSET k 1 job 1; WAIT 2 0"), "2");
+    cut_link(&stale);
+    crash(&mut primary, &current, "SET k 2; DEL job");
+    mend_link(&stale);
+    wait_for_new_stream(&primary, &stale);
+    let only = |replica: &Server| format!("--loss {}", &replica.info("persistence", "loss0").unwrap()[3..15]);
+    recover(&primary, &format!("{} --dry-run", only(&stale))).unwrap_err();
+    recover(&primary, &only(&current)).unwrap();
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "MGET k job k"), "2\n\n2");
+}
+
+#[test]
+fn a_damaged_file_changes_no_key() {
+    let (mut primary, replica) = primary_and_replica();
+    let pairs: String = (0..600).map(|number| format!(" {number} intact")).collect();
+    crash(&mut primary, &replica, &format!("MSET{pairs}"));
+    recover(&primary, "--dry-run").unwrap();
+    let path = replica.path("dump.rdb.before-sync");
+    let mut bytes = std::fs::read(&path).unwrap();
+    let first = bytes.windows(6).position(|window| window == b"intact").unwrap();
+    bytes[first] = b'X';
+    std::fs::write(path, bytes).unwrap();
+    assert!(recover(&primary, "").unwrap_err().contains("cannot be read"));
+    assert_eq!(call(&primary, "DBSIZE"), "0");
+}
+
+#[test]
+fn a_lost_expiry_that_has_passed_ends_the_outdated_value() {
+    let (mut primary, replica) = primary_and_replica();
+    call(&primary, "MSET token valid other 0; SAVE");
+    assert_eq!(call(&primary, "PEXPIRE token 3000; WAIT 1 0"), "1");
+    cut_link(&replica);
+    wait_for("the expiry", LATER, || call(&primary, "EXISTS token") == "0");
+    primary.kill();
+    primary.start();
+    mend_link(&replica);
+    wait_for_new_stream(&primary, &replica);
+    recover(&primary, "").unwrap();
+    assert_eq!(call(&primary, "KEYS *"), "other");
+}
+
+#[test]
+fn a_recovery_evicts_no_newer_key() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "SETRANGE lost 3000000 x");
+    let used: u64 = primary.info("memory", "used_memory").unwrap().parse().unwrap();
+    let limit = format!("CONFIG SET maxmemory {} maxmemory-policy volatile-lru", used + 2_000_000);
+    call(&primary, &format!("{limit}; SET newer 1 EX 1000"));
+    assert!(recover(&primary, "").unwrap_err().contains("Raise its maxmemory"));
+    call(&primary, "CONFIG SET maxmemory 1gb");
+    recover(&primary, "").unwrap();
+    assert_eq!(call(&primary, "EXISTS newer lost"), "2");
+}
+
+#[test]
+fn a_lost_deletion_of_the_last_key_of_a_slot_is_repeated() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("repl-diskless-sync-delay 0"); 2]);
+    cluster.join(1);
+    let [former, promoted] = [&cluster.nodes[0], &cluster.nodes[1]];
+    call(former, "SET a 1; SET b 1");
+    wait_for("the keys", LATER, || call(promoted, "DBSIZE") == "2");
+    cut_link(promoted);
+    call(former, "DEL a");
+    call(promoted, "CLUSTER FAILOVER TAKEOVER");
+    wait_for_new_stream(promoted, former);
+    recover(promoted, "").unwrap();
+    assert_eq!(call(promoted, "KEYS *"), "b");
+}
+
+#[test]
+fn a_loss_whose_file_cannot_be_written_is_listed() {
+    let (primary, replica) = primary_and_replica();
+    let stale = replica_of(&primary);
+    assert_eq!(call(&primary, "SET k old; WAIT 2 0"), "2");
+    call(&stale, "REPLICAOF NO ONE");
+    assert_eq!(call(&primary, "SET k new; WAIT 1 0"), "1");
+    std::fs::create_dir_all(replica.path("dump.rdb.before-sync.new/in-the-way")).unwrap();
+    replica.call(&["CONFIG", "SET", "save", "3600 1"]);
+    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", stale.port()));
+    wait_for_new_stream(&stale, &replica);
+    assert!(replica.info("persistence", "loss0").unwrap().contains("copy=none"));
 }

@@ -19,6 +19,7 @@ use shoal_client::Address;
 use shoal_protocol::loss::Loss;
 use shoal_source::view::{Primary, SourceView};
 use std::collections::{BTreeMap, BTreeSet};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The time before a count or an announcement that has failed is tried again.
 const RETRY_MS: u64 = 60_000;
@@ -186,9 +187,12 @@ impl LossReview {
         self.is_busy = false;
         match (announcement.subject, address) {
             (Subject::Report(timeline, loss), Some(address)) => {
-                let reported =
-                    ReportedLoss { id: loss.id.to_string(), timeline, address: address.to_string() };
-                journal.amend().reported.push(reported);
+                let streams = digest_of_streams(journal.catalog());
+                let new =
+                    ReportedLoss { id: loss.id.to_string(), timeline, address: address.to_string(), streams };
+                let reported = &mut journal.amend().reported;
+                reported.retain(|old| (&old.id, &old.address) != (&new.id, &new.address));
+                reported.push(new);
             }
             (Subject::Withdrawal(id), Some(_)) => journal.amend().reported.retain(|loss| loss.id != id),
             (Subject::Report(_, loss), None) => {
@@ -249,9 +253,14 @@ impl LossReview {
     }
 
     fn next_report(&self, catalog: &Catalog, present: &[PresentLoss]) -> Option<Announcement> {
+        if present.is_empty() {
+            return None;
+        }
+        let streams = digest_of_streams(catalog);
         let is_new = |loss: &&PresentLoss| {
             let id = loss.record.id.to_string();
-            !self.retries_ms.contains_key(&id) && catalog.reported.iter().all(|reported| reported.id != id)
+            let is_listed = |reported: &ReportedLoss| reported.id == id && reported.streams == streams;
+            !self.retries_ms.contains_key(&id) && !catalog.reported.iter().any(is_listed)
         };
         let PresentLoss { timeline, record, .. } = present.iter().find(is_new)?;
         let mut primaries = Vec::from_iter(&self.primaries);
@@ -280,6 +289,14 @@ impl LossReview {
         let addresses = told.into_iter().chain(others).cloned().collect();
         Some(Announcement { subject: Subject::Withdrawal(reported.id.clone()), addresses })
     }
+}
+
+/// See [`ReportedLoss::streams`].
+fn digest_of_streams(catalog: &Catalog) -> u64 {
+    let own = of_present_source(catalog);
+    let newest = periods::newest_ms(&own).map(|time_ms| periods::timelines_at(&own, time_ms));
+    let ids = newest.into_iter().flatten().filter_map(|(_, timeline)| timeline.stream_id());
+    ids.fold(0, |digest, id| digest ^ xxh3_64(id.to_string().as_bytes()))
 }
 
 /// A break is hidden while its slots are on their way to another shard. That revises no verdict.
@@ -367,6 +384,14 @@ mod tests {
         assert_eq!((next.step(true), next.review.count()), (String::new(), 1));
         next.journal.amend().timelines.insert(2, descendant(5000, 3, &[(1, 100), (2, 100)]));
         assert_eq!([true; 2].map(|accepts| next.step(accepts)), ["withdraw", ""]);
+    }
+
+    #[test]
+    fn a_loss_is_reported_again_after_a_restart_of_the_source() {
+        let mut process = Process::start(rolled_back());
+        assert_eq!([true; 3].map(|accepts| process.step(accepts)), ["count", "report 7", ""]);
+        process.journal.amend().timelines.insert(2, descendant(5000, 3, &[(1, 40), (2, 100)]));
+        assert_eq!([true; 2].map(|accepts| process.step(accepts)), ["report 7", ""]);
     }
 
     #[test]

@@ -112,8 +112,8 @@ pub(super) fn loss_text(name: &str, loss: &str, remedy: &str) -> String {
 /// The advice for data that the destination `name` has set aside.
 pub(super) fn recovery_text(name: &str, source: &str) -> String {
     format!(
-        "`shoal recover {name} --into {source} --dry-run` shows the keys that the source lacks. Without --dry-run, it \
-         brings them back to the source, and keeps newer writes."
+        "`shoal recover {name} --into {source} --dry-run` lists the keys that differ at the source. The \
+         source's values can be newer, so the command changes only the keys that you choose."
     )
 }
 

@@ -1,9 +1,11 @@
-//! `shoal recover`: goes through the unresolved losses of a side, the newest first, and brings back their
-//! keys.
-//! `shoal-loss` decides about each key.
+//! `shoal recover`: goes through the unresolved losses of a side, and brings back their keys. `shoal-loss`
+//! decides about each key.
 //!
-//! The newest loss comes first because two losses can have the same key. The older one then finds that key
-//! changed, and leaves it.
+//! Several losses can have the same key. The newest value comes first, so that an older one finds the key
+//! changed and leaves it. With `--replace`, the newest value comes last.
+//!
+//! Two replicas, or a replica and a backup, can also have copies of the same loss. If one copy contains the
+//! other, only the newer one may change keys by itself.
 
 mod servers;
 
@@ -14,7 +16,7 @@ use crate::topology::Topology;
 use servers::ListedAt;
 use shoal_backup::recover::BackupLosses;
 use shoal_backup::{Target, TargetOptions};
-use shoal_loss::{Options, Progress, Recovery, recover_from_node};
+use shoal_loss::{KeyListHead, Options, Progress, Recovery, head_at_node, recover_from_node};
 use shoal_manager::Operator;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
 use shoal_source::{ErrorKind, Outcome, fail, time};
@@ -65,6 +67,17 @@ pub struct Summary {
     pub unresolved: usize,
 }
 
+/// An unresolved loss.
+struct Pending {
+    /// The node that lists it.
+    node: Option<Shard>,
+    loss: Loss,
+    /// The options select it.
+    is_chosen: bool,
+    /// `None` if the last copy cannot be read, or need not be compared with another one.
+    head: Option<KeyListHead>,
+}
+
 struct Run<'a> {
     options: &'a RecoverOptions,
     operator: &'a Operator,
@@ -92,54 +105,101 @@ pub fn run(
     for failure in &found.failures {
         operator.warn(&format!("The losses of a server are unknown. {failure}"));
     }
-    let mut losses = Vec::from_iter(found.losses.into_iter().map(|(node, loss)| (Some(node), loss)));
-    if let Some(location) = &options.backup {
-        losses = of_backup(options, location, &losses)?;
-    }
-    losses.retain(|(_, loss)| options.ids.is_empty() || options.ids.contains(&loss.id));
-    if let Some(id) = options.ids.iter().find(|id| losses.iter().all(|(_, loss)| loss.id != **id)) {
-        fail!(Refused: "No unresolved loss has the ID {id}. `shoal recover --dry-run` lists the losses.");
-    }
-    losses.sort_by_key(|(_, loss)| Reverse(loss.since_unix_s));
+    let mut all = choose(options, found.losses)?;
     let primaries = Side::of_primaries(options.into.as_ref().unwrap_or(&options.servers).clone());
     let mut run = Run { options, operator, report, lists, primaries };
-    let mut summary = Summary { servers: found.servers, losses: losses.len(), unresolved: 0 };
-    for (node, loss) in &losses {
-        (run.report)(Report::Begins { loss, node: node.as_ref().map(|node| node.address.to_string()) });
-        let is_resolved = run.handle(node.as_ref(), loss).unwrap_or_else(|error| {
+    if all.len() > 1 && !options.dismisses {
+        for pending in &mut all {
+            pending.head = run.head_of(pending);
+        }
+    }
+    let mut order = Vec::from_iter(&all);
+    order.sort_by_cached_key(|pending| pending.rank(&all));
+    if options.conflicts == Conflicts::Replace {
+        order.reverse();
+    }
+    let mut summary = Summary { servers: found.servers, losses: 0, unresolved: 0 };
+    for (index, pending) in order.iter().enumerate().filter(|(_, pending)| pending.is_chosen) {
+        let node = pending.node.as_ref().map(|node| node.address.to_string());
+        (run.report)(Report::Begins { loss: &pending.loss, node });
+        let unhandled = order[..index].iter().filter(|other| !other.is_chosen).chain(&order[index + 1..]);
+        let contained = Vec::from_iter(unhandled.copied().filter(|other| pending.contains(other)));
+        let is_outdated = pending.count_newer(&all) > 0;
+        let is_resolved = run.handle(pending, is_outdated, &contained).unwrap_or_else(|error| {
             (run.report)(Report::Failed(error.to_string()));
             false
         });
+        summary.losses += 1;
         summary.unresolved += usize::from(!is_resolved);
     }
     Ok(summary)
 }
 
-/// The unresolved losses of a backup, the newest first, each with the node that lists it too.
-fn of_backup(
-    options: &RecoverOptions,
-    location: &str,
-    listed: &[(Option<Shard>, Loss)],
-) -> Outcome<Vec<(Option<Shard>, Loss)>> {
-    let target = Target::open(location, &options.target_options)?;
-    let backup = BackupLosses::open(&target)?;
-    let mut losses = Vec::new();
-    for loss in backup.list().into_iter().rev() {
-        let node = listed.iter().find(|(_, other)| other.id == loss.id).and_then(|(node, _)| node.clone());
-        if node.is_some() || backup.progress(loss.id)? != Progress::Resolved {
-            losses.push((node, loss));
+/// Returns the listed losses, and the unresolved ones of `--backup`.
+fn choose(options: &RecoverOptions, listed: Vec<(Shard, Loss)>) -> Outcome<Vec<Pending>> {
+    let is_chosen = options.backup.is_none();
+    let pending = |(node, loss)| Pending { node: Some(node), loss, is_chosen, head: None };
+    let mut all = Vec::from_iter(listed.into_iter().map(pending));
+    if let Some(location) = &options.backup {
+        let target = Target::open(location, &options.target_options)?;
+        let backup = BackupLosses::open(&target)?;
+        for loss in backup.list().into_iter().rev() {
+            let entries = all.extract_if(.., |listed| listed.loss.id == loss.id);
+            let mut nodes = Vec::from_iter(entries.map(|listed| listed.node));
+            if nodes.is_empty() && backup.progress(loss.id)? != Progress::Resolved {
+                nodes.push(None);
+            }
+            let pending = |node| Pending { node, loss: loss.clone(), is_chosen: true, head: None };
+            all.extend(nodes.into_iter().map(pending));
         }
     }
-    Ok(losses)
+    for pending in &mut all {
+        pending.is_chosen &= options.ids.is_empty() || options.ids.contains(&pending.loss.id);
+    }
+    let is_known = |id: LossId| all.iter().any(|pending| pending.is_chosen && pending.loss.id == id);
+    if let Some(id) = options.ids.iter().find(|id| !is_known(**id)) {
+        fail!(Refused: "No unresolved loss has the ID {id}. `shoal recover --dry-run` lists the losses.");
+    }
+    Ok(all)
+}
+
+impl Pending {
+    fn contains(&self, other: &Self) -> bool {
+        self.head.as_ref().zip(other.head.as_ref()).is_some_and(|(own, other)| own.contains(other))
+    }
+
+    /// The number of copies that have all writes of this one, and further ones.
+    fn count_newer(&self, all: &[Self]) -> usize {
+        all.iter().filter(|other| other.contains(self) && !self.contains(other)).count()
+    }
+
+    /// The newest values have the lowest rank. A backup can lack its last moments, so an equal file wins.
+    fn rank(&self, all: &[Self]) -> (Reverse<u64>, usize, bool) {
+        let copies = all.iter().filter(|other| self.contains(other) || other.contains(self));
+        let since_unix_s = copies.map(|other| other.loss.since_unix_s).fold(self.loss.since_unix_s, u64::max);
+        (Reverse(since_unix_s), self.count_newer(all), matches!(self.loss.last_copy, LastCopy::Backup(_)))
+    }
 }
 
 impl Run<'_> {
-    /// Returns whether the loss is resolved, or would be without `--dry-run`.
-    fn handle(&mut self, node: Option<&Shard>, loss: &Loss) -> Outcome<bool> {
-        let target = match &loss.last_copy {
-            LastCopy::Backup(location) => Some(Target::open(location, &self.options.target_options)),
-            _ => None,
-        };
+    fn head_of(&mut self, Pending { node, loss, .. }: &Pending) -> Option<KeyListHead> {
+        if let Some(target) = self.target_of(loss) {
+            return BackupLosses::open(&target.ok()?).ok()?.head_of(loss.id).ok();
+        }
+        head_at_node(&mut ListedAt { side: &mut self.lists, node: node.as_ref()?, id: loss.id }).ok()
+    }
+
+    fn target_of(&self, loss: &Loss) -> Option<Outcome<Target>> {
+        let LastCopy::Backup(location) = &loss.last_copy else { return None };
+        Some(Target::open(location, &self.options.target_options))
+    }
+
+    /// Returns whether the loss is resolved, or would be without `--dry-run`. `is_outdated` says that a newer
+    /// copy contains this one, and `contained` are the copies that this one contains.
+    fn handle(&mut self, pending: &Pending, is_outdated: bool, contained: &[&Pending]) -> Outcome<bool> {
+        let Pending { node, loss, .. } = pending;
+        let node = node.as_ref();
+        let target = self.target_of(loss);
         let backup =
             target.as_ref().map(|target| target.as_ref().map_err(Clone::clone).and_then(BackupLosses::open));
         if self.options.dismisses {
@@ -152,12 +212,24 @@ impl Run<'_> {
         let advice =
             |text: &str| format!("{text}\nIf the backup has another location here, name it with --backup.");
         let backup = backup.transpose().map_err(|error| error.reworded(advice))?;
-        let tally = self.recover(node, backup.as_ref(), loss)?;
+        let tally = self.recover(node, backup.as_ref(), loss, is_outdated)?;
         (self.report)(Report::Recovered(tally));
-        if tally.left_out == 0 {
+        // The servers with the list still lack the keys that other servers have got.
+        if tally.left_out == 0 && self.options.into.is_none() {
             self.record(node, backup.as_ref(), loss.id, Some(tally))?;
+            for other in contained {
+                self.record_conflicts(other)?;
+            }
         }
         Ok(tally.is_complete())
+    }
+
+    /// Keeps a copy from bringing back keys by itself, after another one has done so.
+    fn record_conflicts(&mut self, pending: &Pending) -> Outcome {
+        let target = self.target_of(&pending.loss).transpose()?;
+        let backup = target.as_ref().map(BackupLosses::open).transpose()?;
+        let tally = Tally { conflicts: pending.loss.keys.max(1), ..Tally::default() };
+        self.record(pending.node.as_ref(), backup.as_ref(), pending.loss.id, Some(tally))
     }
 
     fn recover(
@@ -165,6 +237,7 @@ impl Run<'_> {
         node: Option<&Shard>,
         backup: Option<&BackupLosses<'_>>,
         loss: &Loss,
+        is_outdated: bool,
     ) -> Outcome<Tally> {
         match loss.last_copy {
             LastCopy::Memory => {
@@ -182,7 +255,7 @@ impl Run<'_> {
         let in_backup = backup.map(|backup| backup.progress(loss.id)).transpose()?;
         let is_repeated =
             [at_node, in_backup].into_iter().flatten().any(|progress| progress != Progress::Open);
-        let options = self.options.for_keys(is_repeated);
+        let options = self.options.for_keys(is_repeated || is_outdated);
         let mut listener = |fate, database, key: &[u8]| (self.report)(Report::Key { fate, database, key });
         let recovery = Recovery::new(&mut self.primaries, &options, &mut listener);
         match (backup, listed) {

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// The maximum number of servers that are asked for their lists.
 const SERVERS_MAX: usize = 4096;
+/// This part of `maxmemory` stays free for the requests of a recovery, and for tables that grow.
+const RESERVE_DIVISOR: u64 = 10;
 /// The pause while a node is still looking for the lost keys, and the number of such pauses in an hour.
 const COMPARISON_PAUSE: Duration = Duration::from_millis(200);
 const COMPARISON_PAUSES_MAX: usize = 18_000;
@@ -77,11 +79,16 @@ pub(super) fn read_lists(side: &mut Side) -> Lists {
 
 /// Whether a primary of this side can evict keys.
 pub(super) fn may_evict(side: &mut Side) -> Outcome<bool> {
-    let infos = ask_primaries(side, "memory")?;
-    Ok(infos.iter().any(|(_, info)| {
-        info_field(info, "maxmemory") != Some("0")
-            && info_field(info, "maxmemory_policy") != Some("noeviction")
-    }))
+    Ok(ask_primaries(side, "memory")?.iter().any(|(_, info)| room_before_eviction(info).is_some()))
+}
+
+/// Returns `None` if the server evicts nothing.
+fn room_before_eviction(info: &str) -> Option<u64> {
+    let number = |name| info_field(info, name).and_then(|text| text.parse::<u64>().ok());
+    let limit = number("maxmemory").filter(|limit| *limit > 0)?;
+    let used = number("used_memory")?.saturating_sub(number("mem_not_counted_for_evict").unwrap_or(0));
+    let evicts = info_field(info, "maxmemory_policy") != Some("noeviction");
+    evicts.then(|| (limit - limit / RESERVE_DIVISOR).saturating_sub(used))
 }
 
 impl ListedAt<'_> {
@@ -138,6 +145,18 @@ impl Primaries for Side {
             Some((shard.slots.unwrap_or_else(SlotRanges::all), lineage(&info)?))
         };
         Ok(infos.into_iter().filter_map(of_shard).collect())
+    }
+
+    fn require_room(&mut self, bytes: u64) -> Result<(), String> {
+        let infos = ask_primaries(self, "memory").map_err(|error| error.to_string())?;
+        let is_full = |info: &str| room_before_eviction(info).is_some_and(|room| room < bytes);
+        match infos.iter().find(|(_, info)| is_full(info)) {
+            Some((shard, _)) => Err(format!(
+                "{} is nearly full, so it could evict newer keys for the lost ones. Raise its maxmemory, and repeat the command.",
+                shard.address
+            )),
+            None => Ok(()),
+        }
     }
 }
 

@@ -132,13 +132,13 @@ impl Comparison {
             if !evidence.may_be_affected(key) {
                 continue;
             }
-            let finding = Version::of(&entry, now_ms).and_then(|lost| {
-                if self.plan.head.slots.contains(key_slot(key)) {
-                    return evidence.judge(key, Some(lost), present_version(below, database, key));
-                }
+            let lost = Version::of(&entry, now_ms);
+            let finding = if self.plan.head.slots.contains(key_slot(key)) {
+                evidence.judge(key, lost, present_version(below, database, key))
+            } else {
                 // The slot has moved to another shard. Only a lost write can make its keys differ.
-                evidence.lost_writes.map(|_| Finding::Conflict)
-            });
+                lost.and(evidence.lost_writes).map(|_| Finding::Conflict)
+            };
             self.remembered.iter_mut().for_each(|names| _ = names.insert(name_digest(database, key)));
             self.remembered.take_if(|names| names.len() > REMEMBERED_KEYS_MAX);
             if let Some(finding) = finding {

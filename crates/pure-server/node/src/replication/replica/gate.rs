@@ -15,7 +15,8 @@ use crate::persistence::{
 };
 use shoal_loss::KeyListHead;
 use shoal_protocol::SlotRanges;
-use shoal_protocol::loss::LossId;
+use shoal_protocol::loss::{LastCopy, Loss, LossId};
+use shoal_protocol::slot::key_slot;
 use shoal_replication::{
     DataPoint, Permit, ReplicationId, Successor, Verdict, compare, has_lost_nearly_all_keys,
 };
@@ -38,7 +39,7 @@ pub(super) enum Passage {
 pub(super) struct Waiting {
     tag: u64,
     reason: String,
-    is_loss: bool,
+    risk: Risk,
     /// The permit if the save fails.
     fallback: Option<Permit>,
     /// `set-aside-files 0` would let the synchronisation continue.
@@ -105,8 +106,7 @@ impl Keeper<'_> {
             cancel_snapshot_for_load(below);
             self.persistence.set_aside.request(below, data);
         }
-        let is_loss = risk != Risk::None;
-        Passage::Waiting(Box::new(Waiting { tag, reason, is_loss, fallback, can_be_given_up, comparison }))
+        Passage::Waiting(Box::new(Waiting { tag, reason, risk, fallback, can_be_given_up, comparison }))
     }
 
     /// Continues to wait for the file.
@@ -117,7 +117,11 @@ impl Keeper<'_> {
         let error = match self.persistence.set_aside.poll(below, waiting.tag) {
             Saving::Running => return Ok(Passage::Waiting(waiting)),
             Saving::Saved(saved) => {
-                let advice = if waiting.is_loss { " 'shoal recover' brings back what is lost." } else { "" };
+                let advice = if waiting.risk == Risk::None {
+                    ""
+                } else {
+                    " 'shoal recover' brings back what is lost."
+                };
                 below.warn(&format!("{} They are kept in the file {}.{advice}", waiting.reason, saved.name));
                 let comparison = waiting.comparison.map(|plan| Box::new((saved.id, plan)));
                 if comparison.is_some() {
@@ -128,12 +132,26 @@ impl Keeper<'_> {
             Saving::Failed(error) => error,
             Saving::Unrequested => "other data are being set aside".to_owned(),
         };
-        let Waiting { reason, fallback, can_be_given_up, .. } = *waiting;
+        let Waiting { tag, reason, risk, fallback, can_be_given_up, .. } = *waiting;
         let Some(permit) = fallback else {
             let remedy = if can_be_given_up { ". 'set-aside-files 0' gives them up" } else { "" };
             return Err(format!("{reason} They stay until they can be saved: {error}{remedy}"));
         };
-        below.warn(&format!("{reason} They cannot be saved: {error}"));
+        let reason = format!("{reason} They cannot be saved: {error}");
+        below.warn(&reason);
+        // A replica that has neither persistence nor a usable disk counts as a cache.
+        if risk != Risk::None && below.config().has_persistence() {
+            let loss = Loss {
+                id: LossId::new(tag),
+                since_unix_s: below.now.unix_s(),
+                is_certain: risk == Risk::Certain,
+                keys: below.keys().len() as u64,
+                slots: compared_slots(below),
+                last_copy: LastCopy::None,
+                reason,
+            };
+            self.persistence.set_aside.list.report(below, loss);
+        }
         Ok(Passage::Granted(Clearance { permit, comparison: None }))
     }
 }
@@ -222,14 +240,18 @@ impl Assessment {
         let lineage = stream.recorded_lineage();
         let is_as_stream = !lineage.has_own_writes();
         let lost_writes = if is_as_stream { self.tail.and_then(Tail::into_keys) } else { None };
-        let later_writes =
-            new.changed_keys.filter(|changed| changed.precedes(&lineage, &new.lineage, &self.slots));
         // The keys of another shard cannot be compared with the new data.
         let shard_slots =
             below.view().map_or_else(SlotRanges::all, |view| view.shard_slots().iter().collect());
         let is_comparable = risk != Risk::None && self.slots.minus(&shard_slots).is_empty();
+        // A lost write can have deleted the last key of a slot.
+        let written_slots: SlotRanges = lost_writes.iter().flatten().map(|key| key_slot(key)).collect();
+        let mut slots = self.slots;
+        slots.add(&written_slots.intersection(&shard_slots));
+        let later_writes =
+            new.changed_keys.filter(|changed| changed.precedes(&lineage, &new.lineage, &slots));
         let last_change = (stream.has_backlog() && is_as_stream).then(|| (stream.id(), stream.last_change()));
-        let head = KeyListHead { is_compared: false, slots: self.slots, lineage: Some(lineage), last_change };
+        let head = KeyListHead { is_compared: false, slots, lineage: Some(lineage), last_change };
         let (selection, class) = match &lost_writes {
             Some(keys) if needs_only_tail && is_comparable => (Selection::Keys(keys.clone()), Class::Writes),
             _ => (Selection::All, Class::Counted),
