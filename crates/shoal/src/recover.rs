@@ -22,7 +22,7 @@ use std::path::PathBuf;
 
 const UNRESOLVED: i32 = 1;
 const INTO_HELP: &str = "For only the servers of --into, write --into-NAME, such as --into-user. SHOAL_INTO_AUTH can hold their password.";
-const EXIT_CODES: &str = "Exit codes: 0 if no loss stays unresolved, 1 if conflicts are left or after an error, 2 for a wrong argument.";
+const EXIT_CODES: &str = "Exit codes: 0 if no loss stays unresolved, 1 if conflicts are left, if a server does not answer, or after an error, 2 for a wrong argument.";
 
 /// Prints the reports of a recovery, or collects them as JSON.
 struct Printer<'a> {
@@ -45,7 +45,10 @@ pub fn recover_main(arguments: Vec<OsString>) -> i32 {
         attend(Manner::default(), |operator| Ok(recover_and_print(&matches, &options, operator)?))
             .map_err(|exit| exit.0)
     };
-    run().map_or_else(|code| code, |summary| if summary.unresolved == 0 { 0 } else { UNRESOLVED })
+    run().map_or_else(
+        |code| code,
+        |summary| if summary.unresolved + summary.silent_servers == 0 { 0 } else { UNRESOLVED },
+    )
 }
 
 fn command() -> Command {
@@ -167,7 +170,7 @@ fn recover_and_print(
     };
     let summary = recover::run(options, operator, &mut |report| printer.take(&report))?;
     if let Some(losses) = printer.losses {
-        let all = json!({"dry_run": options.is_dry_run, "unresolved": summary.unresolved, "losses": losses});
+        let all = json!({"dry_run": options.is_dry_run, "unresolved": summary.unresolved, "silent_servers": summary.silent_servers, "losses": losses});
         operator.print(&format!("{all:#}"));
     } else if summary.losses == 0 {
         let servers = count_text(summary.servers as u64, "server");
@@ -240,6 +243,9 @@ impl Printer<'_> {
         ];
         let mut lines = vec![format!("{restores} {}.", keys(tally.restored))];
         lines.extend(counted.into_iter().filter(|(count, _)| *count > 0).map(|(_, line)| line));
+        if tally.are_deletions_unknown {
+            lines.push("If lost writes had deleted keys, these are unknown, and stay.".to_owned());
+        }
         if self.listed.iter().any(|listed| *listed > self.limit) {
             lines.push("--limit 0 lists all keys.".to_owned());
         }
@@ -297,7 +303,15 @@ fn add_to_json(losses: &mut Vec<Json>, report: &Report<'_>) {
             }
             loss["listed_keys"].as_array_mut().into_iter().for_each(|keys| keys.push(object.take()));
         }
-        Report::Recovered(Tally { restored, deleted, equal, conflicts, missing, left_out }) => {
+        Report::Recovered(Tally {
+            restored,
+            deleted,
+            equal,
+            conflicts,
+            missing,
+            left_out,
+            are_deletions_unknown,
+        }) => {
             loss["result"] = json!({
                 "restored": restored,
                 "deleted": deleted,
@@ -305,6 +319,7 @@ fn add_to_json(losses: &mut Vec<Json>, report: &Report<'_>) {
                 "conflicts": conflicts,
                 "missing": missing,
                 "left_out": left_out,
+                "deletions_unknown": are_deletions_unknown,
             });
         }
         Report::Dismissed => loss["dismissed"] = true.into(),

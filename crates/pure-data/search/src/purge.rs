@@ -39,7 +39,7 @@ pub fn delete_slice(
     for key in doomed {
         if let Some(found) = context.find_for_write(&key) {
             context.remove(found, &key, Change::DELETION);
-            context.effects.propagate_deletion(database, OwnedRequest::new([b"DEL", &key[..]]));
+            context.effects.propagate_requested_deletion(database, OwnedRequest::new([b"DEL", &key[..]]));
         }
     }
     context.propagate_only_deletions();

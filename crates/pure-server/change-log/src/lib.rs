@@ -188,11 +188,12 @@ impl ChangeLog {
         let mut collected = std::mem::take(&mut self.collected);
         // All receivers get the deletion of expired keys, even if a script excludes receivers for its own
         // effects.
+        let cause = Cause::of_deletions(effects);
         let expired = effects.expired_deletions.drain(..);
         collected.extend(expired.map(|(database, request)| Collected {
             database,
             request,
-            cause: Cause::Removal,
+            cause,
             recipients: Recipients::ALL,
         }));
         if effects.dirty > 0 {
@@ -200,7 +201,7 @@ impl ChangeLog {
             match std::mem::take(&mut effects.propagation) {
                 Propagation::Verbatim => add(Cause::Client(command), OwnedRequest::copy(request)),
                 Propagation::Instead(requests) => {
-                    requests.into_iter().for_each(|request| add(Cause::Server, request))
+                    requests.into_iter().for_each(|request| add(Cause::Server, request));
                 }
             }
         }
@@ -267,6 +268,16 @@ impl ChangeLog {
     {
         if self.has_consumers() {
             self.add(database, OwnedRequest::new(words), Cause::Server);
+        }
+    }
+
+    /// Propagates the deletions among the effects of work that has no command.
+    pub fn add_deletions(&mut self, effects: &mut Effects) {
+        let cause = Cause::of_deletions(effects);
+        for (database, request) in effects.expired_deletions.drain(..) {
+            if self.has_consumers() {
+                self.add(database, request, cause);
+            }
         }
     }
 
@@ -339,6 +350,12 @@ impl ChangeLog {
         if !changed_keys_of(command, request, |key| changed.add(key)) || changed.is_exhausted() {
             self.set_changed_keys(None);
         }
+    }
+}
+
+impl Cause {
+    fn of_deletions(effects: &mut Effects) -> Self {
+        if std::mem::take(&mut effects.are_deletions_requested) { Self::Server } else { Self::Removal }
     }
 }
 

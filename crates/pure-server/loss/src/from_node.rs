@@ -73,7 +73,7 @@ pub fn recover_from_node(keeper: &mut dyn Keeper, mut recovery: Recovery<'_>) ->
     if record != KeyRecord::End {
         return Err(DAMAGED_LIST.to_owned());
     }
-    recovery.finish()
+    Ok(Tally { are_deletions_unknown: !head.is_compared, ..recovery.finish()? })
 }
 
 /// # Errors

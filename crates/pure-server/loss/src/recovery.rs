@@ -64,9 +64,9 @@ pub struct KeyRequest {
 pub struct Options {
     /// Only finds out what would change.
     pub is_dry_run: bool,
-    /// An earlier recovery has brought back these keys, or another loss has newer values of them. So each key
-    /// that differs is a conflict.
-    pub is_repeated: bool,
+    /// The result of earlier recoveries. A key that they have brought back, and that differs again, has
+    /// changed since then.
+    pub progress: Progress,
     pub conflicts: Conflicts,
     /// If there are any, only the keys that match one are recovered.
     pub patterns: Vec<String>,
@@ -86,9 +86,11 @@ pub enum Conflicts {
 }
 
 /// How far a loss is recovered. A node and a backup store it as a word.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {
     Open,
+    /// Some keys were brought back. So a key that is missing now can be one that a client has deleted since.
+    Begun,
     /// A recovery has left only conflicts.
     Conflicts,
     /// Its keys are recovered or given up, or its file is only a precaution.
@@ -120,6 +122,8 @@ pub struct Tally {
     pub conflicts: u64,
     pub missing: u64,
     pub left_out: u64,
+    /// The last copy was not compared, so nothing names the keys that lost writes had deleted.
+    pub are_deletions_unknown: bool,
 }
 
 /// Learns the fate, the database and the name of each key.
@@ -162,13 +166,14 @@ impl Progress {
     pub fn word(self) -> &'static str {
         match self {
             Self::Open => "open",
+            Self::Begun => "begun",
             Self::Conflicts => "conflicts",
             Self::Resolved => "resolved",
         }
     }
 
     pub fn parse(word: &[u8]) -> Option<Self> {
-        [Self::Open, Self::Conflicts, Self::Resolved]
+        [Self::Open, Self::Begun, Self::Conflicts, Self::Resolved]
             .into_iter()
             .find(|known| known.word().as_bytes() == word)
     }
@@ -287,9 +292,10 @@ impl<'a> Recovery<'a> {
     }
 
     fn decide(&self, candidate: &Candidate, present: Option<Version>) -> Fate {
-        let Options { is_repeated, conflicts, patterns, .. } = self.options;
+        let Options { progress, conflicts, patterns, .. } = self.options;
         let matches = |pattern: &String| glob::matches(pattern.as_bytes(), &candidate.key, Case::Sensitive);
-        let is_outdated = !is_repeated
+        let is_untouched = *progress == Progress::Open || *progress == Progress::Begun && present.is_some();
+        let is_outdated = is_untouched
             && matches!(candidate.finding, Finding::Lost { outdated } if Version::is_same(outdated, present));
         let is_requested =
             *conflicts == Conflicts::Replace || *conflicts == Conflicts::AddMissing && present.is_none();

@@ -8,7 +8,7 @@ use crate::archive::{self, Archive};
 use crate::catalog::{Catalog, Snapshot as StoredSnapshot, Timeline};
 use crate::losses::{self, PresentLoss};
 use crate::restore::stage::{self, Selection};
-use crate::{Target, bridges};
+use crate::{Target, bridges, periods};
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
 use shoal_manager::Operator;
@@ -24,9 +24,15 @@ use std::fs::File;
 use std::io::Read as _;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const FOLDER: &str = "recoveries";
 const PIECE_BYTES: usize = 256 * 1024;
+/// The newest time of a backup lags behind. After this many steps, it has passed the moment before the first.
+const FOLLOWER_STEPS: usize = 3;
+/// A backup that takes no step within two seconds does not follow.
+const FOLLOWER_PAUSE: Duration = Duration::from_millis(250);
+const FOLLOWER_PAUSES_MAX: usize = 8;
 const INTERRUPTED: &str = "The recovery was interrupted. It is safe to repeat it.";
 
 /// The losses of a storage location.
@@ -84,6 +90,29 @@ impl<'a> BackupLosses<'a> {
     /// The storage location cannot be written.
     pub fn record_progress(&self, id: LossId, progress: Progress) -> Outcome {
         self.target.replace(&format!("{FOLDER}/{id}"), progress.word().as_bytes())
+    }
+
+    /// Waits until a backup that follows the servers has their present data. Otherwise a crash could lose the
+    /// recovered keys again, and no list would show that. It returns soon if no backup is running.
+    ///
+    /// # Errors
+    /// The storage location cannot be read.
+    pub fn await_follower(&self) -> Outcome {
+        let newest_ms =
+            || Archive::open_existing(self.target).map(|archive| periods::newest_ms(&archive.catalog));
+        let mut last_ms = newest_ms()?;
+        for _ in 0..FOLLOWER_STEPS {
+            let mut pauses = 0;
+            while newest_ms()? == last_ms {
+                if pauses == FOLLOWER_PAUSES_MAX {
+                    return Ok(());
+                }
+                pauses += 1;
+                std::thread::sleep(FOLLOWER_PAUSE);
+            }
+            last_ms = newest_ms()?;
+        }
+        Ok(())
     }
 
     /// The place of the last copy in its history. Its last moments can be among those that cannot be

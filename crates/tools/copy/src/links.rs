@@ -64,7 +64,7 @@ pub(crate) fn version_in(info: &str) -> Option<[u32; 3]> {
     version_at(info, "redis_version")
 }
 
-fn version_at(info: &str, field: &str) -> Option<[u32; 3]> {
+pub(crate) fn version_at(info: &str, field: &str) -> Option<[u32; 3]> {
     let mut numbers = info_field(info, field)?.trim().split('.').map_while(|part| part.parse().ok());
     Some([numbers.next()?, numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)])
 }

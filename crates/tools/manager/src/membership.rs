@@ -13,6 +13,7 @@ use crate::{check, links};
 use serde_json::json;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_field;
+use shoal_protocol::loss::Loss;
 use shoal_protocol::value::Value;
 
 /// A shorter node timeout is refused.
@@ -407,6 +408,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operat
 pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Outcome<i32> {
     let listener = &if is_quiet { Operator::default() } else { cluster.operator.clone() };
     let id = cluster.members[removed].node.id.clone();
+    warn_of_losses(cluster, removed);
     forget(cluster, &id, Some(removed), listener)?;
     match cluster.operator.manner.style {
         ManagerStyle::Cli => {
@@ -423,6 +425,20 @@ pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> O
         }
     }
     Ok(0)
+}
+
+/// The cluster no longer shows the losses of a node that has left it.
+fn warn_of_losses(cluster: &mut Cluster, removed: usize) {
+    let member = &mut cluster.members[removed];
+    let address = member.node.address();
+    let Ok(reply) = member.call(&["INFO", "persistence"]) else { return };
+    for Loss { id, .. } in Loss::all_in(&reply.as_text().unwrap_or_default()) {
+        log!(
+            cluster.operator,
+            Warning,
+            "[WARNING] {address} takes the unresolved loss {id} with it. Keep its files until `shoal recover {address} --into CLUSTER` has run.\n"
+        );
+    }
 }
 
 /// Assigns another primary to a replica whose primary is being removed.

@@ -4,6 +4,7 @@
 //! must stop none of them.
 
 use super::{Remark, Topic};
+use crate::facts::CopyReport;
 use crate::facts::Form;
 use crate::findings::Level;
 use crate::layout::{Layout, Node};
@@ -36,8 +37,13 @@ pub(super) fn remark(layout: &Layout, node: &Node, loss: &Loss) -> Remark {
         "{address} reports the {kind} {id}, of {keys} {noun}{slots} since {since}. {reason}. {place}"
     );
     let dismissal = format!("`shoal recover {address} --loss {id} --dismiss` accepts the loss.");
+    let copy = node.facts().and_then(|facts| facts.copy.as_ref());
     let advice = if loss.last_copy == LastCopy::None {
         dismissal
+    } else if let Some(CopyReport::Copying(source) | CopyReport::Following(source, _)) = copy {
+        format!(
+            "`shoal recover {address} --into {source} --dry-run` lists the keys that differ at the source. {dismissal}"
+        )
     } else {
         format!(
             "`shoal recover {address} --dry-run` shows what is missing, and `shoal recover {address}` brings it back \

@@ -104,6 +104,8 @@ pub struct Effects {
     /// Deletions of expired keys that the command found, as `(database, command)`.
     /// They are propagated before the command.
     pub expired_deletions: Vec<(usize, OwnedRequest)>,
+    /// A client has asked for some of these deletions, so they count as its writes.
+    pub are_deletions_requested: bool,
     /// Keys that changed, collected if `track_changed_keys` is set.
     pub changed_keys: Vec<(usize, Vec<u8>)>,
     /// Databases that were emptied or swapped.
@@ -168,6 +170,7 @@ impl Effects {
             | self.events.len();
         if kept > 0 {
             self.expired_deletions.clear();
+            self.are_deletions_requested = false;
             if let Some((_, key)) =
                 self.changed_keys.pop().filter(|(_, key)| key.capacity() <= SPARE_KEY_MAX_BYTES)
             {
@@ -283,6 +286,12 @@ impl Recorded<'_> {
         if matches!(self.0.propagation, Propagation::Verbatim) {
             self.0.propagation = Propagation::Instead(Vec::new());
         }
+    }
+
+    /// Propagates the deletion of a key that a client has meant, but not named.
+    pub fn propagate_requested_deletion(&mut self, database: usize, request: OwnedRequest) {
+        self.0.are_deletions_requested = true;
+        self.propagate_deletion(database, request);
     }
 
     /// Propagates a deletion that the server has decided.

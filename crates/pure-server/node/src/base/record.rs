@@ -58,11 +58,7 @@ impl Base {
                     self.changes.add_command(&mut self.effects, session.database, command, request);
                 }
             }
-            _ => {
-                for (database, request) in self.effects.expired_deletions.drain(..) {
-                    self.changes.add_removal(database, request.as_request().iter());
-                }
-            }
+            _ => self.changes.add_deletions(&mut self.effects),
         }
     }
 

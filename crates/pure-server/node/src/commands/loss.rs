@@ -22,6 +22,7 @@ pub(super) fn command(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     match (arguments.take()?.to_ascii_uppercase().as_slice(), arguments.remaining()) {
         (b"READ", 3) => read(context, arguments),
         (b"PROGRESS", 1) => progress(context, parse_id(arguments.take()?)?),
+        (b"BEGUN", 1) => begun(context, parse_id(arguments.take()?)?),
         (b"RECOVERED", 2) => recovered(context, arguments),
         (b"DISMISS", 1) => dismiss(context, parse_id(arguments.take()?)?),
         (b"REPORT", 1) => report(context, arguments.take()?),
@@ -59,6 +60,15 @@ fn progress(context: &mut NodeContext<'_>, id: LossId) -> Outcome {
     let progress = persistence.set_aside.list.progress(below, id).ok_or(NO_SUCH_LOSS)?;
     context.reply().simple(progress.word());
     Ok(())
+}
+
+/// Records a recovery that has brought back keys, but is not complete.
+fn begun(context: &mut NodeContext<'_>, id: LossId) -> Outcome {
+    let Parts { below, persistence, .. } = &mut context.parts();
+    if !persistence.set_aside.list.record_beginning(below, id) {
+        return Err(NO_SUCH_LOSS);
+    }
+    context.reply_ok()
 }
 
 /// Takes the number of conflicts that a recovery has left.

@@ -293,3 +293,66 @@ fn a_loss_whose_file_cannot_be_written_is_listed() {
     wait_for_new_stream(&stale, &replica);
     assert!(replica.info("persistence", "loss0").unwrap().contains("copy=none"));
 }
+
+#[test]
+fn a_key_that_a_client_deletes_after_a_partial_recovery_stays_deleted() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "SET other old; SAVE; MSET job pay other new");
+    recover(&primary, "--match job").unwrap_err();
+    assert_eq!(call(&primary, "GETDEL job"), "pay");
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "MGET other job other"), "new\n\nnew");
+}
+
+#[test]
+fn a_document_that_is_dropped_with_its_index_stays_deleted() {
+    let (mut primary, replica) = primary_and_replica();
+    let writes =
+        "FT.CREATE i PREFIX 1 d: SCHEMA t TEXT; HSET d:1 t old; SET k 1; SAVE; HSET d:1 t lost; WAIT 1 0";
+    assert_eq!(call(&primary, writes), "1");
+    cut_link(&replica);
+    primary.kill();
+    primary.start();
+    wait_for("the index", LATER, || call(&primary, "FT.SEARCH i * LIMIT 0 0") == "1");
+    call(&primary, "FT.DROPINDEX i DD");
+    mend_link(&replica);
+    wait_for_new_stream(&primary, &replica);
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "KEYS *"), "k");
+}
+
+#[test]
+fn a_former_primary_saves_the_series_that_a_rule_has_filled() {
+    let (former, promoted) = primary_and_replica();
+    let rule = "TS.CREATE raw; TS.CREATE sums; TS.CREATERULE raw sums AGGREGATION sum 10; WAIT 1 0";
+    assert_eq!(call(&former, rule), "1");
+    call(&promoted, "REPLICAOF NO ONE");
+    call(&former, &format!("TS.ADD raw 1 7; TS.ADD raw 11 1; REPLICAOF 127.0.0.1 {}", promoted.port()));
+    wait_for_new_stream(&promoted, &former);
+    recover(&promoted, "--replace").unwrap();
+    assert_eq!(call(&promoted, "TS.GET sums"), "0\n7");
+}
+
+#[test]
+fn a_loss_stays_listed_until_its_replica_has_the_recovered_keys() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "HSET k field lost; HPEXPIREAT k 4000000000000 FIELDS 1 field");
+    cut_link(&replica);
+    assert!(recover(&replica, "").unwrap_err().contains("does not have the recovered keys yet"));
+    assert_eq!(call(&primary, "HPEXPIRETIME k FIELDS 1 field"), "4000000000000");
+    mend_link(&replica);
+    wait_for_new_stream(&primary, &replica);
+    recover(&primary, "").unwrap();
+}
+
+#[test]
+fn a_loss_stays_listed_in_another_directory() {
+    let mut primary = Server::shoal(LINES);
+    let lines = format!("{LINES}\nenable-protected-configs yes\nreplicaof 127.0.0.1 {}", primary.port());
+    let replica = Server::shoal(&lines);
+    replica.wait_for_info("replication", "master_link_status", "up");
+    crash(&mut primary, &replica, "SET k lost");
+    let other = crate::support::directory().unwrap();
+    assert_eq!(replica.call(&["CONFIG", "SET", "dir", other.path().to_str().unwrap()]), "OK");
+    assert_eq!(replica.info("persistence", "unresolved_losses").unwrap(), "1");
+}

@@ -13,13 +13,13 @@ pub use shoal_loss::{Conflicts, Fate, Tally};
 
 use crate::side::{Shard, Side};
 use crate::topology::Topology;
-use servers::ListedAt;
+use servers::{Facts, ListedAt};
 use shoal_backup::recover::BackupLosses;
 use shoal_backup::{Target, TargetOptions};
 use shoal_loss::{KeyListHead, Options, Progress, Recovery, head_at_node, recover_from_node};
 use shoal_manager::Operator;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
-use shoal_source::{ErrorKind, Outcome, fail, time};
+use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_store::{Hasher, StoreOptions};
 use std::cmp::Reverse;
 use std::hash::{BuildHasher as _, RandomState};
@@ -62,6 +62,8 @@ pub enum Report<'a> {
 pub struct Summary {
     /// The number of servers whose lists were read.
     pub servers: usize,
+    /// The number of servers whose lists are unknown, and could have a chosen loss.
+    pub silent_servers: usize,
     pub losses: usize,
     /// The losses that have failed, or that keep conflicts.
     pub unresolved: usize,
@@ -118,7 +120,9 @@ pub fn run(
     if options.conflicts == Conflicts::Replace {
         order.reverse();
     }
-    let mut summary = Summary { servers: found.servers, losses: 0, unresolved: 0 };
+    let is_open_ended = options.ids.is_empty() && options.backup.is_none();
+    let silent_servers = if is_open_ended { found.failures.len() } else { 0 };
+    let mut summary = Summary { servers: found.servers, silent_servers, losses: 0, unresolved: 0 };
     for (index, pending) in order.iter().enumerate().filter(|(_, pending)| pending.is_chosen) {
         let node = pending.node.as_ref().map(|node| node.address.to_string());
         (run.report)(Report::Begins { loss: &pending.loss, node });
@@ -214,14 +218,43 @@ impl Run<'_> {
         let backup = backup.transpose().map_err(|error| error.reworded(advice))?;
         let tally = self.recover(node, backup.as_ref(), loss, is_outdated)?;
         (self.report)(Report::Recovered(tally));
-        // The servers with the list still lack the keys that other servers have got.
-        if tally.left_out == 0 && self.options.into.is_none() {
-            self.record(node, backup.as_ref(), loss.id, Some(tally))?;
-            for other in contained {
-                self.record_conflicts(other)?;
-            }
+        // With `--into`, the servers with the list still lack the keys.
+        if self.options.is_dry_run || self.options.into.is_some() {
+            return Ok(tally.is_complete());
         }
+        let has_written = tally.restored + tally.deleted > 0;
+        if has_written {
+            self.record_beginning(node, backup.as_ref(), loss.id)?;
+        }
+        if has_written || tally.left_out == 0 {
+            contained.iter().try_for_each(|other| self.record_conflicts(other))?;
+        }
+        if tally.left_out > 0 {
+            return Ok(false);
+        }
+        match (&backup, node) {
+            (Some(backup), _) if has_written => backup.await_follower()?,
+            (None, Some(node)) if !servers::await_replica(&mut self.lists, node, &mut self.primaries)? => {
+                fail!(Busy: "{} does not have the recovered keys yet. Repeat the command when it follows its primary.", node.address)
+            }
+            _ => {}
+        }
+        self.record(node, backup.as_ref(), loss.id, Some(tally))?;
         Ok(tally.is_complete())
+    }
+
+    fn record_beginning(
+        &mut self,
+        node: Option<&Shard>,
+        backup: Option<&BackupLosses<'_>>,
+        id: LossId,
+    ) -> Outcome {
+        if let Some(backup) = backup.filter(|backup| backup.progress(id).ok() == Some(Progress::Open)) {
+            // The final record warns if the backup cannot be written.
+            let _ = backup.record_progress(id, Progress::Begun);
+        }
+        let Some(node) = node else { return Ok(()) };
+        ListedAt { side: &mut self.lists, node, id }.call("BEGUN", &[]).map(drop)
     }
 
     /// Keeps a copy from bringing back keys by itself, after another one has done so.
@@ -249,17 +282,17 @@ impl Run<'_> {
             LastCopy::File(_) | LastCopy::Backup(_) => {}
         }
         self.primaries.persist(Side::survey)?;
-        let may_evict = backup.is_some() && servers::may_evict(&mut self.primaries)?;
+        let facts = servers::read_facts(&mut self.primaries)?;
         let mut listed = node.map(|node| ListedAt { side: &mut self.lists, node, id: loss.id });
         let at_node = listed.as_mut().map(ListedAt::progress).transpose()?;
         let in_backup = backup.map(|backup| backup.progress(loss.id)).transpose()?;
-        let is_repeated =
-            [at_node, in_backup].into_iter().flatten().any(|progress| progress != Progress::Open);
-        let options = self.options.for_keys(is_repeated || is_outdated);
+        let known = [at_node, in_backup, is_outdated.then_some(Progress::Conflicts)];
+        let options =
+            self.options.for_keys(known.into_iter().flatten().max().unwrap_or(Progress::Open), &facts);
         let mut listener = |fate, database, key: &[u8]| (self.report)(Report::Key { fate, database, key });
         let recovery = Recovery::new(&mut self.primaries, &options, &mut listener);
         match (backup, listed) {
-            (Some(backup), _) => backup.recover(self.operator, loss.id, may_evict, recovery),
+            (Some(backup), _) => backup.recover(self.operator, loss.id, facts.may_evict, recovery),
             (None, Some(mut keeper)) => {
                 recover_from_node(&mut keeper, recovery).map_err(|text| ErrorKind::Server.error(text))
             }
@@ -295,16 +328,20 @@ impl Run<'_> {
 }
 
 impl RecoverOptions {
-    fn for_keys(&self, is_repeated: bool) -> Options {
+    fn for_keys(&self, progress: Progress, facts: &Facts) -> Options {
         let random = |number: u8| RandomState::new().hash_one(number);
         Options {
             is_dry_run: self.is_dry_run,
-            is_repeated,
+            progress,
             conflicts: self.conflicts,
             patterns: self.patterns.clone(),
-            store: StoreOptions { max_string_bytes: u32::MAX as usize, ..shoal_commands::store_options() },
+            store: StoreOptions {
+                max_string_bytes: u32::MAX as usize,
+                rdb_version: facts.rdb_version,
+                ..shoal_commands::store_options()
+            },
             hasher: Hasher::new(random(0), random(1)),
-            now_ms: time::now_ms(),
+            now_ms: facts.now_ms,
         }
     }
 }

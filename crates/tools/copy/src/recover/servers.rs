@@ -1,16 +1,17 @@
 //! The conversation of a recovery with the servers: with the node that lists a loss, and with the primaries
 //! that get its keys.
 
-use crate::links::Link;
+use crate::links::{Link, version_at};
 use crate::side::{Question, Shard, Side};
 use shoal_client::Address;
+use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4};
 use shoal_loss::{Keeper, KeyRequest, Part, Primaries, Progress};
 use shoal_protocol::info::{info_field, numbered_fields, property};
 use shoal_protocol::loss::{Loss, LossId};
 use shoal_protocol::value::Value;
 use shoal_protocol::{ErrorCode, SlotRanges};
 use shoal_replication::Lineage;
-use shoal_source::{Error, ErrorKind, Outcome};
+use shoal_source::{Error, ErrorKind, Outcome, time};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -18,8 +19,10 @@ use std::time::Duration;
 const SERVERS_MAX: usize = 4096;
 /// This part of `maxmemory` stays free for the requests of a recovery, and for tables that grow.
 const RESERVE_DIVISOR: u64 = 10;
-/// The pause while a node is still looking for the lost keys, and the number of such pauses in an hour.
-const COMPARISON_PAUSE: Duration = Duration::from_millis(200);
+/// The pause between two questions to a node that is not ready.
+const PAUSE: Duration = Duration::from_millis(200);
+/// A replica gets ten seconds for the recovered keys, and a node gets an hour to find the lost ones.
+const REPLICA_PAUSES_MAX: usize = 50;
 const COMPARISON_PAUSES_MAX: usize = 18_000;
 
 /// The lists of all servers of a side.
@@ -29,6 +32,14 @@ pub(super) struct Lists {
     /// The number of servers that have answered.
     pub servers: usize,
     pub failures: Vec<Error>,
+}
+
+/// The facts about the primaries that get the keys.
+pub(super) struct Facts {
+    pub may_evict: bool,
+    /// The earliest of their clocks. The clock of this machine must not decide whether a key has expired.
+    pub now_ms: u64,
+    pub rdb_version: u16,
 }
 
 /// One entry in the list of one node.
@@ -77,9 +88,50 @@ pub(super) fn read_lists(side: &mut Side) -> Lists {
     lists
 }
 
-/// Whether a primary of this side can evict keys.
-pub(super) fn may_evict(side: &mut Side) -> Outcome<bool> {
-    Ok(ask_primaries(side, "memory")?.iter().any(|(_, info)| room_before_eviction(info).is_some()))
+/// # Errors
+/// A primary cannot be reached.
+pub(super) fn read_facts(side: &mut Side) -> Outcome<Facts> {
+    let infos = ask_primaries(side, "default")?;
+    let infos = || infos.iter().map(|(_, info)| info.as_str());
+    let clock_us = |info| info_field(info, "server_time_usec")?.parse::<u64>().ok();
+    Ok(Facts {
+        may_evict: infos().any(|info| room_before_eviction(info).is_some()),
+        now_ms: infos().filter_map(clock_us).min().map_or_else(time::now_ms, |now_us| now_us / 1000),
+        rdb_version: infos().map(rdb_version).min().unwrap_or(VERSION),
+    })
+}
+
+/// Waits until the node with the last copy has the recovered keys too. Otherwise a crash of their primary
+/// could lose them again, and no list would show that. Returns false if that takes too long.
+pub(super) fn await_replica(lists: &mut Side, node: &Shard, primaries: &mut Side) -> Outcome<bool> {
+    let place = |info: &str| {
+        let offset = info_field(info, "master_repl_offset")?.parse::<u64>().ok()?;
+        Some((info_field(info, "master_replid")?.to_owned(), offset))
+    };
+    let goals =
+        Vec::from_iter(ask_primaries(primaries, "replication")?.iter().filter_map(|(_, info)| place(info)));
+    for _ in 0..REPLICA_PAUSES_MAX {
+        let info = lists.at(node, |link| Ok(link.client.text(&["INFO", "replication"])?))?;
+        let is_behind =
+            place(&info).is_some_and(|(id, offset)| goals.iter().any(|goal| goal.0 == id && goal.1 > offset));
+        if !is_behind && info_field(&info, "master_link_status") != Some("down") {
+            return Ok(true);
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Ok(false)
+}
+
+/// The format of the payloads that a server accepts. Those from 12 on can have expiring hash fields.
+fn rdb_version(info: &str) -> u16 {
+    let redis = version_at(info, "redis_version");
+    if info_field(info, "shoal_version").is_some() || version_at(info, "valkey_version") >= Some([9, 0, 0]) {
+        VALKEY_VERSION_MIN
+    } else if redis >= Some([7, 4, 0]) {
+        VERSION_OF_REDIS_7_4
+    } else {
+        VERSION_OF_REDIS_7_0
+    }
 }
 
 /// Returns `None` if the server evicts nothing.
@@ -106,7 +158,7 @@ impl ListedAt<'_> {
             match reply.as_error() {
                 None => return Ok(reply),
                 Some(_) if reply.error_code() == Some(ErrorCode::TryAgain) => {
-                    std::thread::sleep(COMPARISON_PAUSE)
+                    std::thread::sleep(PAUSE);
                 }
                 Some(text) => {
                     return Err(

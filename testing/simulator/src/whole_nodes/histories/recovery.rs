@@ -67,7 +67,7 @@ fn run(
 ) -> Result<(Tally, Listed), String> {
     let options = Options {
         is_dry_run: false,
-        is_repeated: progress != Progress::Open,
+        progress,
         conflicts: Conflicts::Keep,
         patterns: Vec::new(),
         store: StoreOptions::default(),

@@ -86,7 +86,7 @@ impl LossList {
         let entries = self.entries(below);
         match entries.iter_mut().find(|entry| entry.loss.id == loss.id) {
             Some(entry) if entry.class == Class::Elsewhere && entry.progress == Progress::Open => {
-                entry.loss = loss
+                entry.loss = loss;
             }
             Some(_) => return,
             None => {
@@ -109,12 +109,24 @@ impl LossList {
         self.entries(below).iter().find(|entry| entry.loss.id == id).map(|entry| entry.progress)
     }
 
+    /// See [`Progress::Begun`]. Returns false if the list lacks the loss.
+    pub fn record_beginning(&mut self, below: &mut Below<'_>, id: LossId) -> bool {
+        let Some(entry) = self.entries(below).iter_mut().find(|entry| entry.loss.id == id) else {
+            return false;
+        };
+        if entry.progress == Progress::Open {
+            entry.progress = Progress::Begun;
+            self.write_index(below);
+        }
+        true
+    }
+
     /// Records a recovery. Without conflicts, the loss leaves the list, and its file stays until it gives
     /// way. Returns false if the list lacks the loss.
     pub fn record_recovery(&mut self, below: &mut Below<'_>, id: LossId, conflicts: u64) -> bool {
         let entries = self.entries(below);
         let Some(entry) = entries.iter_mut().find(|entry| entry.loss.id == id) else { return false };
-        if conflicts > 0 && entry.progress == Progress::Open {
+        if conflicts > 0 && entry.progress != Progress::Conflicts {
             entry.loss.reason = format!("A recovery has left only conflicts. {}", entry.loss.reason);
         }
         entry.loss.keys = conflicts;
@@ -262,10 +274,20 @@ impl LossList {
             let bytes = below.host.configuration().read(&index).ok().flatten().unwrap_or_default();
             parse_index(&String::from_utf8_lossy(&bytes))
         });
-        let mut is_deleted = |name: &str| below.host.configuration().size(name) == Ok(None);
-        let deleted =
-            Vec::from_iter(entries.extract_if(.., |entry| entry.file().is_some_and(&mut is_deleted)));
+        // After a change of `dir`, the files are not deleted, but elsewhere.
+        let index = index_name(below);
+        let mut is_missing = |name: &str| below.host.configuration().size(name) == Ok(None);
+        let is_deleted = |entry: &mut Entry| {
+            entry.file().is_some_and(&mut is_missing) && (entry.is_resolved() || !is_missing(&index))
+        };
+        let deleted = Vec::from_iter(entries.extract_if(.., is_deleted));
         for mut entry in deleted {
+            if !entry.is_resolved() {
+                below.warn(&format!(
+                    "The file of the loss {} is gone, so the loss leaves the list.",
+                    entry.loss.id
+                ));
+            }
             entry.delete_files(below, Permit::given_up("deleting the file"));
         }
         entries

@@ -105,8 +105,9 @@ impl Tail {
             has_key = true;
             keys.insert(key.to_vec());
         });
-        // A write without keys changes functions or search definitions.
-        if !is_named || !has_key {
+        // A write without keys changes functions or search definitions. A time series fills the destinations
+        // of its compaction rules.
+        if !is_named || !has_key || name.starts_with(b"TS.") {
             self.keys = None;
         }
     }

@@ -53,7 +53,7 @@ fn recover(net: &mut Net, keeper: usize, primary: usize, conflicts: Conflicts) -
     let id = net.node(keeper).losses()[0].id;
     let options = Options {
         is_dry_run: false,
-        is_repeated: false,
+        progress: shoal_loss::Progress::Open,
         conflicts,
         patterns: Vec::new(),
         store: shoal_commands::store_options(),
