@@ -199,7 +199,7 @@ impl<'a> BackupLosses<'a> {
         Ok((loss, timeline))
     }
 
-    /// Restores the last time before a loss. A timeline that is too short for that still has its snapshot.
+    /// Restores the last time before a loss. If the timeline begins too late for that, its snapshot counts.
     fn lost_data<'t>(
         &'t self,
         scratch: &Path,
@@ -208,7 +208,7 @@ impl<'a> BackupLosses<'a> {
         timeline: &'t Timeline,
     ) -> Outcome<LostData<'t>> {
         let Self { target, catalog, .. } = self;
-        if timeline.usable_ms().is_none()
+        if timeline.usable_ms().is_none_or(|(first_ms, _)| loss.time_ms < first_ms)
             && let Some(snapshot) = own_snapshot(timeline)
         {
             record_situation("a recovery reads a timeline that is too short for a restore", || true);
