@@ -34,6 +34,8 @@ pub(super) struct Backups {
     restores: Restores,
     /// The writes of the newest time, at the last check.
     newest: Writes,
+    /// No event has followed the last [`Backups::catch_up`].
+    has_caught_up: bool,
     follows: bool,
     is_ordinary: bool,
 }
@@ -56,6 +58,7 @@ impl Backups {
             machine,
             restores: Restores::default(),
             newest: Writes::new(),
+            has_caught_up: false,
             follows: source.rng().chance(2, 3),
             is_ordinary,
         }
@@ -63,6 +66,7 @@ impl Backups {
 
     /// Starts, stops or kills a process by chance, and checks the target.
     pub fn step(&mut self, source: &mut Source) -> Result<(), String> {
+        self.has_caught_up = false;
         let is_running = self.machine.borrow().process.is_some();
         if !is_running && source.rng().chance(2, 3) {
             self.start(source);
@@ -85,6 +89,7 @@ impl Backups {
     /// Lets a backup store the present state and remove old ones, if the source allows that. Returns the
     /// writes of the newest time.
     pub fn catch_up(&mut self, source: &mut Source) -> Result<Writes, String> {
+        self.has_caught_up = true;
         self.machine.borrow_mut().kill_at_us = None;
         self.start(source);
         self.wait(source, if self.follows { FOLLOWING_US } else { SINGLE_US })?;
@@ -123,18 +128,18 @@ impl Backups {
         Ok(losses.list().into_iter().rev().filter(is_unresolved).collect())
     }
 
-    /// The writes that the backup has had, and that are not served. There are none unless its newest time has
-    /// exactly the served ones, because it cannot know of a loss before it has seen the later data.
+    /// The writes that the backup has had, and that are not served. There are none unless it has caught up, and
+    /// its newest time has exactly the served ones. It cannot know of a loss before it has seen the later data.
     pub fn lost_writes(&self, served: &Writes) -> Writes {
-        if self.newest == *served && !served.is_empty() {
+        if self.has_caught_up && self.newest == *served && !served.is_empty() {
             self.restores.saved() - served
         } else {
             Writes::new()
         }
     }
 
-    /// Lets `work` use the target while time passes. A running backup stands still meanwhile.
-    pub fn with_storage<T>(&self, source: &mut Source, work: impl FnOnce(&mut Source, &Storage) -> T) -> T {
+    /// Lets a running backup stand still during `work`, so that its list of losses stays the same.
+    pub fn pause<T>(&self, source: &mut Source, work: impl FnOnce(&mut Source, &Storage) -> T) -> T {
         let tool = source.cluster.tool.take();
         let result = work(source, &self.machine.borrow().storage);
         source.cluster.tool = tool;
