@@ -49,7 +49,8 @@ pub enum KeyRecord {
 impl KeyListHead {
     /// Whether this last copy has each write of the other one. Its values are then at least as new.
     pub fn contains(&self, other: &Self) -> bool {
-        let (Some(lineage), Some((id, offset))) = (&self.lineage, other.last_change) else { return false };
+        let Some(lineage) = &self.lineage else { return false };
+        let Some((id, offset)) = other.last_change else { return false };
         let slots = self.slots.intersection(&other.slots);
         let point = DataPoint::at(Some(id), offset, slots.clone());
         !slots.is_empty() && compare(&[point], &[Successor { slots: &slots, lineage }]).is_proof()

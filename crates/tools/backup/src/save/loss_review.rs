@@ -350,7 +350,11 @@ mod tests {
         fn step(&mut self, is_accepted: bool) -> String {
             let job = self.review.review(&self.journal, &Notices::default());
             if let Some(Job::Upkeep(Upkeep::ReadRecoveries(ids))) = job {
-                let resolved = ids.iter().filter(|_| self.resolves).map(ToString::to_string).collect();
+                let resolved = if self.resolves {
+                    ids.iter().map(ToString::to_string).collect()
+                } else {
+                    BTreeSet::new()
+                };
                 self.review.see_resolved(Some(resolved), &mut self.journal);
                 return self.step(is_accepted);
             }

@@ -284,7 +284,7 @@ impl LossList {
         for mut entry in deleted {
             if !entry.is_resolved() {
                 below.warn(&format!(
-                    "The file of the loss {} is gone, so the loss leaves the list.",
+                    "The file of the loss {} was deleted, so the loss leaves the list.",
                     entry.loss.id
                 ));
             }
