@@ -44,11 +44,11 @@ pub trait Primaries {
     /// A primary cannot be reached.
     fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String>;
 
-    /// Comes before writes that need about this much memory.
+    /// Comes before each batch of writes, which needs about this much memory.
     ///
     /// # Errors
-    /// A primary could evict keys for them.
-    fn require_room(&mut self, _bytes: u64) -> Result<(), String> {
+    /// The writes must not happen, for example because a primary could evict keys for them.
+    fn prepare_writes(&mut self, _memory_bytes: u64) -> Result<(), String> {
         Ok(())
     }
 }
@@ -276,9 +276,9 @@ impl<'a> Recovery<'a> {
             writes.push(KeyRequest { key, words });
             written.push((fate, candidate));
         }
-        let memory_bytes = written.iter().map(|(_, candidate)| candidate.memory_bytes).sum();
-        if memory_bytes > 0 {
-            self.primaries.require_room(memory_bytes)?;
+        if !written.is_empty() {
+            self.primaries
+                .prepare_writes(written.iter().map(|(_, candidate)| candidate.memory_bytes).sum())?;
         }
         let mut changed = Vec::new();
         for (reply, (fate, candidate)) in self.send(&writes)?.iter().zip(written) {

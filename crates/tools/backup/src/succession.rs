@@ -257,7 +257,17 @@ impl<'a> Succession<'a> {
                 let later = heirs.iter().filter_map(|other| self.catalog.timelines.get(other));
                 let lost =
                     later.fold(slots.clone(), |lost, later| lost.minus(&later.known_holding().migrating));
-                (slots, !is_unread && !lost.is_empty())
+                // The verdict names only the slots that lack writes, but others can be unproven too.
+                let rest =
+                    |point: &DataPoint| DataPoint { slots: point.slots.minus(&slots), ..point.clone() };
+                let rest = Vec::from_iter(points.iter().map(rest));
+                let mut affected = slots;
+                if let Verdict::Unknown(unknown) =
+                    self.compare(&rest, legacy.left, heirs.iter().filter(|other| **other != id))
+                {
+                    affected.add(&unknown.minus(&self.on_their_way));
+                }
+                (affected, !is_unread && !lost.is_empty())
             }
             Verdict::Unknown(slots) => (slots, false),
         };

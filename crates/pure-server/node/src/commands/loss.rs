@@ -22,6 +22,7 @@ pub(super) fn command(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     match (arguments.take()?.to_ascii_uppercase().as_slice(), arguments.remaining()) {
         (b"READ", 3) => read(context, arguments),
         (b"PROGRESS", 1) => progress(context, parse_id(arguments.take()?)?),
+        (b"REFILL", 0) => refill(context),
         (b"BEGUN", 1) => begun(context, parse_id(arguments.take()?)?),
         (b"RECOVERED", 2) => recovered(context, arguments),
         (b"DISMISS", 1) => dismiss(context, parse_id(arguments.take()?)?),
@@ -60,6 +61,16 @@ fn progress(context: &mut NodeContext<'_>, id: LossId) -> Outcome {
     let progress = persistence.set_aside.list.progress(below, id).ok_or(NO_SUCH_LOSS)?;
     context.reply().simple(progress.word());
     Ok(())
+}
+
+/// Announces the writes of a recovery. After an empty start, a missing key counts as unchanged. That is no
+/// longer true once lost keys come back, because clients can delete them.
+fn refill(context: &mut NodeContext<'_>) -> Outcome {
+    let Parts { below, .. } = &mut context.parts();
+    if below.changes().changed_keys().is_some_and(|changed| !changed.needs_keys()) && !below.is_replica() {
+        below.changes_mut().set_changed_keys(None);
+    }
+    context.reply_ok()
 }
 
 /// Records a recovery that has brought back keys, but is not complete.

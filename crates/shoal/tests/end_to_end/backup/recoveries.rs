@@ -159,7 +159,7 @@ fn replica_of(primary: &Server) -> Server {
 
 /// Makes the writes in `lost`, and then restarts the primary from its snapshot.
 fn crash(primary: &mut Server, replica: &Server, lost: &str) {
-    assert_eq!(call(primary, &format!("{lost}; WAIT 1 0")), "1");
+    assert_ne!(call(primary, &format!("{lost}; WAIT 1 0")), "0");
     primary.kill();
     primary.start();
     wait_for_new_stream(primary, replica);
@@ -355,4 +355,31 @@ fn a_loss_stays_listed_in_another_directory() {
     let other = crate::support::directory().unwrap();
     assert_eq!(replica.call(&["CONFIG", "SET", "dir", other.path().to_str().unwrap()]), "OK");
     assert_eq!(replica.info("persistence", "unresolved_losses").unwrap(), "1");
+}
+
+#[test]
+fn a_late_copy_of_a_loss_brings_back_no_deleted_key() {
+    let (mut primary, late) = primary_and_replica();
+    let early = replica_of(&primary);
+    assert_eq!(call(&primary, "MSET job pay k 1; WAIT 2 0"), "2");
+    cut_link(&late);
+    crash(&mut primary, &early, "PING");
+    recover(&primary, "").unwrap();
+    assert_eq!(call(&primary, "GETDEL job"), "pay");
+    mend_link(&late);
+    wait_for_new_stream(&primary, &late);
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "KEYS *"), "k");
+}
+
+#[test]
+fn a_key_that_a_client_deletes_after_a_failed_recovery_stays_deleted() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "SET job pay; SELECT 1; SETRANGE large 3000000 x");
+    let used: u64 = primary.info("memory", "used_memory").unwrap().parse().unwrap();
+    call(&primary, &format!("CONFIG SET maxmemory {} maxmemory-policy volatile-lru", used + 2_000_000));
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "CONFIG SET maxmemory 0; GETDEL job"), "pay");
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "EXISTS job"), "0");
 }

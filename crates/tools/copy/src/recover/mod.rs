@@ -13,7 +13,7 @@ pub use shoal_loss::{Conflicts, Fate, Tally};
 
 use crate::side::{Shard, Side};
 use crate::topology::Topology;
-use servers::{Facts, ListedAt};
+use servers::{Facts, ListedAt, Receivers};
 use shoal_backup::recover::BackupLosses;
 use shoal_backup::{Target, TargetOptions};
 use shoal_loss::{KeyListHead, Options, Progress, Recovery, head_at_node, recover_from_node};
@@ -167,6 +167,26 @@ fn choose(options: &RecoverOptions, listed: Vec<(Shard, Loss)>) -> Outcome<Vec<P
     Ok(all)
 }
 
+/// See [`Progress::Begun`].
+fn record_beginning(
+    options: &RecoverOptions,
+    node: Option<&Shard>,
+    backup: Option<&BackupLosses<'_>>,
+    id: LossId,
+) -> Outcome {
+    if options.into.is_some() {
+        return Ok(());
+    }
+    if let Some(backup) = backup.filter(|backup| backup.progress(id).ok() == Some(Progress::Open)) {
+        // The final record warns if the backup cannot be written.
+        let _ = backup.record_progress(id, Progress::Begun);
+    }
+    let Some(node) = node else { return Ok(()) };
+    // The other connection to this node is reading its files.
+    let side = &mut Side::of_primaries(options.servers.clone());
+    ListedAt { side, node, id }.call("BEGUN", &[]).map(drop)
+}
+
 impl Pending {
     fn contains(&self, other: &Self) -> bool {
         self.head.as_ref().zip(other.head.as_ref()).is_some_and(|(own, other)| own.contains(other))
@@ -223,9 +243,6 @@ impl Run<'_> {
             return Ok(tally.is_complete());
         }
         let has_written = tally.restored + tally.deleted > 0;
-        if has_written {
-            self.record_beginning(node, backup.as_ref(), loss.id)?;
-        }
         if has_written || tally.left_out == 0 {
             contained.iter().try_for_each(|other| self.record_conflicts(other))?;
         }
@@ -241,20 +258,6 @@ impl Run<'_> {
         }
         self.record(node, backup.as_ref(), loss.id, Some(tally))?;
         Ok(tally.is_complete())
-    }
-
-    fn record_beginning(
-        &mut self,
-        node: Option<&Shard>,
-        backup: Option<&BackupLosses<'_>>,
-        id: LossId,
-    ) -> Outcome {
-        if let Some(backup) = backup.filter(|backup| backup.progress(id).ok() == Some(Progress::Open)) {
-            // The final record warns if the backup cannot be written.
-            let _ = backup.record_progress(id, Progress::Begun);
-        }
-        let Some(node) = node else { return Ok(()) };
-        ListedAt { side: &mut self.lists, node, id }.call("BEGUN", &[]).map(drop)
     }
 
     /// Keeps a copy from bringing back keys by itself, after another one has done so.
@@ -290,7 +293,9 @@ impl Run<'_> {
         let options =
             self.options.for_keys(known.into_iter().flatten().max().unwrap_or(Progress::Open), &facts);
         let mut listener = |fate, database, key: &[u8]| (self.report)(Report::Key { fate, database, key });
-        let recovery = Recovery::new(&mut self.primaries, &options, &mut listener);
+        let record = || record_beginning(self.options, node, backup, loss.id);
+        let mut receivers = Receivers { side: &mut self.primaries, record_beginning: Some(Box::new(record)) };
+        let recovery = Recovery::new(&mut receivers, &options, &mut listener);
         match (backup, listed) {
             (Some(backup), _) => backup.recover(self.operator, loss.id, facts.may_evict, recovery),
             (None, Some(mut keeper)) => {

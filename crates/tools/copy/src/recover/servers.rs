@@ -11,7 +11,7 @@ use shoal_protocol::loss::{Loss, LossId};
 use shoal_protocol::value::Value;
 use shoal_protocol::{ErrorCode, SlotRanges};
 use shoal_replication::Lineage;
-use shoal_source::{Error, ErrorKind, Outcome, time};
+use shoal_source::{Error, ErrorKind, Outcome, fail, time};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -47,6 +47,13 @@ pub(super) struct ListedAt<'a> {
     pub side: &'a mut Side,
     pub node: &'a Shard,
     pub id: LossId,
+}
+
+/// The primaries that get the keys.
+pub(super) struct Receivers<'a> {
+    pub side: &'a mut Side,
+    /// Runs before the first write, so that it also counts if the recovery is interrupted.
+    pub record_beginning: Option<Box<dyn FnOnce() -> Outcome + 'a>>,
 }
 
 /// Sends the requests of a recovery through [`Side::ask`].
@@ -180,17 +187,17 @@ impl Keeper for ListedAt<'_> {
     }
 }
 
-impl Primaries for Side {
+impl Primaries for Receivers<'_> {
     fn send(&mut self, database: u64, requests: &[KeyRequest]) -> Result<Vec<Value>, String> {
         let keys = Vec::from_iter(requests.iter().map(|request| &request.key[..]));
         let replies =
-            self.ask(&mut Requests(requests), database, &keys).map_err(|error| error.to_string())?;
-        let missing = || format!("{} has no database {database}.", self.topology.name);
+            self.side.ask(&mut Requests(requests), database, &keys).map_err(|error| error.to_string())?;
+        let missing = || format!("{} has no database {database}.", self.side.topology.name);
         replies.into_iter().map(|reply| reply.ok_or_else(missing)).collect()
     }
 
     fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String> {
-        let infos = ask_primaries(self, "lineage").map_err(|error| error.to_string())?;
+        let infos = ask_primaries(self.side, "lineage").map_err(|error| error.to_string())?;
         let lineage =
             |info: &str| info_field(info, "lineage").and_then(|text| Lineage::parse(text.as_bytes()));
         let of_shard = |(shard, info): (Shard, String)| {
@@ -199,16 +206,24 @@ impl Primaries for Side {
         Ok(infos.into_iter().filter_map(of_shard).collect())
     }
 
-    fn require_room(&mut self, bytes: u64) -> Result<(), String> {
-        let infos = ask_primaries(self, "memory").map_err(|error| error.to_string())?;
-        let is_full = |info: &str| room_before_eviction(info).is_some_and(|room| room < bytes);
-        match infos.iter().find(|(_, info)| is_full(info)) {
-            Some((shard, _)) => Err(format!(
-                "{} is nearly full, so it could evict newer keys for the lost ones. Raise its maxmemory, and repeat the command.",
-                shard.address
-            )),
-            None => Ok(()),
+    fn prepare_writes(&mut self, memory_bytes: u64) -> Result<(), String> {
+        self.try_prepare_writes(memory_bytes).map_err(|error| error.to_string())
+    }
+}
+
+impl Receivers<'_> {
+    fn try_prepare_writes(&mut self, memory_bytes: u64) -> Outcome {
+        let infos = ask_primaries(self.side, "memory")?;
+        let is_full = |info: &str| room_before_eviction(info).is_some_and(|room| room < memory_bytes);
+        if let Some((shard, _)) = infos.iter().find(|(_, info)| is_full(info)) {
+            fail!(Refused: "{} is nearly full, so it could evict newer keys for the lost ones. Raise its maxmemory, and repeat the command.", shard.address);
         }
+        let Some(record) = self.record_beginning.take() else { return Ok(()) };
+        for (shard, _) in &infos {
+            // Other programs refuse this command, and have no record of changed keys either.
+            self.side.at(shard, |link| Ok(link.client.call(&["LOSS", "REFILL"])?))?;
+        }
+        record()
     }
 }
 
