@@ -63,8 +63,8 @@ fn progress(context: &mut NodeContext<'_>, id: LossId) -> Outcome {
     Ok(())
 }
 
-/// Announces the writes of a recovery. After an empty start, a missing key counts as unchanged. That is no
-/// longer true once lost keys come back, because clients can delete them.
+/// Announces the writes of a recovery. After an empty start, a missing key counts as unchanged. That stops
+/// being true once lost keys come back, because clients can delete them.
 fn refill(context: &mut NodeContext<'_>) -> Outcome {
     let Parts { below, .. } = &mut context.parts();
     if below.changes().changed_keys().is_some_and(|changed| !changed.needs_keys()) && !below.is_replica() {
