@@ -367,6 +367,7 @@ pub fn changed_keys_of(
     visit: impl FnMut(&[u8]),
 ) -> bool {
     let Some(command) = command.or_else(|| Command::lookup(request.argument(0))) else { return false };
+    let command = request.iter().nth(1).and_then(|name| command.subcommand(name)).unwrap_or(command);
     keys::for_each(command, request, visit);
     !command.has(Properties::FLUSH) && command.id != CommandId::Swapdb
 }

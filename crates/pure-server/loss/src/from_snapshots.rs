@@ -9,7 +9,7 @@ use crate::saved_keys::SavedKeys;
 use crate::uncompared::Uncompared;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
-use shoal_replication::ChangedKeys;
+use shoal_replication::{ChangedKeys, has_lost_most_keys};
 use shoal_store::Entry;
 use shoal_store::digest::Digest;
 use shoal_store::table::Item as _;
@@ -61,6 +61,7 @@ pub fn recover_from_snapshots(
             Ok(())
         })?;
     }
+    let later_keys = versions.len() as u64;
     for file in lost {
         each_key(*file, slots, &mut |database, entry| {
             let key = entry.key();
@@ -73,11 +74,15 @@ pub fn recover_from_snapshots(
             finding.map_or(Ok(()), |finding| recovery.restore(database, entry, finding))
         })?;
     }
+    // The user may have restored older data in order to undo a flush.
+    let is_mass_deletion = has_lost_most_keys(later_keys, later_keys - versions.len() as u64);
     for snapshot in later.iter().filter(|snapshot| snapshot.later_writes.is_some() && !snapshot.may_evict) {
         each_key(snapshot.file, &snapshot.slots.intersection(slots), &mut |database, entry| {
             let Some(outdated) = versions.remove(&name(database, entry)) else { return Ok(()) };
             match snapshot.evidence().judge(entry.key(), None, Some(outdated)) {
-                Some(_) => recovery.delete(database, entry.key().to_vec(), outdated),
+                Some(_) => {
+                    recovery.delete(database, entry.key().to_vec(), (!is_mass_deletion).then_some(outdated))
+                }
                 None => Ok(()),
             }
         })?;

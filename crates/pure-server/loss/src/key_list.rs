@@ -7,7 +7,8 @@
 //! ```
 //!
 //! `lost` and `conflict` have the order of the keys in the last copy, so a recovery reads both files side by
-//! side. `deleted` follows them. `DIGEST` is that of the outdated value, and is empty for a missing key.
+//! side. `deleted` follows them. `DIGEST` is that of the outdated value, and is empty for a missing key, or
+//! for a deletion that is a conflict.
 
 use crate::evidence::{Finding, Version};
 use shoal_protocol::SlotRanges;
@@ -41,7 +42,8 @@ pub enum KeyRecord {
     Deleted {
         database: u64,
         key: Vec<u8>,
-        outdated: Version,
+        /// `None` makes the key a conflict.
+        outdated: Option<Version>,
     },
     End,
 }
@@ -88,7 +90,7 @@ impl KeyRecord {
                 ("lost", database, key, *outdated)
             }
             Self::Saved { database, key, finding: Finding::Conflict } => ("conflict", database, key, None),
-            Self::Deleted { database, key, outdated } => ("deleted", database, key, Some(*outdated)),
+            Self::Deleted { database, key, outdated } => ("deleted", database, key, *outdated),
             Self::End => return encode_request(&["end"], bytes),
         };
         let database = database.to_string();
@@ -108,7 +110,7 @@ impl KeyRecord {
             b"lost" if digest.is_empty() => Finding::Lost { outdated: None },
             b"lost" => Finding::Lost { outdated: Some(version()?) },
             b"conflict" => Finding::Conflict,
-            b"deleted" => return Some(Self::Deleted { database, key, outdated: version()? }),
+            b"deleted" => return Some(Self::Deleted { database, key, outdated: version() }),
             _ => return None,
         };
         Some(Self::Saved { database, key, finding })

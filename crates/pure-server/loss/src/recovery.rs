@@ -225,9 +225,14 @@ impl<'a> Recovery<'a> {
         self.add(database, Candidate { key, lost, payload, expiry_ms, memory_bytes, finding })
     }
 
-    /// Takes a key that a lost write has deleted.
-    pub(crate) fn delete(&mut self, database: u64, key: Vec<u8>, outdated: Version) -> Result<(), String> {
-        let finding = Finding::Lost { outdated: Some(outdated) };
+    /// Takes a key that a lost write has deleted. It is a conflict without its `outdated` value.
+    pub(crate) fn delete(
+        &mut self,
+        database: u64,
+        key: Vec<u8>,
+        outdated: Option<Version>,
+    ) -> Result<(), String> {
+        let finding = Finding::Lost { outdated };
         let payload = Vec::new();
         self.add(database, Candidate { key, lost: None, payload, expiry_ms: 0, memory_bytes: 0, finding })
     }

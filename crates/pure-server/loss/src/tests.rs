@@ -60,7 +60,7 @@ fn a_key_list_is_read_as_it_was_written() {
         saved(Finding::Lost { outdated: None }),
         saved(Finding::Lost { outdated: version("old") }),
         saved(Finding::Conflict),
-        KeyRecord::Deleted { database: 0, key: Vec::new(), outdated: version("old").unwrap() },
+        KeyRecord::Deleted { database: 0, key: Vec::new(), outdated: version("old") },
         KeyRecord::End,
     ];
     let mut bytes = head.encode();

@@ -14,7 +14,7 @@ use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::loss::{Loss, LossId};
-use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys, Lineage, LineageRecord, Start};
+use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys, Lineage, LineageRecord, ReplicationId, Start};
 use shoal_source::scratch::Scratch;
 use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_state_machine::record_situation;
@@ -90,6 +90,11 @@ impl<'a> BackupLosses<'a> {
     /// The storage location cannot be written.
     pub fn record_progress(&self, id: LossId, progress: Progress) -> Outcome {
         self.target.replace(&format!("{FOLDER}/{id}"), progress.word().as_bytes())
+    }
+
+    /// Whether the backup has read the stream with this replication ID.
+    pub fn knows_stream(&self, id: ReplicationId) -> bool {
+        self.catalog.timelines.values().any(|timeline| timeline.stream_id() == Some(id))
     }
 
     /// Waits until a backup that follows the servers has their present data. Otherwise a crash could lose the

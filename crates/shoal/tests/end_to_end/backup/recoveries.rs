@@ -69,6 +69,8 @@ fn a_backup_gives_back_what_a_restarted_server_has_lost() {
     restart_and_write(&mut server);
     target.run(&backup);
     server.wait_for_info("persistence", "unresolved_losses", "1");
+    let stranger = Server::shoal("");
+    target.refuse(&format!("recover {} --backup TARGET", stranger.address()), "has never read");
     check_recovery(&target, &server, &format!("recover {}", server.address()));
     let recover = format!("recover {} --backup TARGET", server.address());
     assert!(target.run(&recover).contains("No loss is unresolved"));
@@ -382,4 +384,48 @@ fn a_key_that_a_client_deletes_after_a_failed_recovery_stays_deleted() {
     assert_eq!(call(&primary, "CONFIG SET maxmemory 0; GETDEL job"), "pay");
     recover(&primary, "").unwrap_err();
     assert_eq!(call(&primary, "EXISTS job"), "0");
+}
+
+#[test]
+fn a_read_of_a_consumer_group_is_a_newer_write() {
+    let (mut primary, replica) = primary_and_replica();
+    assert_eq!(call(&primary, "XADD s 1 f v; XGROUP CREATE s g 0; SAVE; XADD s 2 f v; WAIT 1 0"), "1");
+    cut_link(&replica);
+    primary.kill();
+    primary.start();
+    call(&primary, "XREADGROUP GROUP g c NOACK STREAMS s >");
+    mend_link(&replica);
+    wait_for_new_stream(&primary, &replica);
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "XLEN s"), "1");
+}
+
+#[test]
+fn a_flush_that_an_old_snapshot_has_undone_is_not_repeated() {
+    let (mut primary, replica) = primary_and_replica();
+    let target = Target::directory();
+    let backup = format!("backup {} TARGET", primary.address());
+    let pairs: String = (0..100).map(|number| format!(" {number} 1")).collect();
+    call(&primary, &format!("MSET{pairs}; SAVE"));
+    let snapshot = std::fs::read(primary.path("dump.rdb")).unwrap();
+    assert_eq!(call(&primary, "FLUSHALL; SET visitor 1; WAIT 1 0"), "1");
+    target.run(&backup);
+    primary.kill();
+    std::fs::write(primary.path("dump.rdb"), snapshot).unwrap();
+    primary.start();
+    wait_for_new_stream(&primary, &replica);
+    target.run(&backup);
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "DBSIZE"), "101");
+}
+
+#[test]
+fn a_replica_that_has_moved_gives_its_lost_keys_to_no_stranger() {
+    let (mut primary, replica) = primary_and_replica();
+    crash(&mut primary, &replica, "SET k lost");
+    let stranger = Server::shoal(LINES);
+    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", stranger.port()));
+    wait_for_new_stream(&stranger, &replica);
+    recover(&stranger, "").unwrap_err();
+    assert_eq!(call(&stranger, "DBSIZE"), "0");
 }

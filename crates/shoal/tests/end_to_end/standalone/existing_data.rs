@@ -261,7 +261,8 @@ fn repeated_losses_of_a_primary_do_not_displace_the_largest_kept_file() {
         primary.start();
         wait_for("the new copy", LATER, || replica.call(&["DBSIZE"]) == "0");
     }
-    assert!(replica.log().contains("gives up the smallest earlier one"), "{}", replica.log());
+    let given_up = "gives up the file dump.rdb.before-sync.older-3, which has the smallest loss";
+    wait_for("the comparison has ended", LATER, || replica.log().contains(given_up));
     let directory = replica.directory().display().to_string();
     for (suffix, keys) in [("", "2"), (".older", "500"), (".older-2", "100")] {
         let name = format!("dump.rdb.before-sync{suffix}");

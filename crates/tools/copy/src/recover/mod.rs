@@ -285,6 +285,13 @@ impl Run<'_> {
             LastCopy::File(_) | LastCopy::Backup(_) => {}
         }
         self.primaries.persist(Side::survey)?;
+        if let Some(backup) = backup
+            && node.is_none()
+            && self.options.into.is_none()
+            && !servers::streams(&mut self.primaries)?.into_iter().any(|id| backup.knows_stream(id))
+        {
+            fail!(Refused: "The backup has never read the data of these servers. If they are the right ones, name them with --into too.");
+        }
         let facts = servers::read_facts(&mut self.primaries)?;
         let mut listed = node.map(|node| ListedAt { side: &mut self.lists, node, id: loss.id });
         let at_node = listed.as_mut().map(ListedAt::progress).transpose()?;

@@ -10,7 +10,7 @@ use shoal_protocol::info::{info_field, numbered_fields, property};
 use shoal_protocol::loss::{Loss, LossId};
 use shoal_protocol::value::Value;
 use shoal_protocol::{ErrorCode, SlotRanges};
-use shoal_replication::Lineage;
+use shoal_replication::{Lineage, ReplicationId};
 use shoal_source::{Error, ErrorKind, Outcome, fail, time};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -108,6 +108,23 @@ pub(super) fn read_facts(side: &mut Side) -> Outcome<Facts> {
     })
 }
 
+/// The replication IDs that the primaries have now, or have had.
+pub(super) fn streams(side: &mut Side) -> Outcome<Vec<ReplicationId>> {
+    let mut ids = Vec::new();
+    for (_, info) in ask_primaries(side, "replication")? {
+        let texts = ["master_replid", "master_replid2"].map(|name| info_field(&info, name));
+        ids.extend(texts.into_iter().filter_map(|text| ReplicationId::parse(text?.as_bytes())));
+    }
+    for (_, info) in ask_primaries(side, "lineage")? {
+        ids.extend(lineage_in(&info).iter().flat_map(Lineage::streams));
+    }
+    Ok(ids)
+}
+
+fn lineage_in(info: &str) -> Option<Lineage> {
+    Lineage::parse(info_field(info, "lineage")?.as_bytes())
+}
+
 /// Waits until the node with the last copy has the recovered keys too. Otherwise a crash of their primary
 /// could lose them again, and no list would show that. Returns false if that takes too long.
 pub(super) fn await_replica(lists: &mut Side, node: &Shard, primaries: &mut Side) -> Outcome<bool> {
@@ -198,10 +215,8 @@ impl Primaries for Receivers<'_> {
 
     fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String> {
         let infos = ask_primaries(self.side, "lineage").map_err(|error| error.to_string())?;
-        let lineage =
-            |info: &str| info_field(info, "lineage").and_then(|text| Lineage::parse(text.as_bytes()));
         let of_shard = |(shard, info): (Shard, String)| {
-            Some((shard.slots.unwrap_or_else(SlotRanges::all), lineage(&info)?))
+            Some((shard.slots.unwrap_or_else(SlotRanges::all), lineage_in(&info)?))
         };
         Ok(infos.into_iter().filter_map(of_shard).collect())
     }

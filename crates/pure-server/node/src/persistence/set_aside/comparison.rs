@@ -31,6 +31,8 @@ pub(crate) struct ComparisonPlan {
     pub later_writes: Option<ChangedKeys>,
     /// The file also has functions or search definitions, which are not compared.
     pub has_definitions: bool,
+    /// The lost writes may include a flush that the user has meant to undo, so their deletions are conflicts.
+    pub may_have_flush: bool,
 }
 
 #[derive(Debug)]
@@ -171,6 +173,7 @@ impl Comparison {
         });
         self.cursor = if next == 0 { (index + 1, 0) } else { (index, next) };
         for (key, outdated) in deleted {
+            let outdated = (!self.plan.may_have_flush).then_some(outdated);
             self.add(key_slot(&key), &KeyRecord::Deleted { database, key, outdated });
         }
         true

@@ -109,6 +109,18 @@ impl LossList {
         self.entries(below).iter().find(|entry| entry.loss.id == id).map(|entry| entry.progress)
     }
 
+    /// The node now follows unrelated data, into which no recovery may write its lost keys by itself.
+    pub fn record_other_dataset(&mut self, below: &mut Below<'_>) {
+        let mut has_changed = false;
+        for entry in self.entries(below).iter_mut().filter(|entry| entry.progress < Progress::Conflicts) {
+            entry.progress = Progress::Conflicts;
+            has_changed = true;
+        }
+        if has_changed {
+            self.write_index(below);
+        }
+    }
+
     /// See [`Progress::Begun`]. Returns false if the list lacks the loss.
     pub fn record_beginning(&mut self, below: &mut Below<'_>, id: LossId) -> bool {
         let Some(entry) = self.entries(below).iter_mut().find(|entry| entry.loss.id == id) else {

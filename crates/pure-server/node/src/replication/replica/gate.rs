@@ -18,7 +18,8 @@ use shoal_protocol::SlotRanges;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
 use shoal_protocol::slot::key_slot;
 use shoal_replication::{
-    DataPoint, Permit, ReplicationId, Successor, Verdict, compare, has_lost_nearly_all_keys,
+    DataPoint, Permit, ReplicationId, Successor, Verdict, compare, has_lost_most_keys,
+    has_lost_nearly_all_keys,
 };
 
 /// The parts that protect the old dataset while a new one replaces it, and that record the change.
@@ -69,6 +70,11 @@ struct Assessment {
 impl Keeper<'_> {
     /// Judges a complete snapshot, and begins to save the dataset if that is necessary.
     pub(super) fn enter(&mut self, below: &mut Below<'_>, new: NewData) -> Passage {
+        let is_unrelated =
+            || new.lineage.slots_unrelated_to(&below.stream().recorded_lineage()) == SlotRanges::all();
+        if self.guard.release() == Some(Release::ByUser) && is_unrelated() {
+            self.persistence.set_aside.list.record_other_dataset(below);
+        }
         if let Some(permit) = Permit::if_empty(usize::from(!below.dataset().is_empty())) {
             return Passage::Granted(Clearance { permit, comparison: None });
         }
@@ -258,7 +264,9 @@ impl Assessment {
         };
         let since_unix_s = later_writes.as_ref().map_or(below.now.unix_s(), |changed| changed.since_unix_s());
         let has_definitions = class != Class::Writes && below.dataset().has_definitions();
-        let plan = ComparisonPlan { head: head.clone(), lost_writes, later_writes, has_definitions };
+        let may_have_flush = lost_writes.is_none() && has_lost_most_keys(new.keys, below.keys().len() as u64);
+        let plan =
+            ComparisonPlan { head: head.clone(), lost_writes, later_writes, has_definitions, may_have_flush };
         let data = Endangered { tag: dataset_tag(below), selection, class, risk, since_unix_s, head, reason };
         (data, is_comparable.then_some(plan))
     }
