@@ -7,7 +7,7 @@
 use crate::archive::{self, Archive};
 use crate::catalog::{Catalog, Snapshot as StoredSnapshot, Timeline};
 use crate::losses::{self, PresentLoss};
-use crate::restore::stage::{self, Selection};
+use crate::restore::stage::{self, Selection, Staged};
 use crate::{Target, bridges, periods};
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
@@ -221,9 +221,21 @@ impl<'a> BackupLosses<'a> {
             let file = Box::new(StoredFile { target, snapshot });
             return Ok(LostData { files: vec![file], slots, offset: timeline.origin });
         }
-        let selection = Selection { is_partial: loss.is_partial, ..Selection::default() };
+        let stage_from = |catalog: &Catalog, is_partial| {
+            let selection = Selection { is_partial, ..Selection::default() };
+            stage::at(operator, target, catalog, loss.time_ms, selection, scratch)
+        };
+        let mut shards = stage_from(catalog, loss.is_partial)?;
+        // A restore gives a slot to its new owner, but that one can be the node that lacks the keys.
+        let is_of_other =
+            |shard: &Staged| shard.timeline != loss.timeline && shard.slots.intersects(&loss.record.slots);
+        if shards.iter().any(is_of_other) {
+            let mut alone = catalog.clone();
+            alone.timelines.retain(|id, _| *id == loss.timeline);
+            shards = stage_from(&alone, true)?;
+        }
         let mut lost = LostData { files: Vec::new(), slots: SlotRanges::default(), offset: u64::MAX };
-        for shard in stage::at(operator, target, catalog, loss.time_ms, selection, scratch)? {
+        for shard in shards {
             if shard.slots.intersects(&loss.record.slots) {
                 lost.files.push(Box::new(StagedFile(shard.path)));
                 lost.slots.add(&shard.slots);

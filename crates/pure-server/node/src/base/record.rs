@@ -36,6 +36,10 @@ impl Base {
         self.stats.expired_keys += self.effects.expired;
         self.stats.expired_fields += self.effects.expired_fields;
         self.dataset.count_changes(self.effects.dirty);
+        // After an empty start, the change log may not see a flush.
+        if !self.effects.changed_databases.is_empty() {
+            self.changes.set_changed_keys(None);
+        }
         if (self.effects.track_changed_keys || !self.observers.tracking.is_empty())
             && !self.is_plain_read(cause, &own)
         {

@@ -63,11 +63,11 @@ fn progress(context: &mut NodeContext<'_>, id: LossId) -> Outcome {
     Ok(())
 }
 
-/// Announces the writes of a recovery. After an empty start, a missing key counts as unchanged. That stops
-/// being true once lost keys come back, because clients can delete them.
+/// Announces the writes of a recovery, and ends the record of changed keys. A copy of the loss that appears
+/// later can be older than the recovered one, and clients can delete the recovered keys.
 fn refill(context: &mut NodeContext<'_>) -> Outcome {
     let Parts { below, .. } = &mut context.parts();
-    if below.changes().changed_keys().is_some_and(|changed| !changed.needs_keys()) && !below.is_replica() {
+    if !below.is_replica() {
         below.changes_mut().set_changed_keys(None);
     }
     context.reply_ok()

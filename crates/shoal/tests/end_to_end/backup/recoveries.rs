@@ -429,3 +429,17 @@ fn a_replica_that_has_moved_gives_its_lost_keys_to_no_stranger() {
     recover(&stranger, "").unwrap_err();
     assert_eq!(call(&stranger, "DBSIZE"), "0");
 }
+
+#[test]
+fn a_flush_after_an_empty_start_is_a_newer_write() {
+    let (mut primary, replica) = primary_and_replica();
+    assert_eq!(call(&primary, "SET k lost; WAIT 1 0"), "1");
+    cut_link(&replica);
+    primary.kill();
+    primary.start();
+    call(&primary, "FLUSHALL");
+    mend_link(&replica);
+    wait_for_new_stream(&primary, &replica);
+    recover(&primary, "").unwrap_err();
+    assert_eq!(call(&primary, "DBSIZE"), "0");
+}

@@ -67,7 +67,7 @@ fn data_that_are_set_aside_can_be_restored() {
 #[test]
 fn a_destination_that_cannot_set_its_data_aside_keeps_them() {
     let (mut source, destination, mut copy) = quiet_sides("", " --continue-after-loss");
-    std::fs::create_dir_all(destination.path("dump.rdb.before-sync.now/in-the-way")).unwrap();
+    std::fs::create_dir_all(destination.path("dump.rdb.before-sync.new/in-the-way")).unwrap();
     source.kill();
     source.start();
     copy.wait_for_end(1);

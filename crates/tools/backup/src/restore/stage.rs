@@ -6,7 +6,7 @@ use super::cut::{self, Cut, History};
 use super::download::{self, LocalTimeline};
 use super::first_pass::{self, UsedKeys};
 use super::replay::Replay;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, TimelineId};
 use crate::{Target, labels, periods};
 use shoal_config::RenamedCommand;
 use shoal_formats::rdb::common_version;
@@ -26,6 +26,7 @@ const STRAYS_MAX: usize = 10_000;
 
 /// The keys of one shard.
 pub(crate) struct Staged {
+    pub timeline: TimelineId,
     /// The primary that has sent the snapshot.
     pub address: String,
     pub path: PathBuf,
@@ -113,6 +114,7 @@ pub(crate) fn at(
         let shard = Shard { timeline: &local[index], used, cut: &cut, index, clock_ms, selection };
         arrivals.push(shard.write(operator, &path, &mut libraries, &mut strays)?);
         staged.push(Staged {
+            timeline: *id,
             address: timeline.address.clone(),
             path,
             slots: cut.holdings[index].own.clone(),
