@@ -139,7 +139,7 @@ fn a_target_that_returns_with_an_old_directory_loses_no_write() {
 
 #[test]
 fn sentinels_wait_for_the_data_of_the_group_while_replicas_hold_those_of_a_stranger() {
-    check_seed("a replica restarts with the data of a stranger", 10_001_796);
+    check_seed("a replica restarts with the data of a stranger", 10_003_524);
 }
 
 #[test]

@@ -36,10 +36,6 @@ impl Base {
         self.stats.expired_keys += self.effects.expired;
         self.stats.expired_fields += self.effects.expired_fields;
         self.dataset.count_changes(self.effects.dirty);
-        // After an empty start, the change log may not see a flush.
-        if !self.effects.changed_databases.is_empty() {
-            self.changes.set_changed_keys(None);
-        }
         if (self.effects.track_changed_keys || !self.observers.tracking.is_empty())
             && !self.is_plain_read(cause, &own)
         {
@@ -50,6 +46,10 @@ impl Base {
         }
         match (cause, own) {
             (Cause::Command(command, request), Some((_, session))) => {
+                // After an empty start, the change log may not see a flush.
+                if command.has(Properties::FLUSH) && self.effects.dirty > 0 {
+                    self.changes.set_changed_keys(None);
+                }
                 if self.effects.has_result_of_redis {
                     self.effects.has_result_of_redis = false;
                     self.changes.stream.misleads_replicas |= self.is_replica() && !session.is_internal;

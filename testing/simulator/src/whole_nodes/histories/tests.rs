@@ -5,7 +5,7 @@ use shoal_replication::ProofRule;
 
 #[test]
 fn the_tools_delete_no_write_that_the_source_has_lost() {
-    let report = Simulation::Histories.passes(0..22, Options::default());
+    let report = Simulation::Histories.passes(0..32, Options::default());
     for name in [
         "refills",
         "copies that stop",
