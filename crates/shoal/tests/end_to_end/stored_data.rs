@@ -219,7 +219,7 @@ fn a_backup_remembers_its_dismissed_loss_and_recovers_the_other() {
     copy(&source("stored/format-28/loss/backup"), backup.path());
     let mut primary = server(&source("stored/format-28/loss/primary"), "");
     primary.start();
-    assert!(primary.info("persistence", "loss0").unwrap().starts_with("id=45edc1dc3147,"));
+    assert!(primary.info("persistence", "loss0").unwrap().starts_with("id=acde03d4cee7,"));
     let printed = recover(&primary, &["--backup", backup.path().to_str().unwrap()]);
     assert_eq!(primary.call(&["MGET", "a", "dismissed", "c", "b"]), "lost\n\n\nnewer", "{printed}");
 }
