@@ -10,7 +10,8 @@ use shoal_protocol::value::{Decoder, Value};
 use shoal_store::Entry;
 use shoal_store::table::Item as _;
 
-const DAMAGED_LIST: &str = "The key list of the loss is damaged, or belongs to another file.";
+const DAMAGED_LIST: &str = "The key list of the loss is damaged, or belongs to another file. If you delete that file, whose \
+    name ends with the ID of the loss, each key that differs is a conflict.";
 
 /// The node that lists the loss.
 pub trait Keeper {

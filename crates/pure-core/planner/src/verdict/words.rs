@@ -8,7 +8,7 @@ use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
 
-const READ_KEPT: &str = "If keys are missing, `shoal restore FILE ADDRESS` can load the file into an empty server, where you can read them. Delete the file otherwise.";
+const READ_KEPT: &str = "If keys, functions or search indexes are missing, `shoal restore FILE ADDRESS` can load the file into an empty server, where you can read them. Delete the file otherwise.";
 const FREE_SPACE: &str = "Free disk space, or enlarge the disk.";
 
 /// The text and the advice.
