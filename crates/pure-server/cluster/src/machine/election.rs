@@ -208,7 +208,7 @@ impl Election {
             Phase::Scheduled { .. } => effects.extend(self.wait_or_start(state, rng, status, is_manual)),
             Phase::Saving { .. } => {}
             &Phase::Voting { asked_at, epoch, ref votes, ask_again_at, .. } => {
-                if votes.len() >= state.nodes().quorum() {
+                if state.nodes().is_majority(votes, 0) {
                     effects.push(win(state, epoch));
                 } else if !is_manual
                     && now.ms_since(asked_at) > QUICK_ELECTION_MS

@@ -487,11 +487,10 @@ impl SlotClaims {
     }
 
     fn count_agreements(&mut self, state: &mut State) {
-        let quorum = state.nodes().quorum();
         let saved_epoch = state.saved_epoch();
         let is_agreed = |attempt: &&Attempt| {
-            let votes = attempt.votes.len() + usize::from(attempt.own_vote);
-            attempt.known.unwrap_or(attempt.epoch) <= saved_epoch && votes >= quorum
+            attempt.known.unwrap_or(attempt.epoch) <= saved_epoch
+                && state.nodes().is_majority(&attempt.votes, usize::from(attempt.own_vote))
         };
         let config_epoch = state.me().config_epoch;
         let agreed_epoch = |agreement: &SlotClaim| match agreement.purpose {

@@ -6,6 +6,7 @@ use crate::name_index::NameIndex;
 use crate::view::NodeKey;
 use crate::{ClientAddress, FailureReports, HostAddress, NodeFlags, NodeId, SlotSet};
 use shoal_state_machine::Monotonic;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The client port, the other client port and the bus port.
@@ -470,6 +471,30 @@ impl NodeTable {
     pub fn quorum(&self) -> usize {
         debug_assert_eq!(self.voter_count, self.voters().count());
         self.voter_count / 2 + 1
+    }
+
+    /// Whether these votes decide an election or a claim. `own_votes` are added to them.
+    ///
+    /// A node that has lost its slots since its vote was probably replaced before, so its successor may have
+    /// voted for another node. Such a successor still counts among the voters while its claim is unknown here.
+    /// Otherwise the majority would shrink with each replaced primary that this node meets.
+    pub fn is_majority(&self, votes: &BTreeSet<NodeKey>, own_votes: usize) -> bool {
+        let valid = votes.iter().filter(|&&key| self.get(key).is_some_and(Node::votes)).count();
+        2 * (valid + own_votes) > self.voter_count + self.unknown_successors()
+    }
+
+    /// The number of shards without a voter in which a node follows a node that is a replica in this table.
+    fn unknown_successors(&self) -> usize {
+        let primaries = self.nodes.iter().filter_map(|node| self.get(node.primary?));
+        let mut shards: BTreeSet<NodeId> =
+            primaries.filter(|primary| primary.is_replica()).map(|primary| primary.shard_id).collect();
+        let is_of_voter = |node: &&Node| {
+            node.votes() || node.primary.and_then(|key| self.get(key)).is_some_and(Node::votes)
+        };
+        for node in self.nodes.iter().filter(is_of_voter) {
+            shards.remove(&node.shard_id);
+        }
+        shards.len()
     }
 
     pub fn greatest_config_epoch(&self) -> u64 {

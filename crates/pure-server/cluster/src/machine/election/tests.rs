@@ -37,6 +37,26 @@ fn a_majority_promotes_the_replica() {
     assert_eq!(state.me().config_epoch, 7);
 }
 
+/// Node 0 votes, and then says that it follows node 3. This node has not heard of that promotion.
+#[test]
+fn a_replaced_voter_neither_counts_nor_shrinks_the_majority() {
+    let mut state = state(4);
+    let mut election = voting(&mut state);
+    election.on_vote(&mut state, NodeKey(0), 7);
+    crate::machine::slots::learn(&mut state, NodeKey(0), &Header { primary: Some(id(3)), ..header(0) });
+    election.on_vote(&mut state, NodeKey(2), 7);
+    assert_eq!(run(&mut election, &mut state), []);
+
+    // With two such shards, the failed primary alone would be a majority of the known voters.
+    crate::machine::slots::learn(&mut state, NodeKey(2), &Header { primary: Some(id(5)), ..header(2) });
+    election.on_vote(&mut state, NodeKey(1), 7);
+    assert_eq!(run(&mut election, &mut state), []);
+
+    crate::machine::slots::on_update(&mut state, id(3), 6, &slots_of(0).into());
+    election.on_vote(&mut state, NodeKey(3), 7);
+    assert_eq!(run(&mut election, &mut state), [Effect::Promote]);
+}
+
 #[test]
 fn a_manual_failover_ends_with_the_pause_of_the_primary() {
     for (named_ms, limit_ms) in [(None, 5000), (Some(1000), 1000), (Some(20_000), 9000)] {
