@@ -166,6 +166,12 @@ pub fn lacks_members(goal: &Goal, layout: &Layout) -> bool {
     Shards::new(goal, layout).owners().any(|shard| shard.running().count() < goal.members())
 }
 
+/// Whether the numbers of slots of the primaries differ by at most one.
+pub fn has_equal_shares(layout: &Layout) -> bool {
+    let shares = || layout.owners().map(Node::slot_count);
+    shares().max() <= shares().min().map(|least| least + 1)
+}
+
 impl<'a> HealingStep<'a> {
     fn silent_node(&self) -> Option<&'a Node> {
         let nodes = match *self {

@@ -7,7 +7,7 @@ use super::reports::Reports;
 use super::shared_goal::{Change, SharedGoal};
 use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
 use crate::{LogLevel, NodeId};
-use shoal_planner::steps::{lacks_members, unfit_members};
+use shoal_planner::steps::{has_equal_shares, lacks_members, unfit_members};
 use shoal_planner::{Cause, Goal, HealingStep, Layout, Next, Node, Obstacle};
 use shoal_state_machine::{Backoff, Monotonic, record_situation};
 
@@ -106,8 +106,7 @@ impl Coordinator {
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);
         }
-        // An unfit node can stay for long. The shards then have their slots, unless it should succeed a
-        // leaving primary.
+        // An unfit node can stay for long, so the cluster gets its ID beside it.
         let has_size = match next {
             Next::Wait(Obstacle::Unfit(_, unfitness)) => !unfitness.is_brief(),
             _ => next == Next::Reached,
@@ -220,7 +219,9 @@ impl Coordinator {
                 Change { shards: Some(line.shards), replicas: Some(line.replicas), ..Change::default() };
             return Some(SharedGoal { line, ..old.changed(change) });
         }
-        let balances = !has_size && (old.balances || layout.owners().count() != usize::from(old.size.shards));
+        // An obstacle can make the goal look as near as possible while slots still have to move.
+        let balances = layout.owners().count() != usize::from(old.size.shards)
+            || old.balances && !(has_size && has_equal_shares(layout));
         (balances != old.balances).then(|| SharedGoal {
             revision: old.revision.saturating_add(1),
             balances,
