@@ -25,6 +25,16 @@ pub struct Seed {
     pub bus_port: u16,
 }
 
+/// The reason for a node of a founded cluster to search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    Nothing,
+    /// This node coordinates, and a shard lacks a member.
+    Members,
+    /// This node gets no status.
+    Coordinator,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
     /// Each entry, with its last addresses.
@@ -88,11 +98,10 @@ impl Discovery {
         self.visit = Some((now, text));
     }
 
-    /// `needs_nodes` tells that a node of a founded cluster has a reason to search.
-    pub fn tick(&mut self, turn: &mut Turn<'_>, needs_nodes: bool) {
+    pub fn tick(&mut self, turn: &mut Turn<'_>, need: Need) {
         self.visit.take_if(|(at, _)| turn.now.ms_since(*at) > VISIT_MS);
         let is_founded = is_founded(turn.view);
-        self.is_searching = needs_nodes || !is_founded;
+        self.is_searching = need != Need::Nothing || !is_founded;
         let interval_ms = if is_founded { STATUS_VALID_MS } else { FIRST_INTERVAL_MS };
         let due_at =
             *self.next_round_at.get_or_insert(turn.now.plus_ms(if is_founded { ANSWER_MS } else { 0 }));
@@ -101,10 +110,13 @@ impl Discovery {
             self.next_round_at = Some(turn.now.plus_ms(ANSWER_MS));
         } else if due_at <= turn.now {
             self.next_round_at = Some(turn.now.plus_ms(interval_ms));
-            // A known node may have forgotten this one. It then answers pings, but never connects.
+            // A known node may have forgotten this one. It then answers pings, but never connects. A link from
+            // it can be older than that, so only the status of a coordinator proves that this node is known.
+            let trusts_links = need != Need::Coordinator || !is_founded;
             let knows_me = |id: NodeId| {
-                id == turn.me.id
-                    || turn.view.node_by_name(id.as_bytes()).is_some_and(|node| node.link_from.is_some())
+                let has_called =
+                    turn.view.node_by_name(id.as_bytes()).is_some_and(|node| node.link_from.is_some());
+                id == turn.me.id || trusts_links && has_called
             };
             let strange =
                 self.contacts().filter(|contact| !self.node_at(turn.view, *contact).is_some_and(knows_me));

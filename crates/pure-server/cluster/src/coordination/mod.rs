@@ -32,7 +32,7 @@ pub use shoal_planner::fitness::{Condition, Level, SLOW_SYNC_MS, Unfitness, need
 use crate::view::{NodeFacts, ViewRole};
 use crate::{ClusterView, Contact, LogLevel, NodeFlags, NodeId, SlotRanges};
 use coordinator::Coordinator;
-use discovery::Discovery;
+use discovery::{Discovery, Need};
 use founding::Founding;
 use losses::Losses;
 use message::{Message, Report, Status, Task, TaskOrder};
@@ -258,9 +258,12 @@ impl Coordination {
         self.defend_change(turn);
         self.founding.tick(turn, &self.record);
         let status = self.current_status(turn.now).map(|status| (status.state, status.lacks_members));
-        let lacks_nodes =
-            self.coordinator.is_some() && status.is_some_and(|(_, lacks_members)| lacks_members);
-        self.discovery.tick(turn, status.is_none() || lacks_nodes);
+        let need = match status {
+            None => Need::Coordinator,
+            Some((_, true)) if self.coordinator.is_some() => Need::Members,
+            Some(_) => Need::Nothing,
+        };
+        self.discovery.tick(turn, need);
         if status.is_some_and(|(state, _)| state == State::Reached) {
             self.losses.forget_leftover(turn);
         }
