@@ -17,6 +17,7 @@ use super::{Base, Below, Housekeeping};
 use crate::host::{Action, SnapshotTarget};
 use shoal_config::{Config, MemoryLimit};
 use shoal_state_machine::Monotonic;
+use shoal_store::compression::Compression;
 use shoal_store::context::MemoryGauge;
 
 /// The program, its stacks and the gaps in its pages need this size, and this part of the available memory
@@ -30,6 +31,11 @@ const LEAST_SHARE: u64 = 32;
 /// A holder with less than this part of the budget (1/4) is never given up.
 /// Backlogs always have this much room.
 const HOLDER_SHARE: u64 = 4;
+/// Each snapshot needs up to this much for its thread and for search indexes, even without writers.
+const SNAPSHOT_BUFFERS_BYTES: u64 = 1280 << 10;
+/// The walk of a snapshot reads at most this part of the budget (1/16) ahead, and one slice of that size. So
+/// only writers can make a snapshot a holder.
+const SNAPSHOT_AHEAD_SHARE: u64 = 4 * HOLDER_SHARE;
 /// The writers of a backlog with less than this part of the room (1/8) are not slowed, and it stays in
 /// memory.
 const CAUSE_SHARE: u64 = 8;
@@ -133,6 +139,10 @@ impl Budget {
         self.limit_bytes.map_or(u64::MAX, |bytes| bytes / 2)
     }
 
+    pub fn snapshot_ahead_max_bytes(&self) -> u64 {
+        self.limit_bytes.map_or(u64::MAX, |bytes| (bytes / SNAPSHOT_AHEAD_SHARE).max(1))
+    }
+
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes
     }
@@ -172,11 +182,14 @@ impl Base {
         counts.into_iter().flatten().fold(0, u64::saturating_add)
     }
 
-    /// The part of the replication backlog that the user has chosen beyond its share of the budget.
-    /// It never shrinks, so clients and replicas would pay for it without end if it counted.
-    fn backlog_beyond_budget_bytes(&self) -> u64 {
-        let held_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
-        held_bytes.saturating_sub(self.budget.buffer_max_bytes())
+    /// The part of the fixed memory that exceeds half of the budget. That memory is the replication backlog of
+    /// the chosen size, and the buffers of a snapshot and of compression. Nothing that the node gives up makes it
+    /// smaller, so clients, replicas and snapshots would pay for it without end if it counted.
+    fn fixed_beyond_budget_bytes(&self, snapshot_bytes: u64) -> u64 {
+        let backlog_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
+        let compression_bytes = self.dataset.keys().compression().map_or(0, Compression::size_bytes);
+        let fixed_bytes = backlog_bytes + compression_bytes + snapshot_bytes.min(SNAPSHOT_BUFFERS_BYTES);
+        fixed_bytes.saturating_sub(self.budget.buffer_max_bytes())
     }
 }
 
@@ -208,11 +221,11 @@ impl Below<'_> {
             MemoryGauge { process_bytes: self.host.memory_counter(), uncounted_bytes: used_bytes };
         let data_bytes = process_bytes.saturating_sub(used_bytes);
         self.budget.limit_bytes = limit_of(&self.core.config, data_bytes);
-        let used_bytes = used_bytes.saturating_sub(self.backlog_beyond_budget_bytes());
-        self.budget.used_bytes = used_bytes;
-        let limit_bytes = self.budget.limit_bytes.unwrap_or(u64::MAX);
         let stalled_ms = self.snapshots().stalled_ms(now);
         let snapshot_bytes = stalled_ms.map_or(0, |_| self.dataset.keys().snapshot_memory().bytes());
+        let used_bytes = used_bytes.saturating_sub(self.fixed_beyond_budget_bytes(snapshot_bytes));
+        self.budget.used_bytes = used_bytes;
+        let limit_bytes = self.budget.limit_bytes.unwrap_or(u64::MAX);
         self.set_pace(limit_bytes, snapshot_bytes, backlogs);
         self.pace_snapshot_for_disk(data_bytes, snapshot_bytes, stalled_ms);
         self.spool_snapshot(stalled_ms.is_some());
@@ -235,7 +248,8 @@ impl Below<'_> {
             (backlogs.export_bytes, Holder::Export),
         ];
         let is_hopeless = is_growing || stalled_ms >= Some(STUCK_MS);
-        let snapshot = (is_large(snapshot_bytes) && is_hopeless).then_some(Holder::Snapshot);
+        let old_value_bytes = snapshot_bytes.saturating_sub(SNAPSHOT_BUFFERS_BYTES);
+        let snapshot = (is_large(old_value_bytes) && is_hopeless).then_some(Holder::Snapshot);
         let largest = connections.into_iter().filter(|&(bytes, _)| is_large(bytes)).max();
         let holder = largest.map(|(_, holder)| holder).or(snapshot)?;
         self.give_up(holder, limit_bytes);

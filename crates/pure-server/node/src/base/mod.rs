@@ -518,7 +518,8 @@ impl Below<'_> {
         let key_delay_us = u64::try_from(self.core.config.rdb_key_save_delay_us).unwrap_or(0);
         let method = self.core.config.snapshot_method;
         let sync_often = self.core.config.rdb_save_incremental_fsync;
-        SnapshotContext { method, options, key_delay_us, sync_often }
+        let ahead_max_bytes = self.budget.snapshot_ahead_max_bytes();
+        SnapshotContext { method, options, key_delay_us, sync_often, ahead_max_bytes }
     }
 
     /// Starts a background snapshot.

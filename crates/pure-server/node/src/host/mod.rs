@@ -157,6 +157,8 @@ pub struct SnapshotContext {
     pub key_delay_us: u64,
     /// The file is synced every few megabytes, not only at its end.
     pub sync_often: bool,
+    /// The most memory for the copies of keys that wait for the thread.
+    pub ahead_max_bytes: u64,
 }
 
 /// The state of writing to the append-only file.

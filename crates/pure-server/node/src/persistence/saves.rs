@@ -22,6 +22,8 @@ pub(crate) struct Saves {
     last_save_at: Monotonic,
     /// The number of background snapshots that have failed since the last successful snapshot.
     failures: u64,
+    /// The node has stopped the last background snapshot, for example for lack of memory.
+    was_stopped: bool,
     /// The duration of the last background snapshot.
     last_duration_s: Option<u64>,
     /// The start time of the running background snapshot.
@@ -167,6 +169,7 @@ impl Saves {
             (SnapshotTarget::File, Err(reason)) => {
                 below.warn(&format!("Background saving error: {reason}"));
                 self.failures += u64::from(!snapshot.is_cancelled);
+                self.was_stopped = snapshot.is_cancelled;
             }
             (_, Ok(report)) => {
                 self.last_copied_bytes = report.copied_bytes;
@@ -207,7 +210,8 @@ impl Saves {
         let has_changed = self.was_closed.replace(is_closed) == Some(!is_closed);
         self.is_scheduled |= has_changed && !aof.is_enabled() && !below.config().save.0.is_empty();
         let tried_ms_ago = self.last_try_at.map_or(u64::MAX, |at| below.now.monotonic.ms_since(at));
-        if self.has_failed() && tried_ms_ago <= RETRY_AFTER_MS {
+        let must_pause = self.has_failed() || self.was_stopped && !self.is_scheduled;
+        if must_pause && tried_ms_ago <= RETRY_AFTER_MS {
             return;
         }
         let saved_ms_ago = below.now.monotonic.ms_since(self.last_save_at);
@@ -255,6 +259,7 @@ impl Saves {
         self.last_save_at = now.monotonic;
         self.saves += 1;
         self.failures = 0;
+        self.was_stopped = false;
     }
 }
 
@@ -262,6 +267,24 @@ impl Saves {
 mod tests {
     use super::*;
     use crate::testing::Ground;
+
+    #[test]
+    fn a_stopped_snapshot_is_not_repeated_at_once() {
+        let mut ground = Ground::new("save 1 1");
+        let mut saves = Saves::new(ground.host.clock);
+        let aof = Aof::default();
+        ground.base.dataset_mut().count_changes(3);
+        ground.host.advance_us(1_001_000);
+        saves.save_if_due(&mut ground.below(), &aof);
+        ground.below().cancel_snapshot();
+        let snapshot = ground.end_snapshot();
+        saves.snapshot_ended(&mut ground.below(), snapshot, &Err("stopped".to_owned()));
+        for (wait_ms, is_saving) in [(RETRY_AFTER_MS, false), (1, true)] {
+            ground.host.advance_us(wait_ms * 1000);
+            saves.save_if_due(&mut ground.below(), &aof);
+            assert_eq!(ground.base.snapshots().is_saving(), is_saving);
+        }
+    }
 
     #[test]
     fn a_failed_snapshot_is_retried_later_and_keeps_its_changes() {

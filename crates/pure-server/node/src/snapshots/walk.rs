@@ -8,7 +8,7 @@ use crate::host::{Backlog, Host, SnapshotContext};
 use shoal_state_machine::Monotonic;
 
 /// The walk stops while the work of the thread exceeds this share of the used memory (1/100), within these
-/// bounds.
+/// bounds. A small budget lowers the result further.
 const AHEAD_SHARE: u64 = 100;
 const AHEAD_MIN_BYTES: u64 = 512 * 1024;
 const AHEAD_MAX_BYTES: u64 = 4 * 1024 * 1024;
@@ -28,7 +28,8 @@ impl Walk {
         Self {
             is_visiting: true,
             ahead_bytes: (context.options.used_memory_bytes / AHEAD_SHARE)
-                .clamp(AHEAD_MIN_BYTES, AHEAD_MAX_BYTES),
+                .clamp(AHEAD_MIN_BYTES, AHEAD_MAX_BYTES)
+                .min(context.ahead_max_bytes),
             backlog: Backlog::default(),
             moved_at: now,
         }
@@ -38,7 +39,7 @@ impl Walk {
         let shell = host.snapshots();
         let before = self.backlog;
         self.backlog = shell.backlog();
-        let slice_bytes = shell.slice_bytes();
+        let slice_bytes = shell.slice_bytes().min(self.ahead_bytes);
         let has_moved = self.backlog.batches != before.batches || self.backlog.bytes != before.bytes;
         if has_moved || self.backlog.weight == 0 {
             self.moved_at = now;

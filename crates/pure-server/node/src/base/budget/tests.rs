@@ -104,6 +104,25 @@ fn a_stuck_snapshot_is_cancelled_last_and_costs_no_key() {
 }
 
 #[test]
+fn a_small_budget_does_not_end_a_snapshot_without_writers() {
+    let mut fixture = Fixture::new();
+    fixture.run("DEBUG POPULATE 20000 key 100");
+    fixture.check("CONFIG SET maxmemory-extra 256kb", "+OK");
+    fixture.host.is_disk_slow = true;
+    fixture.advance_ms(100);
+    fixture.check_start("BGSAVE", "+Background");
+    (0..100).for_each(|_| fixture.advance_ms(1));
+    assert!((1..64 << 10).contains(&snapshot_bytes(&fixture)), "{}", snapshot_bytes(&fixture));
+    let memory = fixture.node.keyspace().snapshot_memory().clone();
+    let _buffers = [MIB, MIB / 8].map(|bytes| {
+        let claim = memory.claim(bytes as usize);
+        fixture.advance_ms(STUCK_MS);
+        claim
+    });
+    assert_eq!(fixture.host.cancelled_snapshots, 0);
+}
+
+#[test]
 fn a_snapshot_that_moves_survives_one_large_value_but_not_further_growth() {
     let mut fixture = stalled(SnapshotTarget::File, &[("maxmemory-extra", "8mb")]);
     let memory = fixture.node.keyspace().snapshot_memory().clone();
