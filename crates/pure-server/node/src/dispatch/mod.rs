@@ -197,6 +197,10 @@ impl Node {
         command: Option<&'static Command>,
         refusal: Refusal,
     ) {
+        // Such an error only makes the client ask again, so it need not wait for a majority. If it waited, a
+        // replaced primary would close the connection, and the client could not tell that nothing has run.
+        let is_free = session.output.is_approved()
+            && matches!(&refusal, Refusal::Route(misroute) if !matches!(misroute, Misroute::Elsewhere { is_ask: true, .. }));
         let (mut error, is_misroute) = match refusal {
             Refusal::Route(misroute) => (misroute.reply(&self.base, session), true),
             Refusal::Redirect(error) => (error, true),
@@ -240,6 +244,9 @@ impl Node {
             }
         }
         session.reply().error(&error);
+        if is_free {
+            session.output.approve_new();
+        }
         if !session.is_script {
             end_asking(session);
         }
