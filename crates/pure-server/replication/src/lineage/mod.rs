@@ -150,6 +150,13 @@ impl Lineage {
         part
     }
 
+    /// Returns only the ancestors with this ID.
+    #[must_use]
+    pub fn of_stream(&self, id: ReplicationId) -> Self {
+        let ancestors = self.ancestors.iter().filter(|ancestor| ancestor.id == id).cloned().collect();
+        Self { ancestors, ..Self::default() }
+    }
+
     /// The slots about which it says something.
     pub fn slots(&self) -> SlotRanges {
         let mut slots = self.complete.clone();

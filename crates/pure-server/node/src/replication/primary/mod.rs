@@ -43,7 +43,7 @@ use refusal::log_refusal;
 use replicas::{ReplicaTable, Stage};
 use shoal_protocol::Features;
 use shoal_protocol::request::SharedBytes;
-use shoal_replication::{Choice, choose};
+use shoal_replication::{Choice, LineageRecord, choose};
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
@@ -481,6 +481,7 @@ impl Primary {
         );
         below.notice(&text);
         self.replicas.count_good(below);
+        announce_branch(below, start);
         true
     }
 
@@ -490,6 +491,17 @@ impl Primary {
         config.dual_channel_replication_enabled
             && config.repl_diskless_sync
             && self.replicas.get(handle).is_some_and(|replica| replica.has_dual_channel)
+    }
+}
+
+/// Tells the replicas where the previous stream has ended, if one of them continues at `start` before that place.
+/// It takes the new ID at once, so its lineage would lack the rest of the previous stream.
+fn announce_branch(below: &mut Below<'_>, start: u64) {
+    let Some((previous, _)) = below.stream().second_id().filter(|(_, end)| start < *end) else { return };
+    // A planned failover needs a stream that has ended.
+    if !below.is_replica() && !below.pauses().awaits_replica() {
+        let record = LineageRecord::Inherited(below.stream().lineage.of_stream(previous));
+        below.changes_mut().add_own(0, ["ECHO", &record.to_string()]);
     }
 }
 

@@ -136,3 +136,19 @@ fn a_replica_sets_its_own_keys_aside() {
     net.check(1, "EXISTS own", ":0");
     assert!(net.node(1).host.has_logged("Clients have written to this replica."));
 }
+
+#[test]
+fn a_replica_that_catches_up_after_a_failover_has_the_whole_previous_stream() {
+    let mut net = Net::new(3, &[], 1);
+    net.follow(1, 0);
+    net.follow(2, 0);
+    net.check(0, "SET a 1", "+OK");
+    net.set_reachable(0, false);
+    net.cut(2);
+    net.check(0, "SET b 1", "+OK");
+    net.check(1, "REPLICAOF NO ONE", "+OK");
+    net.follow(2, 1);
+    assert_eq!(net.statistic(1, "sync_full"), "0");
+    let [primary, replica] = [1, 2].map(|index| net.node(index).text("INFO lineage"));
+    assert_eq!(replica, primary);
+}
