@@ -482,6 +482,11 @@ impl Timeline {
         self.owned.last().map(|dated| &dated.slots)
     }
 
+    /// Whether it still has one of these slots at its end.
+    pub fn ends_with_any(&self, slots: &SlotRanges) -> bool {
+        self.last_slots().is_some_and(|own| own.intersects(slots))
+    }
+
     pub fn stream_id(&self) -> Option<ReplicationId> {
         ReplicationId::parse(self.replication_id.as_bytes())
     }

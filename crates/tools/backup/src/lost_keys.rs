@@ -47,6 +47,8 @@ struct Candidates<'a> {
     sample_bits: u32,
     /// A lost command names no keys.
     has_other_change: bool,
+    /// The slots have left the timeline, so its stream can have the deletions of all their keys.
+    have_slots_left: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -109,8 +111,14 @@ impl Count {
 
     fn compare(&self, target: &Target) -> Outcome<u64> {
         let slots = &self.fallback.slots;
-        let mut candidates =
-            Candidates { slots, keys: HashMap::new(), sample_bits: 0, has_other_change: false };
+        let have_slots_left = !self.timeline.ends_with_any(slots);
+        let mut candidates = Candidates {
+            slots,
+            keys: HashMap::new(),
+            sample_bits: 0,
+            has_other_change: false,
+            have_slots_left,
+        };
         if self.common.is_none()
             && let Some(snapshot) = &self.timeline.snapshot
         {
@@ -175,7 +183,8 @@ impl Candidates<'_> {
         match StreamEvent::of(request) {
             StreamEvent::Other(command) if command.flags.contains(Flags::WRITE) => {
                 // Expiry and eviction arrive as these commands.
-                let deletes = matches!(command.id, CommandId::Del | CommandId::Unlink);
+                let deletes =
+                    matches!(command.id, CommandId::Del | CommandId::Unlink) && !self.have_slots_left;
                 let mut has_keys = false;
                 keys::for_each(command, request, |key| {
                     has_keys = true;
@@ -299,7 +308,22 @@ mod tests {
     use shoal_protocol::OwnedRequest;
 
     fn candidates(slots: &SlotRanges) -> Candidates<'_> {
-        Candidates { slots, keys: HashMap::new(), sample_bits: 0, has_other_change: false }
+        Candidates {
+            slots,
+            keys: HashMap::new(),
+            sample_bits: 0,
+            has_other_change: false,
+            have_slots_left: false,
+        }
+    }
+
+    #[test]
+    fn the_keys_that_a_node_drops_with_their_slot_are_lost() {
+        let slots = SlotRanges::all();
+        let mut candidates = Candidates { have_slots_left: true, ..candidates(&slots) };
+        candidates.see_earlier(&Item { name: b"a", is_key: true, expiry_ms: None, digest: 1 });
+        candidates.see_command(&OwnedRequest::new(["DEL", "a"]).as_request());
+        assert_eq!(candidates.count(), 1);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::catalog::{Catalog, Snapshot as StoredSnapshot, Timeline};
 use crate::losses::{self, PresentLoss};
 use crate::restore::stage::{self, Selection, Staged};
 use crate::{Target, bridges, periods};
+use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
 use shoal_manager::Operator;
@@ -56,6 +57,8 @@ struct LostData<'a> {
     slots: SlotRanges,
     /// Each file has its stream at least up to this offset.
     offset: u64,
+    /// Clients may have changed keys between these files and the loss.
+    is_earlier: bool,
 }
 
 struct StagedFile(PathBuf);
@@ -168,7 +171,9 @@ impl<'a> BackupLosses<'a> {
             fail!(Missing: "{target} cannot restore the slots of the loss {id}.");
         }
         let lineage = self.lineage_of(timeline)?;
-        let later = loss.later.iter().flatten().filter_map(|id| catalog.timelines.get(id));
+        // Earlier data prove nothing, so each difference is a conflict.
+        let later = loss.later.iter().flatten().filter(|_| !lost.is_earlier);
+        let later = later.filter_map(|id| catalog.timelines.get(id));
         let mut files = Vec::new();
         for later in later {
             let Some(snapshot) = own_snapshot(later) else { continue };
@@ -186,9 +191,10 @@ impl<'a> BackupLosses<'a> {
             later_writes: later_writes.clone(),
             may_evict,
         }));
+        let is_earlier = lost.is_earlier;
         let lost = Vec::from_iter(lost.files.iter().map(AsRef::as_ref));
         // Without the state after the loss, a restart from an old file looks like an empty start.
-        let lineage = loss.later.is_some().then_some(lineage);
+        let lineage = (loss.later.is_some() && !is_earlier).then_some(lineage);
         let head = KeyListHead { slots: slots.clone(), lineage, ..KeyListHead::default() };
         recover_from_snapshots(&lost, &head, &later, recovery).map_err(|text| ErrorKind::Server.error(text))
     }
@@ -213,28 +219,45 @@ impl<'a> BackupLosses<'a> {
         timeline: &'t Timeline,
     ) -> Outcome<LostData<'t>> {
         let Self { target, catalog, .. } = self;
-        if timeline.usable_ms().is_none_or(|(first_ms, _)| loss.time_ms < first_ms)
+        // The changes during an outage of the backup have no time. If the slots have left during it, the stream
+        // can have the deletions of their keys too, so only the time before the outage counts.
+        let has_left = !timeline.ends_with_any(&loss.record.slots);
+        let outage = timeline
+            .undated_ms
+            .iter()
+            .find(|(after, before)| *after < loss.time_ms && loss.time_ms < *before);
+        let earlier_ms = outage.filter(|_| has_left).map(|(after, _)| after / STEP_MS * STEP_MS);
+        let time_ms = earlier_ms.unwrap_or(loss.time_ms);
+        let is_earlier = earlier_ms.is_some();
+        if timeline.usable_ms().is_none_or(|(first_ms, _)| time_ms < first_ms)
             && let Some(snapshot) = own_snapshot(timeline)
         {
             record_situation("a recovery reads a timeline that is too short for a restore", || true);
             let slots = timeline.owned.first().map(|first| first.slots.clone()).unwrap_or_default();
             let file = Box::new(StoredFile { target, snapshot });
-            return Ok(LostData { files: vec![file], slots, offset: timeline.origin });
+            return Ok(LostData { files: vec![file], slots, offset: timeline.origin, is_earlier });
         }
         let stage_from = |catalog: &Catalog, is_partial| {
             let selection = Selection { is_partial, ..Selection::default() };
-            stage::at(operator, target, catalog, loss.time_ms, selection, scratch)
+            stage::at(operator, target, catalog, time_ms, selection, scratch)
         };
-        let mut shards = stage_from(catalog, loss.is_partial)?;
+        let stage_alone = || {
+            let mut alone = catalog.clone();
+            alone.timelines.retain(|id, _| *id == loss.timeline);
+            alone.timelines.values_mut().for_each(|timeline| timeline.undated_ms.clear());
+            stage_from(&alone, true)
+        };
+        record_situation("a loss has happened during an outage of the backup", || outage.is_some());
+        let mut shards =
+            if outage.is_some() { stage_alone()? } else { stage_from(catalog, loss.is_partial)? };
         // A restore gives a slot to its new owner, but that one can be the node that lacks the keys.
         let is_of_other =
             |shard: &Staged| shard.timeline != loss.timeline && shard.slots.intersects(&loss.record.slots);
         if shards.iter().any(is_of_other) {
-            let mut alone = catalog.clone();
-            alone.timelines.retain(|id, _| *id == loss.timeline);
-            shards = stage_from(&alone, true)?;
+            shards = stage_alone()?;
         }
-        let mut lost = LostData { files: Vec::new(), slots: SlotRanges::default(), offset: u64::MAX };
+        let mut lost =
+            LostData { files: Vec::new(), slots: SlotRanges::default(), offset: u64::MAX, is_earlier };
         for shard in shards {
             if shard.slots.intersects(&loss.record.slots) {
                 lost.files.push(Box::new(StagedFile(shard.path)));

@@ -74,9 +74,14 @@ impl Storage {
         Some(self.catalog.set_aside.first()?.reason())
     }
 
-    /// The times that `shoal backup list` marks with `LOSS`, the oldest first.
-    pub fn loss_times_ms(&self) -> Vec<u64> {
-        let losses = losses::of(&self.catalog, &periods::of(&self.catalog));
+    /// The times that `shoal backup list` marks with `LOSS`, the oldest first. With `awaits_counts`, it leaves
+    /// out a fall of the number of keys that no backup has examined yet. No warning or report names such a fall.
+    pub fn loss_times_ms(&self, awaits_counts: bool) -> Vec<u64> {
+        let mut losses = losses::of(&self.catalog, &periods::of(&self.catalog));
+        losses.retain(|loss| {
+            let is_uncounted = loss.shortfall.as_ref().is_some_and(|found| found.counted_keys.is_none());
+            !(awaits_counts && is_uncounted && !loss.is_recoverable())
+        });
         losses.iter().map(|loss| loss.times_ms.0).collect()
     }
 

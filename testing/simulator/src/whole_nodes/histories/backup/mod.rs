@@ -103,7 +103,7 @@ impl Backups {
         for _ in 0..LAST_ATTEMPTS {
             differences = &self.catch_up(source)? ^ &expected;
             if differences.is_empty() {
-                return Ok(());
+                return self.complaint().map_or(Ok(()), Err);
             }
         }
         Err(format!("the newest backup and the source differ in the writes {differences:?}"))
@@ -112,8 +112,12 @@ impl Backups {
     /// The reason for a state that is set aside, or a loss that `shoal backup list` shows.
     pub fn complaint(&self) -> Option<String> {
         let storage = &self.machine.borrow().storage;
-        let loss =
-            || storage.loss_times_ms().first().map(|time_ms| format!("the backup lists a loss at {time_ms}"));
+        let loss = || {
+            storage
+                .loss_times_ms(!self.has_caught_up)
+                .first()
+                .map(|time_ms| format!("the backup lists a loss at {time_ms}"))
+        };
         storage.set_aside().or_else(loss)
     }
 
