@@ -92,7 +92,8 @@ impl ExpiringKeys {
             let asked_unix_ms = unix_ms(cluster);
             let line = format!("PEXPIRETIME {}", key.name);
             let reply = operator.insist(cluster, |operator, cluster| operator.order(cluster, node, &line))?;
-            let is_clock_wrong = !key.is_lasting && !cluster.network.clock_offsets_us.is_empty();
+            let has_wrong_clocks = !cluster.network.clock_offsets_us.is_empty();
+            let is_clock_wrong = !key.is_lasting && has_wrong_clocks;
             let may_be_missing = unix_ms(cluster) >= key.expires_unix_ms
                 || is_clock_wrong
                 || cluster.clients.history.may_lose_keys(key.slot);
@@ -100,10 +101,12 @@ impl ExpiringKeys {
             match reply {
                 Value::Integer(MISSING) if may_be_missing => cluster.journal.count("expired keys", 1),
                 Value::Integer(unix_ms) if may_exist && unix_ms.unsigned_abs() == key.expires_unix_ms => {}
-                // MIGRATE sends the remaining time, so the time of the transfer is added to it.
+                // MIGRATE sends the remaining time, so the time of the transfer is added to it, and so is the
+                // difference between the two clocks.
                 Value::Integer(unix_ms)
                     if cluster.journal.number("migrations by key") > 0
-                        && unix_ms > key.expires_unix_ms.cast_signed() => {}
+                        && (unix_ms > key.expires_unix_ms.cast_signed()
+                            || has_wrong_clocks && unix_ms > 0) => {}
                 _ => {
                     return Err(format!(
                         "{} must expire at {}, but n{node} says {} at {asked_unix_ms}",

@@ -63,6 +63,7 @@ mod ballast;
 mod bus;
 mod caller;
 mod clients;
+mod clocks;
 mod cluster;
 mod contents;
 mod executor;

@@ -2,6 +2,7 @@
 
 use super::ballast::{Ballast, check_evictions};
 use super::clients::{Clients, TIMEOUT_US};
+use super::clocks::ClockJump;
 use super::cluster::Cluster;
 use super::expiry::ExpiringKeys;
 use super::history::{Outcome, Promise, Write};
@@ -176,6 +177,10 @@ impl World {
         }
         expiring.write(operator, cluster, layout)?;
         cluster.journal.begin_episode();
+        if let Some(jump) = ClockJump::random(self.seed) {
+            let earlier = cluster.journal.number("episodes");
+            jump.happen_if_due(cluster, earlier);
+        }
         let begin_us = cluster.network.now_us();
         cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
         cluster.back_up();

@@ -5,7 +5,7 @@ use crate::whole_nodes::cluster::Cluster;
 use crate::whole_nodes::plan::Durability;
 use shoal_cluster::coordination::Size;
 use shoal_cluster::view::NodeFacts;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const ZONES: usize = 3;
 const COMMON_NAME: &str = "nodes.test";
@@ -19,6 +19,8 @@ pub(super) struct Fleet {
     named_seats: usize,
     /// The nodes that were destroyed when no other node knew that they had founded the cluster.
     pub destroyed_founders: u64,
+    /// The number of shards in the present goal.
+    pub wanted_shards: u16,
 }
 
 /// A place with a name and a zone. It keeps both when its node is replaced.
@@ -32,7 +34,13 @@ struct Seat {
 impl Fleet {
     pub fn new(plan: &Plan) -> Self {
         let named_seats = if plan.has_one_name { 0 } else { plan.size.nodes().min(ZONES) };
-        Self { seats: Vec::new(), line: plan.size, named_seats, destroyed_founders: 0 }
+        Self {
+            seats: Vec::new(),
+            line: plan.size,
+            named_seats,
+            destroyed_founders: 0,
+            wanted_shards: plan.size.shards,
+        }
     }
 
     pub fn nodes(&self) -> Vec<usize> {
@@ -170,7 +178,8 @@ impl Fleet {
 
     /// Whether each shard keeps its data, and a majority of the primaries or of its members can replace its primary.
     pub fn survives(&self, cluster: &Cluster, nodes: &[usize]) -> bool {
-        let Some(views) = cluster.views().filter(|views| views.len() == self.seats.len()) else {
+        let view_of = |node| Some((node, cluster.view(node)?));
+        let Some(views) = self.nodes().into_iter().map(view_of).collect::<Option<BTreeMap<_, _>>>() else {
             return false;
         };
         let id_of = |node: usize| own_facts(cluster, node).map(|facts| facts.id);
@@ -181,8 +190,10 @@ impl Fleet {
         let is_durable = cluster.settings.durability != Durability::Async;
         views.values().all(|view| {
             let owners = || view.nodes.iter().filter(|facts| !facts.slots.is_empty());
-            let has_voters =
-                2 * owners().filter(|owner| !lost.contains(&owner.id)).count() > owners().count();
+            // A shrinking cluster can lose a voter before any node has noticed the failure. It then is in the state
+            // of a cluster that has shrunk a moment earlier, and two primaries cannot replace one of them.
+            let voters = owners().count().min(self.wanted_shards.into());
+            let has_voters = 2 * owners().filter(|owner| lost.contains(&owner.id)).count() < voters;
             owners().all(|owner| {
                 let is_member = |facts: &&NodeFacts| facts.id == owner.id || facts.primary == Some(owner.key);
                 let members = view.nodes.iter().filter(is_member).map(|facts| facts.id);

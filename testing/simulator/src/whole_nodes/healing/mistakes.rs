@@ -3,6 +3,7 @@
 use super::fleet::Fleet;
 use super::plan::{Return, Victims};
 use crate::addresses::address;
+use crate::whole_nodes::clocks::OFFSETS_US;
 use crate::whole_nodes::cluster::Cluster;
 use crate::whole_nodes::keys::Key;
 use crate::whole_nodes::operator::Operator;
@@ -20,11 +21,12 @@ const RETURN_US: u64 = 1_500_000;
 const PROMOTION_US: u64 = 6_000_000;
 /// The links that an earlier fault has broken work again within this time.
 const RECONNECTION_US: u64 = 1_500_000;
+/// The time for which [`Mistake::Copies`] watches the cluster before the further deeds of its episode.
+pub(super) const COPIES_US: u64 = RECONNECTION_US + PROMOTION_US;
 const FLAPS: usize = 4;
 const SLOW_SYNC_US: u64 = 300_000;
 /// A primary with a slow disk must hand over within this time.
 const REPLACEMENT_US: u64 = 30_000_000;
-const HOUR_US: i64 = 3_600_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mistake {
@@ -32,6 +34,8 @@ pub(super) enum Mistake {
     Copies {
         victims: Victims,
         has_own_list: bool,
+        /// It hits a node that is not copied, at the moment at which the copies start.
+        fault: Option<Fault>,
     },
     /// A zone is replaced by nodes without `durability`.
     NotDurable,
@@ -52,14 +56,16 @@ pub(super) struct Scene<'a> {
     pub cluster: &'a mut Cluster,
     pub operator: &'a mut Operator,
     pub fleet: &'a mut Fleet,
+    /// The running copies of nodes.
+    pub copies: &'a mut Vec<usize>,
     pub size: Size,
 }
 
 impl Mistake {
     pub fn random(rng: &mut Rng, durability: Durability, size: Size) -> Self {
         let victims = pick(rng, &[Victims::One, Victims::Leader, Victims::Zone, Victims::All]);
-        let copies = |has_own_list| Self::Copies { victims, has_own_list };
-        let offset_us = pick(rng, &[-48 * HOUR_US, -HOUR_US / 60, HOUR_US / 60, 48 * HOUR_US]);
+        let copies = |has_own_list| Self::Copies { victims, has_own_list, fault: None };
+        let offset_us = pick(rng, &OFFSETS_US);
         let mut mistakes = vec![copies(false), copies(true), Self::WrongClock { offset_us }];
         if size.replicas > 0 && size.shards > 2 {
             mistakes.extend([Self::Small, Self::ClosedPorts, Self::Flapping]);
@@ -75,7 +81,7 @@ impl Mistake {
 
     /// Whether a cluster without `durability` may lose writes by it.
     pub fn is_fault(self) -> bool {
-        matches!(self, Self::Small | Self::ClosedPorts | Self::Flapping)
+        matches!(self, Self::Small | Self::ClosedPorts | Self::Flapping | Self::Copies { fault: Some(_), .. })
     }
 }
 
@@ -83,7 +89,9 @@ impl Scene<'_> {
     pub fn play(&mut self, mistake: Mistake) -> Result<(), String> {
         let zone = self.fleet.choose(self.cluster, Victims::Zone);
         match mistake {
-            Mistake::Copies { victims, has_own_list } => self.start_copies(victims, has_own_list),
+            Mistake::Copies { victims, has_own_list, fault } => {
+                self.start_copies(victims, has_own_list, fault)
+            }
             Mistake::NotDurable => self.replace_without_durability(&zone),
             Mistake::Small => self.shrink(&zone),
             Mistake::ClosedPorts => {
@@ -102,24 +110,13 @@ impl Scene<'_> {
         }
     }
 
-    /// No original may take a copy for one of its peers. The checks of the keys find the writes that were sent to the copies.
-    fn start_copies(&mut self, victims: Victims, has_own_list: bool) -> Result<(), String> {
-        // While an original cannot be reached, its copy looks like the same node at a new address.
-        self.cluster.run_for(RECONNECTION_US)?;
-        let originals = self.fleet.choose(self.cluster, victims);
-        let copies = self.fleet.copy(self.cluster, &originals, has_own_list);
-        self.cluster.journal.count("copied nodes", copies.len() as u64);
-        let addresses: Vec<_> = copies.iter().map(|&copy| address(copy)).collect();
-        self.watch(PROMOTION_US, |scene| {
-            let views =
-                scene.fleet.nodes().into_iter().filter_map(|node| Some((node, scene.cluster.view(node)?)));
-            let mut fooled = views.filter(|(_, view)| {
-                let mut known =
-                    view.nodes.iter().filter(|facts| !facts.flags.has(shoal_cluster::NodeFlags::HANDSHAKE));
-                known.any(|facts| addresses.iter().any(|address| **address == *facts.host))
-            });
-            fooled.next().map(|(node, _)| format!("n{node} takes a copy for the original"))
-        })?;
+    /// Sends writes to the copies, which the checks of the keys would find, and stops the copies.
+    pub fn end_copies(&mut self) -> Result<(), String> {
+        if self.copies.is_empty() {
+            return Ok(());
+        }
+        self.fooled_node().map_or(Ok(()), Err)?;
+        let copies = std::mem::take(self.copies);
         let shards = self.cluster.settings.shards;
         for (&copy, shard) in copies.iter().zip((0..shards).cycle()) {
             let _ =
@@ -128,6 +125,39 @@ impl Scene<'_> {
         self.cluster.run_for(LOOK_US)?;
         copies.into_iter().for_each(|copy| self.cluster.remove(copy));
         Ok(())
+    }
+
+    /// The copies run until the end of the episode. No original may take one for its peer.
+    fn start_copies(
+        &mut self,
+        victims: Victims,
+        has_own_list: bool,
+        fault: Option<Fault>,
+    ) -> Result<(), String> {
+        // While an original cannot be reached, its copy looks like the same node at a new address.
+        self.cluster.run_for(RECONNECTION_US)?;
+        let originals = self.fleet.choose(self.cluster, victims);
+        *self.copies = self.fleet.copy(self.cluster, &originals, has_own_list);
+        self.cluster.journal.count("copied nodes", self.copies.len() as u64);
+        let bystander = self.fleet.nodes().into_iter().find(|node| !originals.contains(node));
+        if let Some((fault, node)) = fault.zip(bystander) {
+            self.cluster.schedule_fault(self.cluster.network.now_us(), fault, vec![node], CUT_US);
+        }
+        self.watch(PROMOTION_US, Self::fooled_node)
+    }
+
+    fn fooled_node(&self) -> Option<String> {
+        let is_fooled = |node: &usize| {
+            let Some(view) = self.cluster.view(*node) else { return false };
+            let mut known =
+                view.nodes.iter().filter(|facts| !facts.flags.has(shoal_cluster::NodeFlags::HANDSHAKE));
+            known.any(|facts| self.copies.iter().any(|&copy| *address(copy) == *facts.host))
+        };
+        self.fleet
+            .nodes()
+            .into_iter()
+            .find(is_fooled)
+            .map(|node| format!("n{node} takes a copy for the original"))
     }
 
     fn replace_without_durability(&mut self, zone: &[usize]) -> Result<(), String> {

@@ -19,6 +19,7 @@ mod workloads;
 
 use super::ballast::check_evictions;
 use super::clients::{Clients, TIMEOUT_US};
+use super::clocks::ClockJump;
 use super::cluster::Cluster;
 use super::history::Promise;
 use super::journal::Journal;
@@ -55,6 +56,9 @@ struct World {
     size: Size,
     /// The nodes that stop when the goal is reached.
     leaving: Vec<usize>,
+    /// The running copies of nodes.
+    copies: Vec<usize>,
+    clock_jump: Option<ClockJump>,
     settled_us: u64,
 }
 
@@ -71,6 +75,8 @@ pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report
         workloads: Workloads::default(),
         size: plan.size,
         leaving: Vec::new(),
+        copies: Vec::new(),
+        clock_jump: ClockJump::random(seed),
         settled_us: 0,
         plan,
     };
@@ -119,8 +125,12 @@ impl World {
 
     fn run_episode(&mut self, episode: &Episode) -> Result<Shards, String> {
         self.cluster.record(|| format!("episode {episode:?}"));
-        self.cluster.journal.count("episodes", 1);
         self.cluster.journal.begin_episode();
+        if let Some(jump) = self.clock_jump {
+            let earlier = self.cluster.journal.number("episodes");
+            jump.happen_if_due(&mut self.cluster, earlier);
+        }
+        self.cluster.journal.count("episodes", 1);
         self.cluster.back_up();
         let begin_us = self.cluster.network.now_us();
         let mut end_us = begin_us;
@@ -133,6 +143,7 @@ impl World {
             end_us = end_us.max(self.cluster.network.now_us() + deed.duration_us());
         }
         self.cluster.run_for(end_us.saturating_sub(self.cluster.network.now_us()))?;
+        self.scene().end_copies()?;
         self.fleet.complete_answers(&mut self.cluster);
         record_situation("a leaving node returns after it was forgotten", || {
             self.has_forgotten_leaving_node()
@@ -223,16 +234,20 @@ impl World {
             }
             Deed::RestartWith(size) => self.restart_with(size)?,
             Deed::Retire => self.retire_one()?,
-            Deed::Mistake(mistake) => {
-                Scene { cluster, operator: &mut self.operator, fleet, size: self.size }.play(mistake)?;
-            }
+            Deed::Mistake(mistake) => self.scene().play(mistake)?,
             Deed::Pause { for_us } => self.pause(for_us)?,
         }
         Ok(())
     }
 
+    fn scene(&mut self) -> Scene<'_> {
+        let Self { cluster, operator, fleet, copies, size, .. } = self;
+        Scene { cluster, operator, fleet, copies, size: *size }
+    }
+
     fn provide_for(&mut self, size: Size) {
         self.size = size;
+        self.fleet.wanted_shards = size.shards;
         while self.fleet.nodes().len() < size.nodes() {
             self.fleet.grow(&mut self.cluster);
         }

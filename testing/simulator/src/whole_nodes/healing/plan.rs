@@ -1,6 +1,6 @@
 //! The settings and the episodes that a seed chooses for a cluster that heals itself.
 
-use super::mistakes::Mistake;
+use super::mistakes::{COPIES_US, Mistake};
 use crate::circumstances::Circumstance;
 use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::history::Promise;
@@ -140,6 +140,7 @@ impl Plan {
             episode.deeds.sort_by_key(|(at_us, _)| *at_us);
         }
         let last_size = dice.size;
+        let last_line = dice.line;
         let has_one_name = rng.chance(2, 3);
         if rng.chance(1, 3) {
             settings.values = Values::NearLimit;
@@ -152,6 +153,9 @@ impl Plan {
             settings.directives.push(("maxmemory-extra-spool", pick(rng, &["yes", "no"])));
         }
         add_features(&mut settings, rng);
+        if let Some(last) = episodes.last_mut() {
+            Dice { rng, durability, size: last_size, line: last_line }.accompany_copies(last);
+        }
         Self { settings, promise, size, has_one_name, episodes }
     }
 }
@@ -232,6 +236,25 @@ impl Dice<'_> {
             deeds.push((1_000_000 + self.rng.below(5_000_000), self.disturbance(may_restart)));
         }
         Episode { deeds }
+    }
+
+    /// Lets the copies of nodes meet a fault at their start, or the deeds of an ordinary episode.
+    fn accompany_copies(&mut self, episode: &mut Episode) {
+        let [(_, Deed::Mistake(Mistake::Copies { fault, .. }))] = &mut episode.deeds[..] else { return };
+        match self.rng.index(3) {
+            0 => {
+                let may_restart = self.may_restart(&[], self.size);
+                if let Deed::Disturb { fault: drawn, .. } = self.disturbance(may_restart) {
+                    *fault = Some(drawn);
+                }
+            }
+            1 => {
+                let mut deeds = self.episode().deeds;
+                deeds.sort_by_key(|(at_us, _)| *at_us);
+                episode.deeds.extend(deeds.into_iter().map(|(at_us, deed)| (COPIES_US + at_us, deed)));
+            }
+            _ => {}
+        }
     }
 
     fn other_size(&mut self) -> Size {
