@@ -63,6 +63,7 @@ fn command() -> Command {
         .args(Side::Destination.arguments(DESTINATION_HELP))
         .arg(flag("follow").help("Keeps copying the changes, until `shoal copy switch` or `shoal copy open`"))
         .args(choice_arguments("Copies"))
+        .arg(flag("settings").help("Also copies the users, and directives such as maxmemory-policy, that the plan names as different"))
         .arg(flag("scan").help("Reads with SCAN and keyspace events, for a source that does not allow replication (PSYNC)"))
         .arg(
             directory("save-to")
@@ -95,6 +96,7 @@ fn carry_out(
                 follows: matches.get_flag("follow"),
                 scans: matches.get_flag("scan"),
                 continues_after_loss: matches.get_flag("continue-after-loss"),
+                copies_settings: matches.get_flag("settings"),
                 is_dry_run: matches.get_flag("dry-run"),
                 spool: matches.get_one("spool").cloned(),
                 save_to: matches.get_one("save-to").cloned(),

@@ -13,6 +13,7 @@ mod modules;
 mod moves;
 mod restarts;
 mod service;
+mod settings;
 mod standby;
 
 use crate::support::lines::{Forwarded, call, requests};

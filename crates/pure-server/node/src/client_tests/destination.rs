@@ -42,6 +42,22 @@ fn an_incomplete_destination_is_shown_while_the_copy_reports_it() {
 }
 
 #[test]
+fn a_rollback_is_possible_only_while_the_reverse_copy_reports() {
+    let mut fixture = Fixture::new();
+    fixture.check("DESTINATION CLAIM 7", "+OK");
+    fixture.check(r#"DESTINATION SET "shoal-copy-1 open 2 5 \nold:1\n""#, "+OK");
+    fixture.check("DESTINATION FOLLOWED old:1 250", "+OK");
+    fixture.advance_ms(14_000);
+    let info = fixture.text("INFO replication");
+    assert!(info.contains("copy_rollback:possible") && info.contains("copy_rollback_lag_ms:14250"), "{info}");
+    fixture.advance_ms(1000);
+    assert!(
+        fixture.text("INFO replication").contains("copy_rollback:unreported\r\ncopy_rollback_peer:old:1")
+    );
+    fixture.check_start("DESTINATION FOLLOWED old:1 -1", "-ERR syntax");
+}
+
+#[test]
 fn a_second_process_waits_until_the_first_is_silent() {
     let mut fixture = Fixture::new();
     let second = fixture.connect();

@@ -3,6 +3,7 @@
 
 use crate::base::{Base, Below, ROLE_CHANGED, end_blocking};
 use crate::context::NodeContext;
+use crate::dataset::ReverseCopy;
 use crate::node::Parts;
 use crate::persistence::{Class, Endangered, Persistence, Risk, Saving, Selection};
 use shoal_formats::crc64::crc64;
@@ -34,7 +35,12 @@ pub(super) fn command(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
         (b"MERGE", 1) if context.session.kind == ClientKind::Import => merge(context, arguments.take()?),
         (b"REQUEST", 1) => note(context, 0, arguments.take()?),
         (b"ANSWER", 1) => note(context, 1, arguments.take()?),
-        (b"INCOMPLETE", 1) => incomplete(context, arguments.take()?),
+        (b"INCOMPLETE", 1) => report(context, arguments.take()?, None),
+        (b"FOLLOWED", 2) => {
+            let name = arguments.take()?;
+            let lag_ms = u64::try_from(arguments.take_i64()?).map_err(|_| errors::SYNTAX)?;
+            report(context, name, Some(lag_ms))
+        }
         (b"ORIGIN", 1) => origin(context, arguments),
         (b"SOURCE", 1) => source(context, arguments),
         (b"KEEP", 1) => keep(context, arguments.take()?),
@@ -144,11 +150,11 @@ fn note(context: &mut NodeContext<'_>, index: usize, text: &[u8]) -> Outcome {
     context.reply_ok()
 }
 
-/// Takes the name of the destination of a reverse copy, which has refused a write of this server.
-fn incomplete(context: &mut NodeContext<'_>, name: &[u8]) -> Outcome {
+/// Takes the report of a reverse copy to the server `name`.
+fn report(context: &mut NodeContext<'_>, name: &[u8], lag_ms: Option<u64>) -> Outcome {
     check_note(name)?;
-    let name = one_line(&String::from_utf8_lossy(name)).into_owned();
-    context.node.base.dataset_mut().destination.incomplete_peer = Some((name, context.now.monotonic));
+    let copy = ReverseCopy { destination: one_line(&String::from_utf8_lossy(name)).into_owned(), lag_ms };
+    context.node.base.dataset_mut().destination.reverse_copy = Some((copy, context.now.monotonic));
     context.reply_ok()
 }
 

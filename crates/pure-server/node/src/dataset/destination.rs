@@ -6,8 +6,10 @@ use shoal_server_core::Session;
 use shoal_server_core::info::Lines;
 use shoal_state_machine::{Monotonic, Now};
 
-/// The time for which INFO shows an incomplete destination. A running copy repeats its report sooner.
+/// The time for which INFO shows the report of a reverse copy. A running copy repeats it sooner.
 const REPORT_LIFETIME_MS: u64 = 15_000;
+/// INFO shows that no reverse copy runs for this time after the cutover, or after the last report.
+const ROLLBACK_INTEREST_MS: u64 = 24 * 3_600_000;
 const NOT_THE_WRITER: ErrorReply = ErrorReply::new("TAKEN This process does not write the copy any more");
 
 #[derive(Debug, Default)]
@@ -22,8 +24,16 @@ pub(crate) struct Destination {
     pub has_redis_source: bool,
     /// The last request to that process, and its answer.
     pub notes: [Vec<u8>; 2],
-    /// The destination of a reverse copy that has refused a write, and the time of that report.
-    pub incomplete_peer: Option<(String, Monotonic)>,
+    /// The last report of the reverse copy, and its time.
+    pub reverse_copy: Option<(ReverseCopy, Monotonic)>,
+}
+
+/// The copy that keeps the former source up to date after a cutover.
+#[derive(Debug)]
+pub(crate) struct ReverseCopy {
+    pub destination: String,
+    /// `None` if the destination has refused a write.
+    pub lag_ms: Option<u64>,
 }
 
 impl Destination {
@@ -79,11 +89,7 @@ impl Destination {
     /// A closed destination shows its record, and an open one the report of its reverse copy.
     pub fn info(&self, now: Now, lines: &mut Lines) {
         let Some(record) = self.record.as_ref().filter(|record| record.is_closed()) else {
-            if let Some((name, reported_at)) = &self.incomplete_peer
-                && now.monotonic.ms_since(*reported_at) < REPORT_LIFETIME_MS
-            {
-                lines.field("copy_incomplete_destination", name.as_str());
-            }
+            self.rollback_info(now, lines);
             return;
         };
         lines.field("copy_state", record.state.name());
@@ -91,6 +97,26 @@ impl Destination {
         lines.field("copy_is_complete", u64::from(record.state != CopyState::Copying));
         if record.state == CopyState::Following {
             lines.field("copy_lag_ms", now.unix_ms().saturating_sub(record.time_ms));
+        }
+    }
+
+    fn rollback_info(&self, now: Now, lines: &mut Lines) {
+        let report = self.reverse_copy.as_ref().map(|(copy, at)| (copy, now.monotonic.ms_since(*at)));
+        if let Some((copy, age_ms)) = report.filter(|(_, age_ms)| *age_ms < REPORT_LIFETIME_MS) {
+            let Some(lag_ms) = copy.lag_ms else {
+                lines.field("copy_incomplete_destination", copy.destination.as_str());
+                return;
+            };
+            lines.field("copy_rollback", "possible");
+            lines.field("copy_rollback_peer", copy.destination.as_str());
+            lines.field("copy_rollback_lag_ms", lag_ms.saturating_add(age_ms));
+            return;
+        }
+        let Some(record) = self.record.as_ref().filter(|record| !record.peer.is_empty()) else { return };
+        let since_cutover_ms = now.unix_ms().saturating_sub(record.time_ms);
+        if report.map_or(since_cutover_ms, |(_, age_ms)| age_ms) < ROLLBACK_INTEREST_MS {
+            lines.field("copy_rollback", "unreported");
+            lines.field("copy_rollback_peer", record.peer.as_str());
         }
     }
 }

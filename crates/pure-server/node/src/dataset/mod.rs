@@ -12,6 +12,7 @@ pub(crate) use workspace::{Conditions, Workspace, record_use, run_privately};
 
 use crate::host::Host;
 use destination::Destination;
+pub(crate) use destination::ReverseCopy;
 use own_keys::OwnKeys;
 use shoal_config::{Config, KeyspaceEvents, LogLevel};
 use shoal_formats::destination::{AUX as COPY_AUX, CopyRecord};

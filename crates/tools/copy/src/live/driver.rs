@@ -14,7 +14,6 @@
 //! the copy, so it refuses the writes of clients. A *foreign* destination does not run Shoal.
 
 use super::admission::{Facts, Start, admit, loss_text, recovery_text};
-use super::alarm::Alarm;
 use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
 use super::feed::{Feed, Obstacle, Snapshots};
@@ -23,7 +22,9 @@ use super::look::{self, SourceState};
 use super::mail::Inbox;
 use super::notices::{Troubles, tell, warn};
 use super::position::Position;
+use super::reports::{Reporter, State};
 use super::scanning::{self, Scanning};
+use super::settings::Differences;
 use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
 use super::{ADDRESSES_MAX, CopyOptions, End, first, libraries, plan, returning, switch, way_back};
 use crate::compare::hidden_expiry;
@@ -38,7 +39,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::Duration;
 
-/// The time between two updates of the source's addresses, and between two checks of its proxy file.
+/// The time between two updates of the source's addresses, checks of its proxy file, and reports to it.
 const LOOK_MS: u64 = 1000;
 const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
     changes without an event are missed. The cutover must therefore compare all keys, and pauses the writes for that long.";
@@ -55,6 +56,8 @@ pub(super) struct Driver<'a> {
     control: Control,
     /// The plan is shown, and the destination was admitted.
     has_begun: bool,
+    /// The settings that `--settings` has not copied yet.
+    open_settings: Option<Differences>,
     product: Product,
     inbox: Inbox,
     troubles: Troubles,
@@ -88,6 +91,7 @@ impl<'a> Driver<'a> {
             writer,
             control: Control::new(settings),
             has_begun: false,
+            open_settings: None,
             product: Product::default(),
             inbox: Inbox::default(),
             troubles: Troubles::new(operator),
@@ -274,8 +278,9 @@ impl<'a> Driver<'a> {
             placement: source.topology.placement_digest(),
             may_save: options.save_to.is_some(),
         })?;
+        let mut settings = None;
         if !self.has_begun {
-            plan::show(source, writer, options, start)?;
+            settings = Some(plan::show(source, writer, options, start)?);
             if options.is_dry_run {
                 writer.operator.print("Nothing was changed, because of --dry-run.");
                 return Ok(None);
@@ -287,7 +292,12 @@ impl<'a> Driver<'a> {
             writer.destination.has_redis_source = way_back::redis_version(source)?.is_some();
         }
         self.has_begun = true;
+        self.open_settings = self.open_settings.take().or(settings.filter(|_| options.copies_settings));
         writer.persist(|destination| destination.claim(false))?;
+        if let Some(settings) = &self.open_settings {
+            settings.copy(&mut writer.destination.side, &writer.operator)?;
+            self.open_settings = None;
+        }
         if writer.position.is_switching {
             switch::recover(writer, &source.topology)?;
         }
@@ -352,8 +362,10 @@ impl<'a> Driver<'a> {
     fn follow(&mut self) -> Flow<End> {
         let supply = self.product.supply.take().ok_or(Halt::Changed)?;
         self.troubles.end();
+        let reporter = Reporter::start(&mut self.source, &self.writer);
         let mut follower = Follower::new(&mut self.writer, supply);
-        if let Some(end) = apply_batches(&mut follower, &self.filter, &mut self.inbox, self.options.follows)?
+        let is_endless = self.options.follows;
+        if let Some(end) = apply_batches(&mut follower, &self.filter, &mut self.inbox, reporter, is_endless)?
         {
             return Ok(end);
         }
@@ -386,15 +398,19 @@ fn apply_batches(
     follower: &mut Follower<'_>,
     filter: &Filter,
     inbox: &mut Inbox,
+    reporter: Option<Reporter>,
     is_endless: bool,
 ) -> Flow<Option<End>> {
     let topology = &filter.topology;
     let began_ms = uptime_ms();
     let mut look_ms = 0;
-    let mut alarm = None;
     while is_endless || !follower.has_reached(began_ms) {
         if uptime_ms() >= look_ms {
             look_ms = uptime_ms() + LOOK_MS;
+            if let Some(reporter) = &reporter {
+                let is_incomplete = follower.writer.position.fault.is_some();
+                reporter.update(State { reached_ms: follower.reached_ms(), is_incomplete });
+            }
             let peers = topology.parts.iter().take(1).flat_map(Servers::peers).take(ADDRESSES_MAX);
             follower.writer.position.addresses = peers.map(|address| address.to_string()).collect();
             // An editor may be writing the file.
@@ -403,9 +419,6 @@ fn apply_batches(
             }
         }
         follower.step()?;
-        if follower.writer.position.fault.is_some() {
-            alarm.get_or_insert_with(|| Alarm::raise(topology, follower.writer.name()));
-        }
         let request = inbox.take(&follower.writer.stored.status.request);
         if is_endless
             && let Some(request) = request

@@ -79,6 +79,11 @@ impl<'a> Follower<'a> {
         self.reached_ms.is_some() && self.reached_ms.max(self.drained_ms) > Some(uptime_ms)
     }
 
+    /// The destination has all writes up to this uptime.
+    pub fn reached_ms(&self) -> Option<u64> {
+        self.reached_ms
+    }
+
     /// See [`Supply::unseen_writes`].
     pub fn unseen_writes(&mut self) -> Flow<u64> {
         self.supply.unseen_writes(&mut self.writer.position)

@@ -10,11 +10,9 @@
 //! ```
 
 mod admission;
-mod alarm;
 mod batch;
 mod definitions;
 mod destination;
-mod directives;
 mod driver;
 mod feed;
 mod fence;
@@ -30,10 +28,12 @@ mod notices;
 mod orders;
 mod plan;
 mod position;
+mod reports;
 mod returning;
 mod scanning;
 mod scratch;
 mod series;
+mod settings;
 mod suspects;
 mod switch;
 mod verification;
@@ -71,6 +71,8 @@ pub struct CopyOptions {
     pub scans: bool,
     /// Sets the data of the destination aside if the source has lost them, instead of ending.
     pub continues_after_loss: bool,
+    /// Gives the destination the directives and users of the source that differ there.
+    pub copies_settings: bool,
     /// Ends after the plan.
     pub is_dry_run: bool,
     /// The directory for snapshots, and for changes that wait.
@@ -104,9 +106,13 @@ pub fn run(topologies: [Topology; 2], options: &CopyOptions, operator: &Operator
     }
     let mut sides = [reach(source)?, destination];
     let [source, destination] = &mut sides;
+    // The former source keeps its own settings.
+    let for_rollback = CopyOptions { copies_settings: false, ..options.clone() };
+    let mut options = options;
     if options.follows && is_reversed(source, destination) {
         operator.print("A cutover has reversed this copy, and it continues in that direction.");
         sides.reverse();
+        options = &for_rollback;
     }
     loop {
         let mut driver = Driver::new(sides, options, scratch.path(), operator)?;
@@ -114,7 +120,10 @@ pub fn run(topologies: [Topology; 2], options: &CopyOptions, operator: &Operator
         let [source, destination] = driver.into_sides();
         sides = match end {
             End::Done => return Ok(()),
-            End::Reversed => [destination, source],
+            End::Reversed => {
+                options = &for_rollback;
+                [destination, source]
+            }
             End::Outdated(file) => {
                 tell(operator, "The file of the pool has changed.");
                 [reach(file.read_again()?)?, destination]

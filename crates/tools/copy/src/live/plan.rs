@@ -2,10 +2,10 @@
 
 use super::CopyOptions;
 use super::admission::Start;
-use super::directives;
 use super::fence::script_warning;
 use super::increments;
 use super::notices::seconds_text;
+use super::settings::Differences;
 use super::way_back;
 use super::writer::Writer;
 use crate::choice::Choice;
@@ -79,11 +79,16 @@ fn action(start: Start, options: &CopyOptions) -> String {
     format!("{first} {then}")
 }
 
-/// Prints the plan.
+/// Prints the plan. Returns the settings that differ at the destination.
 ///
 /// # Errors
 /// A server cannot be asked, or the destination lacks a database.
-pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions, start: Start) -> Outcome {
+pub(super) fn show(
+    source: &mut Side,
+    writer: &mut Writer,
+    options: &CopyOptions,
+    start: Start,
+) -> Outcome<Differences> {
     let choice = &options.choice;
     let sides = [infos(source)?, infos(&mut writer.destination.side)?];
     let operator = writer.operator.clone();
@@ -117,33 +122,35 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
     }
     warn_about_settings(&sides[0], options, &operator);
     warn_about_losses(source, &sides[0], options, &operator)?;
-    if !options.scans && !writer.destination.is_foreign() {
-        directives::warnings(source, &mut writer.destination.side)?
-            .iter()
-            .for_each(|text| operator.warn(text));
+    let settings = if writer.destination.is_foreign() {
+        if options.copies_settings {
+            operator.warn("--settings has no effect, because the destination does not run Shoal.");
+        }
+        Differences::default()
+    } else {
+        Differences::find(source, &mut writer.destination.side, start, &writer.position)?
+    };
+    settings.show(options.copies_settings, &operator);
+    warn_about_clocks(source, &mut writer.destination.side, &operator);
+    if options.is_dry_run && sides[0].len() == 1 && choice.is_everything() {
+        way_back::needs(source, writer)?.iter().for_each(|text| operator.print(text));
     }
+    operator.print(&action(start, options));
+    Ok(settings)
+}
+
+fn warn_about_clocks(source: &mut Side, destination: &mut Side, operator: &Operator) {
     let lead_ms = |side: &mut Side| {
         let shard = side.serving().into_iter().next()?;
         side.at(&shard, Link::clock_ms).ok().map(|clock_ms| time::lead_ms(clock_ms, time::now_ms()))
     };
-    let apart_ms = lead_ms(source)
-        .zip(lead_ms(&mut writer.destination.side))
-        .map_or(0, |(one, other)| one.abs_diff(other));
+    let apart_ms = lead_ms(source).zip(lead_ms(destination)).map_or(0, |(one, other)| one.abs_diff(other));
     if apart_ms > CLOCKS_APART_MS {
         let apart = seconds_text(apart_ms);
         operator.warn(&format!(
             "The clocks of both sides are {apart} apart, so keys expire at other moments. Set the clocks."
         ));
     }
-    if options.is_dry_run && sides[0].len() == 1 && choice.is_everything() {
-        let need = match way_back::check_values(source, writer) {
-            Err(error) if error.kind == ErrorKind::Refused => Some(format!("A cutover with {error}")),
-            checked => checked?,
-        };
-        need.iter().for_each(|text| operator.print(text));
-    }
-    operator.print(&action(start, options));
-    Ok(())
 }
 
 /// Names what a copy of this source can lose.

@@ -1,5 +1,6 @@
 //! Checks that a source can follow its destination, before a switch reverses the copy.
 
+use super::destination::may_evict;
 use super::reach;
 use super::writer::Writer;
 use crate::links::Link;
@@ -26,12 +27,30 @@ pub(super) fn open(filter: &Filter, forward: &mut Writer) -> Outcome<(Writer, Op
     Ok((back, warning))
 }
 
+/// Returns sentences about the changes that a cutover with `--reverse` needs first. The source has one primary.
+pub(super) fn needs(source: &mut Side, forward: &mut Writer) -> Outcome<Vec<String>> {
+    let mut needs = match check_values(source, forward) {
+        Err(error) if error.kind == ErrorKind::Refused => vec![format!("A cutover with {error}")],
+        checked => Vec::from_iter(checked?),
+    };
+    for shard in source.serving() {
+        if source.at(&shard, |link| Ok(!link.is_shoal && may_evict(link)?))? {
+            needs.push(format!(
+                "A cutover with --reverse needs `CONFIG SET maxmemory-policy noeviction` at {}, because it could \
+                 evict copied keys. Start the copy before you change that.",
+                shard.address
+            ));
+        }
+    }
+    Ok(needs)
+}
+
 /// Checks that the source can read the values of its destination.
 /// Returns a warning if that depends on the data.
 ///
 /// # Errors
 /// It cannot read them.
-pub(super) fn check_values(source: &mut Side, forward: &mut Writer) -> Outcome<Option<String>> {
+fn check_values(source: &mut Side, forward: &mut Writer) -> Outcome<Option<String>> {
     let (wanted, is_required) = match redis_version(source)? {
         Some((..7, _)) => return Err(refusal("Redis 7.0 or later.")),
         Some((7, 0)) => (10, true),

@@ -100,13 +100,19 @@ pub(super) fn leave_note(link: &mut Link, note: Note, text: &str) -> Outcome {
 }
 
 pub(super) fn require_no_eviction(link: &mut Link) -> Outcome {
-    let info = link.client.text(&["INFO", "memory"])?;
-    if info_count(&info, "maxmemory") == 0
-        || info_field(&info, "maxmemory_policy").is_some_and(|policy| policy.trim() == "noeviction")
-    {
-        return Ok(());
+    if may_evict(link)? {
+        return Err(
+            ErrorKind::Server.error("it could evict copied keys. Set its maxmemory-policy to noeviction.")
+        );
     }
-    Err(ErrorKind::Server.error("it could evict copied keys. Set its maxmemory-policy to noeviction."))
+    Ok(())
+}
+
+pub(in crate::live) fn may_evict(link: &mut Link) -> Outcome<bool> {
+    let info = link.client.text(&["INFO", "memory"])?;
+    let keeps_keys =
+        info_field(&info, "maxmemory_policy").is_some_and(|policy| policy.trim() == "noeviction");
+    Ok(info_count(&info, "maxmemory") > 0 && !keeps_keys)
 }
 
 pub(super) fn forget(link: &mut Link) -> Outcome {

@@ -12,7 +12,7 @@ mod server;
 mod splitting;
 mod translation;
 
-pub(super) use foreign::{CLOSED_MIN_REPLICAS, MIN_REPLICAS};
+pub(super) use foreign::{CLOSED_MIN_REPLICAS, MIN_REPLICAS, may_evict};
 
 use super::batch::DestinationCommand;
 use super::definitions;
