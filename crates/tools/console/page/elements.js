@@ -4,6 +4,7 @@ import { h } from './dom.js';
 import { shownRow } from './edits.js';
 import { DATE_MS_MAX, count, plural, utc } from './format.js';
 import { button, empty, form, input, scroller, segments } from './parts.js';
+import { spreadsheetText } from './spreadsheet.js';
 import { copyButton, transferStatus } from './transfer.js';
 
 /**
@@ -180,10 +181,11 @@ function table({ type, length }, { rows, cut }, shown, { edits, open }) {
 }
 
 /**
- * One line for each row, with tabs between the cells. The escapes keep both out of the cells.
+ * Only an entry of a stream has several lines, one for each field. Each becomes a cell.
  * @param {RowsPage} page
  */
-const rowsText = ({ rows }) => rows.map((cells) => cells.join('\t').replaceAll('\n', '\t')).join('\n');
+const rowsText = ({ rows }) =>
+  spreadsheetText(rows.map((cells) => cells.flatMap((cell) => cell.split('\n'))));
 
 /**
  * The date of an entry of a stream, or of a sample of a series.

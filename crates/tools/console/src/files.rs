@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = files![
     "decode.js",
     "msgpack.js",
     "transfer.js",
+    "spreadsheet.js",
     "groups.js",
     "document.js",
     "series.js",
