@@ -44,6 +44,9 @@ tests:
       - {series: 'redis_uptime_in_seconds{instance="crashing"}', values: 9 0 9 0 9 0+60x15}
       - {series: 'redis_unresolved_losses{instance="well"}', values: 0+0x17 1 0+0x1}
       - {series: 'redis_unresolved_losses{instance="emptied"}', values: 0 1+0x19}
+      - {series: 'redis_set_aside_files{instance="emptied"}', values: _ 1+0x19}
+      - {series: 'redis_unresolved_losses{instance="shrunk"}', values: 0+0x20}
+      - {series: 'redis_set_aside_files{instance="shrunk"}', values: _ 1+0x19}
       - {series: 'shoal_backup_age_seconds{instance="well"}', values: 2+0x20}
       - {series: 'shoal_backup_age_seconds{instance="unsaved"}', values: 2+60x20}
       - {series: 'redis_copy_is_complete{instance="well"}', values: 0+0x10 1+0x10}
@@ -57,6 +60,7 @@ tests:
           - {value: 1, labels: '{alertname="ShoalNodeDown",instance="hanging"}'}
           - {value: 1, labels: '{alertname="ShoalNodeDown",instance="lost"}'}
           - {value: 1, labels: '{alertname="ShoalLossUnresolved",instance="emptied"}'}
+          - {value: 1, labels: '{alertname="ShoalDataSetAside",instance="shrunk"}'}
           - {value: 1, labels: '{alertname="ShoalClusterDown",instance="alone"}'}
           - {value: 1, labels: '{alertname="ShoalSlotsUnserved",instance="uncovered"}'}
           - {value: 1, labels: '{alertname="ShoalGoalNotReached",instance="stuck"}'}
@@ -83,6 +87,7 @@ tests:
       - {series: 'shoal_backup_age_seconds{job="cache",instance="restarting"}', values: 60+0x200}
       - {series: 'shoal_backup_newest_timestamp_seconds{job="cache",instance="restarting"}', values: 0+0x200}
       - {series: 'redis_copy_is_complete{job="cache",instance="unfinished"}', values: 0+0x200}
+      - {series: 'redis_set_aside_files{job="cache",instance="second-file"}', values: 1+0x160 2+0x39}
 
       - {series: 'up{job="a/b-shoal",instance="returned",container="shoal"}', values: 0+0x170 1+0x29}
       - {series: 'up{job="cache",instance="removed"}', values: 1 0+0x170 stale}
@@ -90,6 +95,7 @@ tests:
       - {series: 'up{job="cache",instance="first-snapshot"}', values: _x172 1+0x20}
       - {series: 'shoal_backup_newest_timestamp_seconds{job="cache",instance="first-snapshot"}', values: _x172 0+0x20}
       - {series: 'up{job="shoal/another-program",instance="other",container="backup"}', values: 0+0x200}
+      - {series: 'redis_set_aside_files{job="cache",instance="old-file"}', values: 1+0x100 stale _x30 1+0x68}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 180m
@@ -100,6 +106,7 @@ tests:
           - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="wrong-key"}'}
           - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="restarting"}'}
           - {value: 1, labels: '{alertname="ShoalCopyIncomplete",instance="unfinished"}'}
+          - {value: 1, labels: '{alertname="ShoalDataSetAside",instance="second-file"}'}
 
   # Pods that are pending.
   - interval: 1m

@@ -88,6 +88,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reports a loss of data. `shoal status` describes it, and `shoal recover` resolves it."
+      - alert: ShoalDataSetAside
+        # A precaution needs no resolution, and its file can stay for months. So the alert ends an hour after a file has appeared.
+        # A server without such a file has no series. `max_over_time` bridges the scrapes that have failed.
+        expr: >-
+          redis_set_aside_files
+          unless redis_set_aside_files <= max_over_time(redis_set_aside_files[1h] offset 1h)
+          unless redis_unresolved_losses > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has set data aside as a precaution. INFO persistence names the file and the reason."
       - alert: ShoalBackupBehind
         # Before the first snapshots, the age counts from the start. So only the last line finds a backup that restarts often.
         expr: >-
