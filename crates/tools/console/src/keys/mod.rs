@@ -4,6 +4,7 @@
 mod document;
 mod edit;
 mod filter;
+mod forwarding;
 mod groups;
 mod link;
 mod page;
