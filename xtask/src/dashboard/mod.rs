@@ -34,12 +34,15 @@ const HEALTHY: &[Truth] = &[
     ("Hit ratio", 1, 0.6..=0.9),
     number("Unresolved losses", 0),
     number("Keys in unresolved losses", 0),
+    number("Files set aside", 0),
     number("Cluster state", 1),
     number("Shards", SHARDS),
     number("Slots without service", 0),
     number("Linked replicas", SHARDS * REPLICAS),
     ("Keys by primary", NODES - SHARDS * REPLICAS, exactly(KEYS)),
     ("Share of maxmemory", NODES, 0.001..=NODES as f64),
+    ("Saved by compression", NODES, exactly(0)),
+    ("Share saved by compression", NODES, exactly(0)),
     number("Durable shards", 1),
     number("Members behind", 0),
     number("Nodes with disk errors", 0),
@@ -64,10 +67,11 @@ const AFTER_FAILOVER: &[Truth] = &[
     number("Lost nodes", 1),
 ];
 
-/// The source is not a cluster, and has no `maxmemory`, durability or backup.
+/// The source is not a cluster, and has no `maxmemory`, durability or backup. It has set data aside.
 const OF_SOURCE: &[Truth] = &[
     number("Nodes", 1),
     number("Keys", KEYS),
+    number("Files set aside", 1),
     nothing("Share of maxmemory"),
     nothing("Durable shards"),
     nothing("Members behind"),

@@ -17,10 +17,12 @@ pub const NODES: usize = SHARDS * (REPLICAS + 1) + 1;
 pub const KEYS: usize = 100;
 
 pub struct Site {
-    /// The source, the nodes, the backup and the copy, in this order.
+    /// The source, the nodes, an empty server, the backup and the copy, in this order.
     daemons: Vec<Daemon>,
     source: Ports,
     nodes: Vec<Ports>,
+    /// Prometheus does not watch this server.
+    empty: Ports,
     backup: Port,
     binary: PathBuf,
     directory: TempDir,
@@ -38,6 +40,7 @@ impl Site {
             daemons: Vec::new(),
             source: Ports::reserve()?,
             nodes: (0..NODES).map(|_| Ports::reserve()).collect::<Outcome<_>>()?,
+            empty: Ports::reserve()?,
             backup: Port::reserve()?,
             binary,
             directory: shoal_harness::directory()?,
@@ -61,10 +64,8 @@ impl Site {
             daemon
                 .wait_until("the goal is reached", LIMIT, || node.reports("cluster_goal_state", "reached"))?;
         }
-        let mut source = self.source.connect()?;
-        for key in 0..KEYS {
-            source.run(&["SET", &key.to_string(), "value"]).map_err(|error| error.to_string())?;
-        }
+        self.set_data_aside()?;
+        self.source.write_keys()?;
         let node = address(&self.nodes[0].clients);
         self.spawn(&format!("backup {node} target --follow --metrics-port {}", self.backup.number()))?;
         self.spawn(&format!("copy {} {node} --follow", address(&self.source.clients)))
@@ -108,6 +109,19 @@ impl Site {
         Ok(())
     }
 
+    /// Lets the source replicate an empty server for a moment, so that it saves its keys as a precaution.
+    /// Only a server with such a file has the metric.
+    fn set_data_aside(&mut self) -> Outcome<()> {
+        self.spawn(&format!("{} --repl-diskless-sync-delay 0", self.empty.server()))?;
+        self.source.write_keys()?;
+        let mut source = self.source.connect()?;
+        let port = self.empty.clients.number().to_string();
+        source.run(&["REPLICAOF", "127.0.0.1", port.as_str()]).map_err(|error| error.to_string())?;
+        wait_for("the empty data", LIMIT, || self.source.reports("master_link_status", "up").then_some(()))?;
+        source.run(&["REPLICAOF", "NO", "ONE"]).map_err(|error| error.to_string())?;
+        Ok(())
+    }
+
     /// Runs `shoal` with these words in a new directory.
     fn spawn(&mut self, words: &str) -> Outcome<()> {
         let directory = self.directory.path().join(self.daemons.len().to_string());
@@ -135,6 +149,14 @@ impl Ports {
     fn connect(&self) -> Outcome<Client> {
         Client::connect(&Address::local(self.clients.number()), Timeouts::all(LIMIT))
             .map_err(|error| error.to_string())
+    }
+
+    fn write_keys(&self) -> Outcome<()> {
+        let mut client = self.connect()?;
+        for key in 0..KEYS {
+            client.run(&["SET", &key.to_string(), "value"]).map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     /// Whether this field of INFO has this value.
