@@ -1,12 +1,14 @@
-//! The command line of the page. It sends a command to the nodes that a client of a cluster would choose.
+//! The command line of the page. It sends a command to the nodes that a client of a cluster would choose,
+//! or to a forwarding port if the command can use the keys of several slots.
 
+mod forwarding;
 mod hints;
 mod reading;
 mod rules;
 
 pub(crate) use hints::hints;
 
-use crate::keys::{Failure, Link, Servers, explain, is_too_long};
+use crate::keys::{Failure, Link, Servers, explain, forwarding_port, is_too_long};
 use crate::nodes::{Peer, ask_all};
 use crate::refusal::Refusal;
 use crate::secrets;
@@ -26,6 +28,8 @@ use shoal_terminal::replies;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// The number of bytes that the page gets from all nodes together.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
+const UNKNOWN_OUTCOME: &str =
+    "The outcome is unknown: the command may have run, and the console does not send it again.";
 /// The commands whose reply is a text with lines.
 const REPORTS: [&str; 8] = [
     "info",
@@ -56,6 +60,10 @@ pub(crate) struct Reply {
     missing: Vec<Json>,
     /// Whether the line can contain a password. The page then does not store it.
     has_secret: bool,
+    /// Whether the answer comes from a forwarding port.
+    is_forwarded: bool,
+    /// Why a command that needs a forwarding port has used the ordinary ports.
+    forwarding_problem: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -91,6 +99,14 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool)
         };
         return Err(Refusal::unconfirmed(&format!("{name} {warning}. It will run on {place}.")));
     }
+    let (entrance, forwarding_problem) = match find_entrance(servers, request, &words, &peers) {
+        Ok(entrance) => (entrance, None),
+        Err(Refusal(_, problem)) => (None, Some(problem)),
+    };
+    let is_forwarded = entrance.is_some();
+    let peers = entrance.map_or(peers, |entrance| vec![entrance]);
+    // A forwarding port never redirects. Such an error comes from a script, which must not run twice.
+    let servers = if is_forwarded { Servers { peers: &[], ..servers } } else { servers };
     let answers = ask_all(&peers, |peer| {
         let ask = |link: &mut Link<'_>| ask(link, command, &words, TEXT_BYTES_MAX / peers.len());
         servers.at_node(peer, request.database, ask).map_err(|Refusal(_, text)| text)
@@ -103,7 +119,29 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool)
                 || command.flags.contains(Flags::ADMIN)
                 || !secret_words(command, words.iter().map(Vec::as_slice)).is_empty()
         }),
+        is_forwarded,
+        forwarding_problem,
     })
+}
+
+/// Returns the forwarding port that gets a command instead of `peers`, if the command needs one.
+///
+/// While one of these nodes is silent, a forwarding port would wait. Without it, the page names that
+/// node at once.
+fn find_entrance(
+    servers: Servers<'_>,
+    request: &Request,
+    words: &[Vec<u8>],
+    peers: &[Peer],
+) -> Result<Option<Peer>, Refusal> {
+    let is_cluster = servers.peers.iter().any(|peer| !peer.slots.is_empty());
+    let is_needed = Command::of_words(words)
+        .is_some_and(|command| forwarding::is_needed(command, words, request.node.is_some()));
+    let all_answer = peers.iter().all(|peer| peer.problem.is_none());
+    match peers.first() {
+        Some(node) if is_cluster && is_needed && all_answer => forwarding_port(servers, node),
+        _ => Ok(None),
+    }
 }
 
 fn name_of(command: &Command) -> String {
@@ -159,7 +197,7 @@ fn ask(
         Err(error) if is_too_long(&error) => {
             (format!("The command has run, but {}. Use shoal cli to read it.", explain(&error)), true)
         }
-        Err(error) => (format!("{}. The command may have run.", explain(&error)), true),
+        Err(error) => (format!("{}. {UNKNOWN_OUTCOME}", explain(&error)), true),
     };
     let is_cut = text.len() > text_bytes_max;
     text.truncate(text.floor_char_boundary(text_bytes_max));

@@ -19,6 +19,7 @@ mod write;
 
 pub(crate) use document::branch;
 pub(crate) use edit::edit;
+pub(crate) use forwarding::forwarding_port;
 pub(crate) use groups::groups;
 pub(crate) use link::{Failure, Link, Servers, explain, is_too_long};
 pub(crate) use prefixes::prefixes;
