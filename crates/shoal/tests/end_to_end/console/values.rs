@@ -1,6 +1,7 @@
 //! Large values, which must reach neither the console nor the page whole.
 
 use super::program::{Console, contains, id};
+use crate::support::lines::call;
 use crate::support::{Kind, Server, Setup};
 use serde_json::json;
 
@@ -68,4 +69,21 @@ fn large_indexes_of_an_array_keep_their_digits() {
     server.call(&["ARSET", "array", "9007199254740993", "a"]);
     let value = Console::ready(&server.address(), &[], 1).call("value", &json!({"id": id("array")}));
     assert_eq!(value["page"]["rows"], json!([["9007199254740993", "a"]]));
+}
+
+#[test]
+fn the_fields_of_a_hash_have_their_times_to_live() {
+    let server = Setup::shoal().conf("user reader on >secret ~* +@all -hpttl").start();
+    let long = "x".repeat(2000);
+    call(&server, &format!("HSET hash {long} 1 kept 2 brief 3; HPEXPIRE hash 9000000 FIELDS 1 brief"));
+    let request = json!({"id": id("hash")});
+    let page = Console::ready(&server.address(), &[], 1).call("value", &request)["page"].take();
+    let ttl_ms = |value: &str| {
+        let position = page["rows"].as_array().unwrap().iter().position(|row| row[1] == value);
+        page["ttls_ms"][position.unwrap()].as_i64()
+    };
+    assert_eq!((ttl_ms("1"), ttl_ms("2")), (None, Some(-1)));
+    assert!((8_000_000..=9_000_000).contains(&ttl_ms("3").unwrap()), "{}", page["ttls_ms"]);
+    let reader = Console::ready(&server.address(), &["--user", "reader", "-a", "secret"], 1);
+    assert_eq!(reader.call("value", &request)["page"]["ttls_ms"], json!([null, null, null]));
 }

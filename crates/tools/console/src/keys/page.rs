@@ -25,6 +25,9 @@ pub(super) enum Page {
         next: Option<String>,
         /// `None` without a filter.
         searched: Option<Searched>,
+        /// For each row of a hash, the milliseconds until its field expires. A negative number means that the
+        /// field has no expiry, and `None` that it is unknown. Empty for other types.
+        ttls_ms: Vec<Option<i64>>,
     },
 }
 
@@ -67,12 +70,19 @@ impl Page {
             );
         }
         let rows = cells.into_iter().map(|row| row.into_iter().map(|cell| cell.text).collect()).collect();
-        Self::Rows { columns, rows, cut, next, searched: None }
+        Self::Rows { columns, rows, cut, next, searched: None, ttls_ms: Vec::new() }
     }
 
     pub fn after_search(mut self, progress: Option<Searched>) -> Self {
         if let Self::Rows { searched, .. } = &mut self {
             *searched = progress;
+        }
+        self
+    }
+
+    pub fn with_ttls(mut self, found_ms: Vec<Option<i64>>) -> Self {
+        if let Self::Rows { ttls_ms, .. } = &mut self {
+            *ttls_ms = found_ms;
         }
         self
     }

@@ -291,6 +291,7 @@ impl Reader<'_, '_> {
         let (cursor, searched) = from.split_once('/').unwrap_or((from, "0"));
         let mut progress = Progress::new(searched.parse::<u32>().map_or(0, u64::from), false);
         let mut rows = Vec::new();
+        let mut ttls_ms = Vec::new();
         let mut next = Some(cursor.to_owned());
         let mut step = self.page_elements;
         while let Some(cursor) = &next {
@@ -301,6 +302,9 @@ impl Reader<'_, '_> {
             let found;
             (next, found) = read_step(&reply)?;
             rows.extend(found.chunks(columns.len()).map(|cells| cells.iter().map(Cell::new).collect()));
+            if command == "HSCAN" {
+                ttls_ms.extend(self.field_ttls_ms(found)?);
+            }
             progress.searched.elements += step;
             step = if found.is_empty() { self.sparse_elements } else { self.page_elements };
             if filter.is_none() || rows.len() as u64 >= self.page_elements || !progress.may_continue() {
@@ -312,7 +316,23 @@ impl Reader<'_, '_> {
             next.as_ref().map_or(self.length, |_| searched.elements.min(self.length.saturating_sub(1)));
         let next =
             next.map(|next| if filter.is_some() { format!("{next}/{}", searched.elements) } else { next });
-        Ok(Page::rows(columns, rows, next).after_search(filter.map(|_| searched)))
+        Ok(Page::rows(columns, rows, next).after_search(filter.map(|_| searched)).with_ttls(ttls_ms))
+    }
+
+    /// Returns the reply of HPTTL for each pair of a field and its value. It is unknown if the script has cut
+    /// the name of the field, or if the server refuses the command, as Redis does before 7.4.
+    fn field_ttls_ms(&mut self, pairs: &[Value]) -> Result<Vec<Option<i64>>, Failure> {
+        let names: Vec<Option<&[u8]>> = pairs.iter().step_by(2).map(Value::as_bytes).collect();
+        let whole: Vec<&[u8]> = names.iter().flatten().copied().collect();
+        if whole.is_empty() {
+            return Ok(vec![None; names.len()]);
+        }
+        let number = whole.len().to_string();
+        let mut words = vec![b"HPTTL".as_slice(), self.key, b"FIELDS".as_slice(), number.as_bytes()];
+        words.extend(whole);
+        let reply = self.link.call(&words)?;
+        let mut found = elements(&reply).iter();
+        Ok(names.iter().map(|name| name.and_then(|_| found.next()?.as_integer())).collect())
     }
 
     /// Reads the indexes that have elements.
