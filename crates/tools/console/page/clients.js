@@ -1,12 +1,13 @@
 // The view "Clients".
 
 import { Task } from './api.js';
-import { bytes, count, plural, seconds } from './format.js';
-import { Table, button, failures, heading } from './parts.js';
+import { bytes, count, seconds } from './format.js';
+import { Table, button, failures, heading, segments } from './parts.js';
 
 const task = new Task();
 /** @type {Replies['clients'] | null} */
 let result = null;
+let showsLinks = false;
 /** @type {Table<Connection>} */
 const table = new Table('Clients', 'bytes', [
   { title: 'Client', field: 'address' },
@@ -28,19 +29,29 @@ export function enter() {
 }
 
 export function render() {
-  const all = result ? plural(result.count, 'connection') : 'The connections';
-  const part =
-    result && result.count > result.rows.length
-      ? ` The table has the ${count(result.rows.length)} with the most memory.`
-      : '';
+  const rows = (showsLinks ? result?.links : result?.rows) ?? [];
+  const total = (showsLinks ? result?.link_count : result?.count) ?? 0;
+  const subject = showsLinks
+    ? 'The links for replication, forwarding, transactions and migrations.'
+    : 'The connections of applications to all nodes, without those of the console.';
+  const part = total > rows.length ? ` The table has the ${count(rows.length)} with the most memory.` : '';
+  const none = showsLinks ? 'The nodes have no links.' : 'No application is connected.';
+  /** @type {[boolean, string][]} */
+  const lists = [
+    [false, `Applications (${count(result?.count)})`],
+    [true, `Links of nodes (${count(result?.link_count)})`],
+  ];
   return [
     heading(
       'Clients',
-      `${all} to all nodes, without those of the console.${part}`,
+      subject + part,
+      segments('List', lists, showsLinks, (chosen) => {
+        showsLinks = chosen;
+      }),
       table.filterInput(),
       button('Refresh', enter),
     ),
     failures(task, result?.missing),
-    table.render(result?.rows ?? [], result ? 'No client is connected.' : 'Asking the nodes…'),
+    table.render(rows, result ? none : 'Asking the nodes…'),
   ];
 }

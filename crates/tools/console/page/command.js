@@ -189,10 +189,15 @@ function outcome(entry, isNewest, namesNodes) {
       h(
         'div.answer',
         h('pre', { class: isError && 'error', tabindex: 0 }, text),
-        namesNodes && h('span.muted.small', node),
+        namesNodes && h('span.muted.small', node, outcome.is_forwarded && ', forwarding port'),
         isCut && h('p.muted.small', 'This is only the start of the reply.'),
       );
-    return [outcome.answers.map(answer), failures({ error: null }, outcome.missing)];
+    return [
+      outcome.answers.map(answer),
+      outcome.forwarding_problem &&
+        h('div.notice.warning', `Forwarding was not used. ${outcome.forwarding_problem}`),
+      failures({ error: null }, outcome.missing),
+    ];
   }
   if (outcome.status !== UNCONFIRMED) return h('div.notice.critical', outcome.message);
   if (!isNewest) return h('p.muted', 'Not confirmed, so it did not run.');

@@ -2,7 +2,7 @@
 
 import { h } from './dom.js';
 import { shownRow } from './edits.js';
-import { DATE_MS_MAX, count, plural, utc } from './format.js';
+import { DATE_MS_MAX, count, plural, seconds, utc } from './format.js';
 import { button, empty, form, input, scroller, segments } from './parts.js';
 import { spreadsheetText } from './spreadsheet.js';
 import { copyButton, transferStatus } from './transfer.js';
@@ -141,8 +141,9 @@ function progress({ length }, { next }, { elements, is_exact: isExact, partly })
  * @param {RowsPage} shown The page with the columns that the user sees.
  * @param {Verbs} verbs
  */
-function table({ type, length }, { rows, cut }, shown, { edits, open }) {
+function table({ type, length }, { rows, cut, ttls_ms: ttlsMs }, shown, { edits, open }) {
   const kinds = shown.columns.map((title) => (NUMBER_COLUMNS.includes(title) ? 'number' : 'data'));
+  const hasExpiry = ttlsMs.some((ttlMs) => ttlMs != null && ttlMs >= 0);
   /** @type {(cells: string[], position: number) => Child} */
   const row = (cells, position) => {
     const cutColumns = cut.filter(([other]) => other === position).map(([, column]) => column);
@@ -154,6 +155,7 @@ function table({ type, length }, { rows, cut }, shown, { edits, open }) {
       shown.rows[position].map((cell, column) =>
         h('td', { class: kinds[column] }, h('div.clamp', cell), column === 0 && dateOf(type, cell)),
       ),
+      hasExpiry && h('td.number', timeLeft(ttlsMs[position])),
       h(
         'td.verbs',
         type === 'hash' && !cutColumns.includes(0) && button('Open', openField, LINK),
@@ -174,11 +176,14 @@ function table({ type, length }, { rows, cut }, shown, { edits, open }) {
     h(
       'table.elements',
       { 'data-type': type },
-      h('thead', h('tr', titles, h('td'))),
+      h('thead', h('tr', titles, hasExpiry && h('th.number', { scope: 'col' }, 'Expires in'), h('td'))),
       h('tbody', rows.map(row)),
     ),
   );
 }
+
+/** @param {number | null} ttlMs */
+const timeLeft = (ttlMs) => (ttlMs == null ? 'unknown' : seconds(ttlMs < 0 ? null : ttlMs / 1000));
 
 /**
  * Only an entry of a stream has several lines, one for each field. Each becomes a cell.

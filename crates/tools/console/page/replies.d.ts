@@ -4,7 +4,7 @@ interface Replies {
   overview: Overview;
   slots: { figures: (number | null)[]; missing: Missing[] };
   slow: { rows: SlowCommand[]; missing: Missing[] };
-  clients: { rows: Connection[]; count: number; missing: Missing[] };
+  clients: { rows: Connection[]; count: number; links: Connection[]; link_count: number; missing: Missing[] };
   hot: { rows: HotKey[]; commands: number; missing: Missing[] };
   large: { rows: Key[]; scanned: number; cursors: Cursors | null; missing: Missing[] };
   keys: { keys: Key[]; cursors: Cursors | null; missing: Missing[] };
@@ -66,7 +66,13 @@ interface Replies {
   publish: {};
   edit: KeyName;
   purge: { deleted: number; refused: number; cursors: Cursors | null; missing: Missing[] };
-  command: { answers: Answer[]; missing: Missing[]; has_secret: boolean };
+  command: {
+    answers: Answer[];
+    missing: Missing[];
+    has_secret: boolean;
+    is_forwarded: boolean;
+    forwarding_problem: string | null;
+  };
   commands: { commands: Hint[] };
   plan: Plan;
   run: {};
@@ -273,6 +279,8 @@ interface RowsPage {
   cut: [number, number][];
   next: string | null;
   searched: Searched | null;
+  /** For each row of a hash, the time until its field expires. Negative without an expiry, and null if unknown. */
+  ttls_ms: (number | null)[];
 }
 
 /** The part of a value that a filter has seen. */
