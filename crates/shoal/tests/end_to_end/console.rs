@@ -20,6 +20,7 @@ mod crowd;
 mod data;
 mod edits;
 mod formats;
+mod forwarding;
 mod goal;
 mod groups;
 mod inside;

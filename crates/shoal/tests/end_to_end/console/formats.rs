@@ -133,3 +133,40 @@ fn the_editor_changes_only_what_is_typed() {
     edit("binary", r"\xef\xbb\xbf\xc3", &["Plain text"], r"\x00", r"\xef\xbb\xbf\xc3\x00");
     assert_eq!(browser.errors(), json!([]));
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn copied_rows_have_no_formulas_and_no_open_quotes() {
+    let (server, _console, browser) = start();
+    let cells = [
+        ("=1+1", "'=1+1"),
+        ("+1", "'+1"),
+        ("-1+2", "'-1+2"),
+        ("@SUM(A1)", "'@SUM(A1)"),
+        (" =1+1", "' =1+1"),
+        ("'a", "''a"),
+        ("\"open", r#""""open""#),
+        ("=\"a\"", r#""'=""a""""#),
+        ("a;=1+1", r#""a;=1+1""#),
+        ("a\t=1\r\n=2", r"a\x09=1\x0d\x0a=2"),
+        ("-5", "-5"),
+        ("1.5e+21", "1.5e+21"),
+        ("007", "'007"),
+        ("248480010225057793", "'248480010225057793"),
+    ];
+    for (element, _) in cells {
+        server.call(&["RPUSH", "list", element]);
+    }
+    call(&server, "XADD stream 5-1 a 1 =b 2");
+    browser.run("navigator.clipboard.writeText = async (text) => { window.copied = text; }");
+    let lines: Vec<String> =
+        cells.iter().enumerate().map(|(index, (_, copied))| format!("{index}\t{copied}")).collect();
+    for (name, expected) in [("list", lines.join("\n")), ("stream", "5-1\ta: 1\t'=b: 2".to_owned())] {
+        browser.run(&format!("window.copied = null; location.hash = '#keys?db=0&key={name}'"));
+        browser.wait_for(&format!("table.elements[data-type={name}]"), &[]);
+        browser.press("Copy rows");
+        let copied =
+            wait_for("the rows", LATER, || browser.run("return window.copied").as_str().map(String::from));
+        assert_eq!(copied, expected);
+    }
+}
