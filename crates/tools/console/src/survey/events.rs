@@ -14,6 +14,8 @@ use std::collections::VecDeque;
 
 /// The maximum number of events. The oldest events are deleted first.
 const EVENTS_MAX: usize = 200;
+/// The maximum number of removed nodes whose addresses are kept.
+const DEPARTED_MAX: usize = 256;
 /// Equal reports of different nodes within this time describe one event.
 pub(super) const SAME_EVENT_MS: u64 = 5000;
 
@@ -40,9 +42,13 @@ struct Event {
     reporters: Vec<String>,
 }
 
-/// The events, sorted by time.
 #[derive(Debug, Default)]
-pub(crate) struct Events(VecDeque<Event>);
+pub(crate) struct Events {
+    /// Sorted by time.
+    list: VecDeque<Event>,
+    /// The id and the address of each removed node, the newest last.
+    departed: VecDeque<(String, String)>,
+}
 
 impl Logged {
     pub fn read(entry: &Value) -> Self {
@@ -81,7 +87,7 @@ impl Events {
 
     /// Replaces the cause of the event with this time and text.
     pub fn revise(&mut self, at_ms: u64, text: &str, cause: &str) {
-        if let Some(event) = self.0.iter_mut().find(|event| event.at_ms == at_ms && event.text == text) {
+        if let Some(event) = self.list.iter_mut().find(|event| event.at_ms == at_ms && event.text == text) {
             cause.clone_into(&mut event.cause);
         }
     }
@@ -90,23 +96,46 @@ impl Events {
     /// `at_ms` is on the console's clock.
     pub fn add_logged(&mut self, at_ms: u64, logged: &Logged, reporter: &str, topology: &Topology) {
         let Some((level, text)) = logged.describe() else { return };
-        let named =
-            |text: &str| text.split(' ').map(|word| topology.address_of(word)).collect::<Vec<_>>().join(" ");
-        let text = named(&text);
+        // A node that has lost its address has no host.
+        if logged.kind == "left" && topology.find(&logged.node).is_none() && !logged.what.starts_with(':') {
+            self.add_departure(at_ms, &logged.node, &logged.what);
+        }
+        let text = self.with_addresses(&text, topology);
+        let cause = self.with_addresses(&logged.why, topology);
         let is_same = |event: &&mut Event| {
             event.text == text
                 && event.at_ms.abs_diff(at_ms) <= SAME_EVENT_MS
                 && event.reporters.iter().all(|other| other != reporter)
         };
-        match self.0.iter_mut().find(is_same) {
+        match self.list.iter_mut().find(is_same) {
             Some(event) => event.reporters.push(reporter.to_owned()),
-            None => self.insert(Event {
-                at_ms,
-                level,
-                text,
-                cause: named(&logged.why),
-                reporters: vec![reporter.into()],
-            }),
+            None => self.insert(Event { at_ms, level, text, cause, reporters: vec![reporter.into()] }),
+        }
+    }
+
+    /// Records that a node is not a member any more. Its address replaces its id in all events.
+    ///
+    /// A planned removal stops the node at about the time at which the others forget it, so the console's
+    /// warning about that silence is deleted. A node that had failed earlier keeps its warning.
+    pub fn add_departure(&mut self, at_ms: u64, id: &str, address: &str) {
+        let subject = format!("{address} ");
+        self.list.retain(|event| {
+            let is_own_warning = event.level == Level::Warning && event.reporters.is_empty();
+            !(is_own_warning
+                && event.text.starts_with(&subject)
+                && event.at_ms.abs_diff(at_ms) <= SAME_EVENT_MS)
+        });
+        let named = |text: &str| {
+            text.split(' ').map(|word| if word == id { address } else { word }).collect::<Vec<_>>().join(" ")
+        };
+        for event in &mut self.list {
+            event.text = named(&event.text);
+            event.cause = named(&event.cause);
+        }
+        self.departed.retain(|(other, _)| other != id);
+        self.departed.push_back((id.to_owned(), address.to_owned()));
+        if self.departed.len() > DEPARTED_MAX {
+            self.departed.pop_front();
         }
     }
 
@@ -145,13 +174,22 @@ impl Events {
     /// The newest event comes first.
     pub fn to_json(&self) -> Json {
         let describe = |Event { at_ms, level, text, cause, .. }: &Event| json!({"at_ms": at_ms, "level": level.name(), "text": text, "cause": cause});
-        self.0.iter().rev().map(describe).collect()
+        self.list.iter().rev().map(describe).collect()
+    }
+
+    /// Replaces the ids of members and of removed nodes by their addresses.
+    fn with_addresses(&self, text: &str, topology: &Topology) -> String {
+        let named = text.split(' ').map(|word| match self.departed.iter().find(|(id, _)| id == word) {
+            Some((_, address)) if topology.find(word).is_none() => address.as_str(),
+            _ => topology.address_of(word),
+        });
+        named.collect::<Vec<_>>().join(" ")
     }
 
     fn insert(&mut self, event: Event) {
-        self.0.insert(self.0.partition_point(|other| other.at_ms <= event.at_ms), event);
-        if self.0.len() > EVENTS_MAX {
-            self.0.pop_front();
+        self.list.insert(self.list.partition_point(|other| other.at_ms <= event.at_ms), event);
+        if self.list.len() > EVENTS_MAX {
+            self.list.pop_front();
         }
     }
 }

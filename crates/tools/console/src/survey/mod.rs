@@ -172,10 +172,12 @@ impl Survey {
     }
 
     fn record_failure(&mut self, address: &str, cause: Silence, now_ms: u64) {
+        // The thread of a removed node asks it once more.
+        let is_wanted = self.wanted().any(|wanted| wanted == address);
         let Some(node) = self.nodes.get_mut(address) else { return };
         let since_ms = node.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
         let text = format!("{address} {}", cause.fault());
-        if node.problem.is_none() && !self.topology.members.is_empty() {
+        if is_wanted && node.problem.is_none() && !self.topology.members.is_empty() {
             self.events.add(now_ms, Level::Warning, text, &cause.text);
         } else if now_ms.saturating_sub(since_ms) <= SAME_EVENT_MS {
             // A dying process resets connections before its port refuses them, and the refusal says more.
@@ -287,6 +289,11 @@ impl Survey {
             self.witnesses.iter().any(|witness| self.nodes.get(witness).is_some_and(|node| node.has_events));
         if !has_logs && !self.topology.members.is_empty() {
             self.events.compare(now_ms, &self.topology, &view);
+        }
+        for KnownServer { node, .. } in &self.topology.members {
+            if view.form == Form::Cluster && view.find(&node.id).is_none() {
+                self.events.add_departure(now_ms, &node.id, &node.address);
+            }
         }
         self.topology = view;
     }

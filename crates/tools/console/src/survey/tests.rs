@@ -136,6 +136,43 @@ fn an_event_that_several_nodes_report_appears_once() {
 }
 
 #[test]
+fn a_removed_node_is_named_by_its_address() {
+    let event = |number, kind: &str, what: &str| Logged {
+        number,
+        kind: kind.into(),
+        node: "e".into(),
+        what: what.into(),
+        ..Logged::default()
+    };
+    let mut survey = cluster();
+    let events = Some(vec![event(1, "role", "replica of a"), event(2, "left", "h:5")]);
+    give(&mut survey, "h:1", Ok(Reading { events, ..of_cluster("", WELL, NODES) }), 10);
+    assert_eq!(column(&survey, "events", "text"), ["h:5 left", "h:5 became a replica of h:1"]);
+}
+
+#[test]
+fn a_planned_removal_leaves_no_warning() {
+    let forget = |survey: &mut Survey, now_ms: u64| {
+        let nodes = NODES.replace("d h:4@14 slave b 0 0 2 connected\n", "");
+        for (address, info) in [("h:1", ""), ("h:2", ""), ("h:3", REPLICA)] {
+            give(survey, address, Ok(of_cluster(info, WELL, &nodes)), now_ms);
+        }
+    };
+    let mut survey = cluster();
+    forget(&mut survey, 10);
+    give(&mut survey, "h:4", Err(refused()), 20);
+    assert_eq!(column(&survey, "events", "text"), ["h:4 left"]);
+    for (forgotten_ms, expected) in
+        [(30, vec!["h:4 left"]), (60_000, vec!["h:4 left", "h:4 does not answer"])]
+    {
+        let mut survey = cluster();
+        give(&mut survey, "h:4", Err(refused()), 20);
+        forget(&mut survey, forgotten_ms);
+        assert_eq!(column(&survey, "events", "text"), expected);
+    }
+}
+
+#[test]
 fn members_with_loopback_addresses_are_not_called_dead() {
     let mut survey = Survey::new("far:1".to_owned());
     let nodes = NODES.replace("h:", "127.0.0.1:");
