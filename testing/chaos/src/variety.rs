@@ -30,6 +30,8 @@ pub struct Variety {
     pub has_databases: bool,
     /// Some clients of a strict run use the forwarding port.
     pub has_forwarding: bool,
+    /// That port reports an outage with errors, instead of closing the connection.
+    pub has_outage_errors: bool,
     pub has_few_clients: bool,
     /// Full synchronisations are frequent and slow.
     pub has_slow_replicas: bool,
@@ -46,6 +48,7 @@ impl Variety {
             has_few_clients: rng.chance(1, 2),
             has_slow_replicas: rng.chance(1, 3),
             has_secret: rng.chance(1, 2),
+            has_outage_errors: rng.chance(1, 2),
         }
     }
 
@@ -56,6 +59,7 @@ impl Variety {
             (self.has_memory_limit || self.has_slow_replicas, "--repl-backlog-size 64kb".to_owned()),
             (self.has_databases, "--cluster-databases 2".to_owned()),
             (self.has_forwarding, "--cluster-forwarding yes".to_owned()),
+            (self.has_forwarding && self.has_outage_errors, "--cluster-forwarding-errors yes".to_owned()),
             (self.has_few_clients, format!("--maxclients {CLIENTS_MAX}")),
             (self.has_slow_replicas, "--rdb-key-save-delay 2000 --key-load-delay 1000".to_owned()),
             (self.has_secret, "--cluster-secret a-secret-of-20-bytes".to_owned()),

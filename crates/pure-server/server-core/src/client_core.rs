@@ -268,6 +268,13 @@ impl ClientCore {
         }
     }
 
+    /// Whether an outage of a shard ends the connection of this client, instead of causing an error reply.
+    pub fn closes_in_outage(&self, session: &Session) -> bool {
+        session.identity.is_forwarding
+            && !session.choices.takes_outage_errors
+            && !self.config.cluster_forwarding_errors
+    }
+
     /// Whether the lack of a password keeps clients of other machines out.
     pub fn is_protected(&self) -> bool {
         self.config.protected_mode && self.users.needs_no_password()

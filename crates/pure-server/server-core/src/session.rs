@@ -231,6 +231,9 @@ pub struct Choices {
     pub keeps_order: bool,
     /// The client is a node that asks all shards itself (`CLIENT CAPA shard`).
     pub answers_for_shard: bool,
+    /// On a forwarding port, the client gets errors for outages, and keeps its connection
+    /// (`CLIENT CAPA errors`).
+    pub takes_outage_errors: bool,
     /// `CLIENT IMPORT-SOURCE`.
     pub is_import_source: bool,
     /// The token of `DESTINATION CLAIM`, or 0.

@@ -42,6 +42,8 @@ pub enum Event {
         link: LinkId,
         was_ready: bool,
     },
+    /// A client loses its connection instead of getting this error (`outages.rs`).
+    HungUp(String),
     /// A line for the log.
     Notice(String),
 }

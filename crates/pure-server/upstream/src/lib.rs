@@ -36,6 +36,7 @@ mod latency;
 pub mod layout;
 mod link_choice;
 mod links;
+mod outages;
 pub mod placement;
 mod pool;
 mod questions;

@@ -1,6 +1,7 @@
 //! Ends the waiting of clients that lose a right. Their servers know only the user of the connection.
 
 use crate::expected::{Expected, Task};
+use crate::replies::Answer;
 use crate::retries::Retries;
 use crate::state::State;
 use shoal_protocol::{ErrorReply, OutputBuffer, Reply};
@@ -15,7 +16,8 @@ pub(crate) fn end_forbidden_waits(state: &mut State, retries: &mut Retries, core
         {
             let mut output = OutputBuffer::new();
             Reply::new(&mut output, false).error(&error);
-            state.refuse(core, &expected, &output.to_vec());
+            state.counters_mut().record_refusal();
+            state.answer(core, &expected, Answer::Error(&output.to_vec()));
         }
     }
 }

@@ -299,14 +299,8 @@ impl State {
         self.rounds.pop()
     }
 
-    /// Answers a request or a part with an error that no server has sent.
-    pub fn refuse(&mut self, core: &mut ClientCore, expected: &Expected, error: &[u8]) {
-        self.counters.record_refusal();
-        self.answer(core, expected, Answer::Error(error));
-    }
-
-    /// Closes the connection of a worker whose command has an unknown outcome, as the end of a single server
-    /// would. Celery and RQ then connect again, but they exit after an error reply.
+    /// Closes the connection of a worker whose command has an unknown outcome, even if its other requests
+    /// would get errors. Celery and RQ then connect again, but they exit after an error reply.
     pub fn hang_up(&mut self, core: &mut ClientCore, expected: &Expected) {
         if let Some(to) = expected.recipient(core) {
             self.counters.record_refusal();

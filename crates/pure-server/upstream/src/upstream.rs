@@ -18,7 +18,7 @@ use crate::slow_requests::SlowRequests;
 use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
-use crate::{handover, health, link_choice, questions, recalls, replicas, rights, stops, tunnels, versions};
+use crate::{outages, handover, health, link_choice, questions, recalls, replicas, rights, stops, tunnels, versions};
 use shoal_protocol::{Command, CommandId, ErrorCode};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
@@ -394,6 +394,11 @@ impl Upstream {
     /// Gives a client the answer to a request or to a part of it.
     pub fn answer(&mut self, core: &mut ClientCore, expected: &Expected, answer: Answer<'_>) {
         self.state.answer(core, expected, answer);
+    }
+
+    /// Ends a request because of an outage. A client that takes such errors gets this encoded one.
+    pub fn fail(&mut self, core: &mut ClientCore, expected: &Expected, error: &[u8]) {
+        outages::fail(&mut self.state, core, expected, Answer::Reply(error));
     }
 
     /// Gives a client the reply to a request that the owner has run, after all earlier replies.
@@ -777,6 +782,10 @@ impl Upstream {
             state.record_latency(server, expected.command, duration_us);
         }
         let own = (expected.task == Task::Restricted).then(|| only_result(reply));
-        state.answer(core, expected, Answer::Reply(own.as_deref().unwrap_or(reply)));
+        let answer = Answer::Reply(own.as_deref().unwrap_or(reply));
+        if outages::is_reported(expected, reply) {
+            return outages::fail(state, core, expected, answer);
+        }
+        state.answer(core, expected, answer);
     }
 }

@@ -49,6 +49,7 @@
 //!     queue's shard may deliver a job again. It may lose a job only together with the write that has added it.
 //! 18. In calm times, no worker gets an error. These include coordinated failovers and moving slots.
 //! 19. A key keeps its time to live through all faults and moves. It exists until that time, and on no node afterwards.
+//! 20. A forwarding port sends no error that reports an outage, unless `cluster-forwarding-errors` is on.
 //!
 //! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled.
 //! A full disk also counts until a failed save has been tried again.
@@ -78,6 +79,7 @@ mod keys;
 mod network;
 mod operator;
 mod ordering;
+mod outages;
 mod pipelines;
 mod plan;
 #[cfg(test)]

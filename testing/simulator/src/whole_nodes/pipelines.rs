@@ -83,7 +83,14 @@ impl Pipeline {
                 Ok(None) if self.open.front().is_none_or(|(_, begin_us)| now_us < begin_us + TIMEOUT_US) => {
                     break;
                 }
-                _ => self.close(network),
+                result => {
+                    // Without detailed errors, a running node reports an outage in this way.
+                    let is_outage = result.is_err()
+                        && !self.open.is_empty()
+                        && network.is_listening(Actor::Executor(node));
+                    journal.count("forwarding errors", u64::from(is_outage));
+                    self.close(network);
+                }
             }
         }
         let Some(load) = load.filter(|_| self.due_us <= now_us) else { return };

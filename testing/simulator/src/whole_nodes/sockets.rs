@@ -4,6 +4,7 @@ use super::executor::NodeHost;
 use super::heap::outside;
 use super::network::{Actor, Packet, Socket, node_at};
 use super::ordering::VISITORS;
+use super::outages;
 use super::pipelines::PIPELINES;
 use super::search::FORWARDED_SEARCHER;
 use super::tellers::FIRST_ORDINARY;
@@ -299,6 +300,7 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             if bytes.is_empty() {
                 break;
             }
+            outages::check(program.core(), handle, &bytes);
             ClientService::output_sent(program, handle, bytes.len());
             self.host.sabotage().change_output(connection.link.and_then(S::node_link), &mut bytes);
             self.host.network().send(connection.socket, bytes);

@@ -13,7 +13,7 @@ mod tests;
 mod texts;
 
 pub use texts::{
-    abort_cause, is_refused_handshake, is_script_refusal, is_unknown_command, lacks_contact,
+    abort_cause, is_outage, is_refused_handshake, is_script_refusal, is_unknown_command, lacks_contact,
     names_dump_version, without_arguments,
 };
 

@@ -58,3 +58,22 @@ fn an_unknown_command_is_found_with_both_quotes() {
     assert!(is_unknown_command(b"ERR unknown command `RESTRICT`, with args", "RESTRICT"));
     assert!(!is_unknown_command(b"ERR unknown command 'X', with args 'RESTRICT'", "RESTRICT"));
 }
+
+#[test]
+fn outages_are_the_errors_that_no_single_server_sends() {
+    for (text, expected) in [
+        ("CLUSTERDOWN The cluster is down", true),
+        ("TRYAGAIN A slot of the transaction is moving", true),
+        ("ERR The outcome is unknown, because a node failed during the commit", true),
+        ("ERR The transaction was applied, but a node failed before it sent its replies", true),
+        ("EXECABORT Transaction discarded because of: NOREPLICAS No majority of the shard's members", true),
+        ("NOREPLICAS Not enough good replicas to write.", false),
+        ("TRYAGAIN The index is still being built", false),
+        ("UNBLOCKED the stream key no longer exists", false),
+        ("BUSY Redis is busy running a script.", false),
+        ("OOM command not allowed when used memory > 'maxmemory'.", false),
+        ("EXECABORT Transaction discarded because of previous errors.", false),
+    ] {
+        assert_eq!(super::is_outage(text.as_bytes()), expected, "{text}");
+    }
+}

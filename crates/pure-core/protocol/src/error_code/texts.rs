@@ -66,7 +66,7 @@ const MESSAGES: &[(Pattern, ErrorCode)] = &[
 ];
 
 /// Parts of the encoded replies with which servers refuse a script.
-const SCRIPT_REFUSALS: [&str; 7] = [
+const SCRIPT_REFUSALS: [&str; 8] = [
     "-TRYAGAIN Multiple keys request",
     " is loading the dataset in memory",
     "-CLUSTERDOWN The cluster is down",
@@ -74,7 +74,15 @@ const SCRIPT_REFUSALS: [&str; 7] = [
     "-READONLY You can't write against",
     "-READONLY Can not run script",
     "-MASTERDOWN Link with ",
+    "-NOREPLICAS No majority of ",
 ];
+
+/// The beginnings of the outages that have no code of their own.
+const OUTAGES: [&str; 3] =
+    ["ERR The outcome is unknown", "ERR The transaction was applied", "NOREPLICAS No majority"];
+/// The beginnings of the temporary errors that are no outages, because a single server sends them too.
+const OF_ONE_SERVER: [&str; 2] =
+    ["TRYAGAIN The index is still being built", "TRYAGAIN The database was flushed"];
 
 #[derive(Clone, Copy)]
 enum Pattern {
@@ -103,6 +111,14 @@ pub fn without_arguments(text: &str) -> &str {
 /// that wording, so only the result `false` is a proof.
 pub fn is_script_refusal(reply: &[u8]) -> bool {
     SCRIPT_REFUSALS.iter().any(|part| Contains(part).matches(reply))
+}
+
+/// Whether the text of an error reports an *outage*: a node that the request needs has failed, cannot be
+/// reached, or has changed its role or its slots. Clients of a single server meet none of these errors.
+pub fn is_outage(text: &[u8]) -> bool {
+    let text = cause(text);
+    let begins = |starts: &[&str]| starts.iter().any(|start| text.starts_with(start.as_bytes()));
+    begins(&OUTAGES) || parse(text).is_worth_waiting() && !begins(&OF_ONE_SERVER)
 }
 
 /// Whether the message of a failed slot migration says that the target has refused it before any data.

@@ -18,8 +18,8 @@ use shoal_upstream::replies::{Answer, bulk, elements};
 use shoal_upstream::{Expected, LinkId, Upstream, is_key_event};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The longest time that SUBSCRIBE waits for the primaries.
-const WAIT_MS: u64 = 1000;
+/// The longest time that SUBSCRIBE waits for a primary that is silent, but not known to be down.
+const WAIT_MS: u64 = 250;
 /// The time between two attempts to reach a primary.
 const RETRY_MS: u64 = 250;
 /// The time between two searches for topics without subscribers. A new topic stays at least this long.
@@ -45,6 +45,10 @@ struct Feed {
     unconfirmed: BTreeSet<Topic>,
     /// The time of the next attempt, after a failure.
     retry_at: Option<Monotonic>,
+    /// The cluster suspects the primary.
+    is_failing: bool,
+    /// The primary has not confirmed a topic since its last failure, refusal or delay.
+    has_failed: bool,
 }
 
 impl Feeds {
@@ -64,7 +68,7 @@ impl Feeds {
             }
             self.connect(below, upstream);
         }
-        self.topics[&topic] <= now || self.feeds.iter().all(|feed| !feed.unconfirmed.contains(&topic))
+        self.topics[&topic] <= now || self.awaited().all(|feed| !feed.unconfirmed.contains(&topic))
     }
 
     /// Gives this request an empty reply as soon as its topics are provided.
@@ -88,8 +92,13 @@ impl Feeds {
             self.sweep(below, upstream);
         }
         self.connect(below, upstream);
-        let is_complete = self.feeds.iter().all(|feed| feed.unconfirmed.is_empty());
         let now = below.now.monotonic;
+        if self.waiting.front().is_some_and(|&(_, until)| until <= now) {
+            for feed in &mut self.feeds {
+                feed.has_failed |= feed.unconfirmed.iter().any(|topic| self.topics[topic] <= now);
+            }
+        }
+        let is_complete = self.awaited().all(|feed| feed.unconfirmed.is_empty());
         while let Some((expected, _)) = self.waiting.pop_front_if(|(_, until)| is_complete || *until <= now) {
             upstream.answer(below.core_mut(), &expected, Answer::Reply(b""));
         }
@@ -99,12 +108,13 @@ impl Feeds {
     pub fn hear(&mut self, below: &mut Below<'_, impl Base + ?Sized>, link: LinkId, frame: &[u8]) {
         let Some(feed) = self.feeds.iter_mut().find(|feed| feed.link == Some(link)) else { return };
         if frame.starts_with(b"-") {
+            feed.has_failed = true;
             feed.retry_at.get_or_insert(below.now.monotonic.plus_ms(RETRY_MS));
         }
         let words: Vec<&[u8]> = elements(frame).into_iter().flatten().filter_map(bulk).collect();
         match words[..] {
-            [b"subscribe", name] => _ = feed.unconfirmed.remove(&(Channel::Plain, name.to_vec())),
-            [b"psubscribe", name] => _ = feed.unconfirmed.remove(&(Channel::Pattern, name.to_vec())),
+            [b"subscribe", name] => feed.confirm(&(Channel::Plain, name.to_vec())),
+            [b"psubscribe", name] => feed.confirm(&(Channel::Pattern, name.to_vec())),
             // Other servers send published messages too.
             [b"message", name, _] if is_key_event(name) => deliver(below, Channel::Plain, name, &words),
             [b"pmessage", name, channel, _] if is_key_event(channel) => {
@@ -118,9 +128,16 @@ impl Feeds {
     pub fn lose(&mut self, now: Monotonic, link: LinkId) {
         if let Some(feed) = self.feeds.iter_mut().find(|feed| feed.link == Some(link)) {
             feed.link = None;
+            feed.has_failed = true;
             feed.unconfirmed = self.topics.keys().cloned().collect();
             feed.retry_at = Some(now.plus_ms(RETRY_MS));
         }
+    }
+
+    /// The feeds for which new subscribers wait. Waiting for a primary that is down would only lose the
+    /// events of the others.
+    fn awaited(&self) -> impl Iterator<Item = &Feed> {
+        self.feeds.iter().filter(|feed| !feed.is_failing && !feed.has_failed)
     }
 
     /// Gives each primary a feed, while there are topics.
@@ -129,14 +146,12 @@ impl Feeds {
         if self.members.follow(below.base) || self.feeds.is_empty() != self.topics.is_empty() {
             let primaries = self.members.iter().filter(|member| member.is_primary && !self.topics.is_empty());
             let mut former = std::mem::take(&mut self.feeds);
-            for address in primaries.map(|member| member.address.clone()) {
-                self.feeds.push(match former.iter().position(|feed| feed.address == address) {
+            for primary in primaries {
+                let feed = match former.iter().position(|feed| feed.address == primary.address) {
                     Some(place) => former.swap_remove(place),
-                    None => {
-                        let unconfirmed = self.topics.keys().cloned().collect();
-                        Feed { address, link: None, unconfirmed, retry_at: Some(now) }
-                    }
-                });
+                    None => Feed::new(now, primary.address.clone(), self.topics.keys().cloned().collect()),
+                };
+                self.feeds.push(Feed { is_failing: primary.is_failing, ..feed });
             }
             for link in former.into_iter().filter_map(|feed| feed.link) {
                 upstream.close_aside(below.core_mut(), link);
@@ -165,6 +180,15 @@ impl Feeds {
 }
 
 impl Feed {
+    fn new(now: Monotonic, address: Address, unconfirmed: BTreeSet<Topic>) -> Self {
+        Self { address, link: None, unconfirmed, retry_at: Some(now), is_failing: false, has_failed: false }
+    }
+
+    fn confirm(&mut self, topic: &Topic) {
+        self.unconfirmed.remove(topic);
+        self.has_failed = false;
+    }
+
     /// Asks for all topics that the primary has not confirmed.
     fn subscribe(&mut self, core: &mut ClientCore, upstream: &mut Upstream) {
         if self.link.is_none() {

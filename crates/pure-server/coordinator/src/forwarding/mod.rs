@@ -34,7 +34,7 @@ pub use peers::endpoint;
 pub(crate) use pipelines::Pipeline;
 pub use questions::Question;
 pub use requests::{Arrival, Placement};
-pub(crate) use spans::SpanInput;
+pub(crate) use spans::{OrderReply, SpanInput};
 pub use spans::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
 
 use crate::surroundings::{Action, Base, Below};
@@ -58,6 +58,8 @@ use surveys::Surveys;
 
 /// The time between two checks of the clients that wait for a reply. It is shorter than any `timeout`.
 const AWAKE_MS: u64 = 250;
+/// The least time between two lines of the log about clients that an outage has disconnected.
+const HANG_UP_LINE_MS: u64 = 5000;
 
 const DIALECT: RelayDialect = RelayDialect {
     cross_slot_error: Some(
@@ -98,6 +100,8 @@ pub struct Forwarding {
     has_new_output: bool,
     /// The time of the next [`Forwarding::keep_awake`].
     awake_at: Monotonic,
+    /// See [`HANG_UP_LINE_MS`].
+    next_hang_up_line_at: Monotonic,
 }
 
 impl Forwarding {
@@ -122,6 +126,7 @@ impl Forwarding {
                 spare_output: OutputBuffer::new(),
                 has_new_output: false,
                 awake_at: now.monotonic,
+                next_hang_up_line_at: now.monotonic,
             })
         })
     }
@@ -342,8 +347,17 @@ impl Forwarding {
                 self.surveys.lose(below, &mut self.upstream, link, was_ready);
             }
             Event::ViewInDoubt => self.peers.doubt(),
+            Event::HungUp(error) => self.log_hang_up(below, &error),
             Event::Notice(text) => below.notice(&format!("Forwarding: {text}")),
             Event::LinkLost { .. } | Event::SourceFailed(_) => {}
+        }
+    }
+
+    /// Names the cause of a closed connection in the log, because its client cannot see it.
+    fn log_hang_up(&mut self, below: &mut Below<'_, impl Base + ?Sized>, error: &str) {
+        if self.next_hang_up_line_at <= below.now.monotonic {
+            self.next_hang_up_line_at = below.now.monotonic.plus_ms(HANG_UP_LINE_MS);
+            below.notice(&format!("Forwarding: a client is disconnected instead of getting this error: {error}"));
         }
     }
 

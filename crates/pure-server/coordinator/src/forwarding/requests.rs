@@ -5,9 +5,11 @@ use super::older_nodes::{all_keep_order, has_older_nodes};
 use super::pubsub::is_pubsub;
 use super::sequence::can_return;
 use crate::requests::{encoded, has_one_key};
+use crate::spanning::error_reply;
 use crate::surroundings::{Base, Below, Router};
 use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
+use shoal_protocol::error_code::is_outage;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
 use shoal_script_store::{digest_of, parse_digest};
@@ -118,8 +120,15 @@ impl Forwarding {
     ) -> RequestStatus {
         let now = below.now;
         below.core_mut().stats.count_error(&error.code());
+        let is_closed = is_outage(error.as_bytes())
+            && below.session(client).is_some_and(|session| below.core().closes_in_outage(session));
         let mut context = self.context(below.core_mut());
         context.admit_client(client);
+        if is_closed {
+            context.fail(client, &error_reply(error));
+            self.settle(below);
+            return RequestStatus::Blocked;
+        }
         let status = context.refuse_request(now, client, request, error);
         self.settle(below);
         status

@@ -11,6 +11,7 @@ use crate::requests::has_one_key;
 use crate::surroundings::{Base, Below};
 use shoal_protocol::command::Properties;
 use shoal_protocol::encoded::invalidation;
+use shoal_protocol::error_code::is_outage;
 use shoal_protocol::join::Targets;
 use shoal_protocol::request::Limits;
 use shoal_protocol::slot::key_slot;
@@ -58,12 +59,42 @@ pub enum Origin {
     Node { database: usize, is_resp3: bool, place: usize, results: Rc<RefCell<ShippedResults>> },
 }
 
-/// The answer to COORDINATE. Its last element lists the slots.
+/// The encoded reply to an order, or to a request of a pipeline.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OrderReply<'a> {
+    /// A single server could send it too. It can be any error of a script.
+    Usual(&'a [u8]),
+    /// The error for an outage. Most clients of a forwarding port lose their connection instead.
+    Outage(&'a [u8]),
+}
+
+impl<'a> OrderReply<'a> {
+    /// Reads the kind from a reply that no script has made up.
+    pub fn of(reply: &'a [u8]) -> Self {
+        if reply.strip_prefix(b"-").is_some_and(is_outage) { Self::Outage(reply) } else { Self::Usual(reply) }
+    }
+
+    pub fn bytes(self) -> &'a [u8] {
+        let (Self::Usual(bytes) | Self::Outage(bytes)) = self;
+        bytes
+    }
+
+    fn give(self, upstream: &mut Upstream, core: &mut ClientCore, expected: &Expected) {
+        match self {
+            Self::Usual(reply) => upstream.answer(core, expected, Answer::Reply(reply)),
+            Self::Outage(error) => upstream.fail(core, expected, error),
+        }
+    }
+}
+
+/// The answer to COORDINATE: the replies, and then one element for each further field.
 #[derive(Debug, Default)]
 pub struct ShippedResults {
     pub replies: Vec<Vec<u8>>,
     /// One slot of each shard to which the scripts may have written.
     pub written: SlotRanges,
+    /// One bit for each reply that is an outage, from the lowest bit on. Releases up to 0.4.0 omit it.
+    pub outages: u64,
 }
 
 /// The requests of one client that need several shards, and get one reply.
@@ -189,10 +220,10 @@ impl Forwarding {
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         pipeline: &Pipeline,
-        replies: impl Iterator<Item = &'a [u8]>,
+        replies: impl Iterator<Item = OrderReply<'a>>,
     ) {
         for (request, reply) in pipeline.requests().zip(replies) {
-            self.upstream.answer(below.core_mut(), &request.expected, Answer::Reply(reply));
+            reply.give(&mut self.upstream, below.core_mut(), &request.expected);
         }
         self.has_new_output = true;
         self.settle(below);
@@ -284,7 +315,7 @@ impl Forwarding {
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         order: &CrossShardOrder,
-        reply: &[u8],
+        reply: OrderReply<'_>,
         read_keys: &[Vec<u8>],
     ) {
         let client = order.client;
@@ -293,7 +324,7 @@ impl Forwarding {
         let Origin::Client(expected) = &order.origin else { return };
         let database = session.database;
         let is_resp3 = session.is_resp3;
-        self.upstream.answer(below.core_mut(), expected, Answer::Reply(reply));
+        reply.give(&mut self.upstream, below.core_mut(), expected);
         below.core_mut().record_client_memory(client);
         if is_resp3 && !read_keys.is_empty() {
             self.upstream.enqueue(below.core_mut(), client, &invalidation(read_keys));

@@ -7,7 +7,7 @@
 use super::carrier::{Carrier, delivery_of};
 use super::links::Owner;
 use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, error_reply};
-use crate::forwarding::Pipeline;
+use crate::forwarding::{OrderReply, Pipeline};
 use crate::surroundings::Below;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_spanning::{Failure, Progress};
@@ -191,7 +191,8 @@ fn answer<'a>(
 ) {
     let Some((forwarding, mut below)) = node.forwarding() else { return };
     let error = error_reply(error);
-    let next = || Some(replies.next().filter(|reply| !reply.is_empty()).unwrap_or(&error));
+    let lost = OrderReply::Outage(&error);
+    let next = || Some(replies.next().filter(|reply| !reply.is_empty()).map_or(lost, OrderReply::Usual));
     forwarding.end_pipeline(&mut below, pipeline, std::iter::from_fn(next));
 }
 

@@ -9,7 +9,7 @@ use super::replica_wait::ReplicaWait;
 use super::search::Search;
 use super::shipment::{Arrived, Shipment};
 use super::{Surroundings, Tools, UNKNOWN, error_reply, record_blocked};
-use crate::forwarding::{CrossShardOrder, OrderKind};
+use crate::forwarding::{CrossShardOrder, OrderKind, OrderReply};
 use crate::surroundings::Below;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::partners::needs_partners;
@@ -46,8 +46,10 @@ enum Kind {
 pub(super) enum Ending {
     /// An attempt can begin.
     Ready,
-    /// The orders need no attempt, and have these replies.
-    Answered(Vec<Vec<u8>>),
+    /// The order needs no attempt, and has this reply. No script has made it up.
+    Answered(Vec<u8>),
+    /// Another node has run the scripts. `outages` is that of [`crate::ShippedResults`].
+    Shipped { replies: Vec<Vec<u8>>, outages: u64 },
     /// `None` if the primary has not sent them.
     Libraries(Option<Codes>),
 }
@@ -125,7 +127,7 @@ impl Errand {
                     record_blocked(node, &orders[0]);
                 }
                 self.wake_at = now.plus_ms(ALIVE_MS);
-                Some(Ending::Answered(vec![wait.advance(node, &mut tools.links, owner, &orders[0])?]))
+                Some(Ending::Answered(wait.advance(node, &mut tools.links, owner, &orders[0])?))
             }
             Kind::Shipped(shipment) => {
                 self.wake_at = now.plus_ms(ALIVE_MS);
@@ -167,7 +169,7 @@ impl Errand {
 
     fn end_query(&self, node: &mut dyn Surroundings, order: &CrossShardOrder, reply: Vec<u8>) -> Ending {
         super::slow_log::record_query(&mut node.below(), order, self.began_at, &reply);
-        Ending::Answered(vec![reply])
+        Ending::Answered(reply)
     }
 
     fn new(now: Monotonic, owner: Owner, kind: Kind) -> Self {
@@ -196,7 +198,7 @@ fn watch(
     {
         watch.is_broken |= is_broken || is_late && !open.is_empty();
     }
-    (open.is_empty() || is_late).then(|| Ending::Answered(vec![OK.to_vec()]))
+    (open.is_empty() || is_late).then(|| Ending::Answered(OK.to_vec()))
 }
 
 fn await_shipment(
@@ -208,19 +210,32 @@ fn await_shipment(
 ) -> Option<Ending> {
     let below = &mut node.below();
     let is_abandoned = orders[0].session(below.base).is_none();
-    let (replies, written) = match shipment.advance(below, &mut tools.links, owner, is_abandoned)? {
+    let (ending, written) = match shipment.advance(below, &mut tools.links, owner, is_abandoned)? {
         Arrived::Nothing(delivery) if may_send_again(delivery, Effect::Possible) => {
             return Some(Ending::Ready);
         }
         Arrived::Replies(mut replies) if replies.len() >= orders.len() => {
             let written = replies.get(orders.len()).and_then(|slots| SlotRanges::parse(bulk(slots)?));
+            let outages = outages_in(&replies, orders.len());
             replies.truncate(orders.len());
-            (replies, written.map(|slots| Vec::from_iter(slots.iter())))
+            (Ending::Shipped { replies, outages }, written.map(|slots| Vec::from_iter(slots.iter())))
         }
-        _ => (vec![error_reply(&UNKNOWN); orders.len()], None),
+        _ => {
+            (Ending::Shipped { replies: vec![error_reply(&UNKNOWN); orders.len()], outages: u64::MAX }, None)
+        }
     };
     if let Some((forwarding, below)) = node.forwarding() {
         forwarding.record_writes(&below, &orders[0], written.as_deref());
     }
-    Some(Ending::Answered(replies))
+    Some(ending)
+}
+
+/// Reads [`crate::ShippedResults::outages`] from the answer for `count` scripts. If an older node has omitted
+/// that element, the errors must tell.
+fn outages_in(answer: &[Vec<u8>], count: usize) -> u64 {
+    let sent = answer.get(count + 1).and_then(|element| str::from_utf8(bulk(element)?).ok()?.parse().ok());
+    let is_outage = |reply: &[u8]| matches!(OrderReply::of(reply), OrderReply::Outage(_));
+    sent.unwrap_or_else(|| {
+        answer[..count].iter().rev().fold(0, |bits, reply| bits << 1 | u64::from(is_outage(reply)))
+    })
 }

@@ -26,7 +26,7 @@ use super::run::Run;
 use super::{
     REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
 };
-use crate::forwarding::{CrossShardOrder, Origin, SCRIPTS_MAX, all_keep_order};
+use crate::forwarding::{CrossShardOrder, OrderReply, Origin, SCRIPTS_MAX, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::partners::asks_for_partners;
@@ -63,8 +63,8 @@ enum State {
     Due,
     Running(Box<Run>),
     /// The committed attempt keeps its locks until the other nodes have its messages.
-    /// Then the orders get these replies.
-    Publishing(Box<Run>, Vec<Vec<u8>>),
+    /// Then the orders get these replies. `None` is one that was lost with a node.
+    Publishing(Box<Run>, Vec<Option<Vec<u8>>>),
     /// A blocking command has found no data, and waits for a change of its keys.
     Awaiting,
     Ended,
@@ -219,8 +219,13 @@ impl Job {
                 self.wake_at = errand.wake_at();
                 (State::Away(errand), false)
             }
-            Some(Ending::Answered(replies)) => {
-                self.orders.iter().zip(replies).for_each(|(order, reply)| answer(node, order, &reply, &[]));
+            Some(Ending::Answered(reply)) => (self.end(node, OrderReply::of(&reply)), false),
+            Some(Ending::Shipped { replies, outages }) => {
+                for (place, (order, reply)) in (0..).zip(self.orders.iter().zip(&replies)) {
+                    let is_outage = outages.unbounded_shr(place) & 1 == 1;
+                    let reply = if is_outage { OrderReply::Outage(reply) } else { OrderReply::Usual(reply) };
+                    answer(node, order, reply, &[]);
+                }
                 (State::Ended, false)
             }
             Some(Ending::Libraries(None)) => (self.retry(node, now, NO_LIBRARIES), false),
@@ -255,8 +260,8 @@ impl Job {
         let failing_ms = now.ms_since(*self.lessons.failing_since.get_or_insert(failed_at));
         let may_wait = self.may_block && self.ends_at.is_none_or(|at| at > now);
         if failing_ms > failover_ms(&below).max(if may_wait { FAILOVER_MS } else { 0 }) {
-            self.orders.iter().for_each(|order| refuse(node, order, text));
-            return State::Ended;
+            node.below().stats_mut().forwarding_errors += self.orders.len() as u64;
+            return self.end(node, OrderReply::Outage(&[b"-", text, b"\r\n"].concat()));
         }
         self.due_at(now.plus_ms(RETRIES.after_failing_ms(failing_ms)))
     }
@@ -399,10 +404,8 @@ impl Job {
             return State::Awaiting;
         }
         let has_messages = run.has_messages();
-        let finish = |(program, order): (&mut Program, &CrossShardOrder)| {
-            program.finish(node, order).unwrap_or_else(|| error_reply(&REPLIES_LOST))
-        };
-        let replies: Vec<Vec<u8>> = run.programs.iter_mut().zip(&self.orders).map(finish).collect();
+        let finish = |(program, order): (&mut Program, &CrossShardOrder)| program.finish(node, order);
+        let replies: Vec<_> = run.programs.iter_mut().zip(&self.orders).map(finish).collect();
         if has_messages
             && node
                 .forwarding()
@@ -420,7 +423,7 @@ impl Job {
         node: &mut dyn Surroundings,
         tools: &mut Tools,
         mut run: Run,
-        replies: &[Vec<u8>],
+        replies: &[Option<Vec<u8>>],
     ) -> State {
         let mut below = node.below();
         self.end_attempt(&mut below, tools, &mut run);
@@ -438,7 +441,10 @@ impl Job {
             } else if let Some((forwarding, below)) = node.forwarding() {
                 forwarding.record_writes(&below, order, Some(&written));
             }
-            answer(node, order, reply, &program.results.keys);
+            match reply {
+                Some(reply) => answer(node, order, OrderReply::Usual(reply), &program.results.keys),
+                None => answer(node, order, OrderReply::Outage(&error_reply(&REPLIES_LOST)), &[]),
+            }
         }
         State::Ended
     }
@@ -447,7 +453,7 @@ impl Job {
         let effect =
             if run.programs.iter().all(Program::only_reads) { Effect::None } else { Effect::Possible };
         if !may_send_again(delivery_of(&failure), effect) {
-            return self.end(node, &error_reply(&UNKNOWN));
+            return self.end(node, OrderReply::Outage(&error_reply(&UNKNOWN)));
         }
 
         let owner = self.owner();
@@ -546,10 +552,10 @@ impl Job {
 
     fn end_with_null(&mut self, node: &mut dyn Surroundings) -> State {
         let is_resp3 = self.orders[0].session(node.below().base).is_some_and(|session| session.is_resp3);
-        self.end(node, if is_resp3 { b"_\r\n" } else { b"*-1\r\n" })
+        self.end(node, OrderReply::Usual(if is_resp3 { b"_\r\n" } else { b"*-1\r\n" }))
     }
 
-    fn end(&mut self, node: &mut dyn Surroundings, reply: &[u8]) -> State {
+    fn end(&mut self, node: &mut dyn Surroundings, reply: OrderReply<'_>) -> State {
         self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
         State::Ended
     }
@@ -567,5 +573,5 @@ fn refuse(node: &mut dyn Surroundings, order: &CrossShardOrder, text: &[u8]) {
         order.is_transaction() && matches!(ErrorCode::of(text), ErrorCode::NoPerm | ErrorCode::OutOfMemory);
     let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
     node.below().stats_mut().forwarding_errors += 1;
-    answer(node, order, &[start, text, b"\r\n"].concat(), &[]);
+    answer(node, order, OrderReply::of(&[start, text, b"\r\n"].concat()), &[]);
 }

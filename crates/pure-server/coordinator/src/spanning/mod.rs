@@ -35,7 +35,9 @@ mod watches;
 
 pub use query::{FORBIDDEN_SERIES, begin_shard_reply};
 
-use crate::forwarding::{CrossShardOrder, Forwarding, OrderKind, Origin, ShippedResults, SpanInput};
+use crate::forwarding::{
+    CrossShardOrder, Forwarding, OrderKind, OrderReply, Origin, ShippedResults, SpanInput,
+};
 use crate::surroundings::{Action, Base, Below};
 use batches::Batches;
 use job::Job;
@@ -416,22 +418,31 @@ fn record_blocked(node: &mut dyn Surroundings, order: &CrossShardOrder) {
 }
 
 /// Gives an order its reply. `read_keys` are those that a client with a cache has read.
-fn answer(node: &mut dyn Surroundings, order: &CrossShardOrder, reply: &[u8], read_keys: &[Vec<u8>]) {
+fn answer(
+    node: &mut dyn Surroundings,
+    order: &CrossShardOrder,
+    reply: OrderReply<'_>,
+    read_keys: &[Vec<u8>],
+) {
     let output = match &order.origin {
         Origin::Client(_) => {
             return node.forwarding().into_iter().for_each(|(forwarding, mut below)| {
                 forwarding.end_order(&mut below, order, reply, read_keys);
             });
         }
-        Origin::Blocked if read_keys.is_empty() => reply,
-        Origin::Blocked => &[reply, &invalidation(read_keys)].concat(),
+        Origin::Blocked if read_keys.is_empty() => reply.bytes(),
+        Origin::Blocked => &[reply.bytes(), &invalidation(read_keys)].concat(),
         Origin::Node { place, results, .. } => {
-            let ShippedResults { replies, written } = &mut *results.borrow_mut();
-            replies[*place] = reply.to_vec();
+            let ShippedResults { replies, written, outages } = &mut *results.borrow_mut();
+            replies[*place] = reply.bytes().to_vec();
+            if matches!(reply, OrderReply::Outage(_)) {
+                *outages |= 1_u64.unbounded_shl(*place as u32);
+            }
             if replies.iter().any(Vec::is_empty) {
                 return;
             }
             replies.push(bulk_reply(written.with_commas().as_bytes()));
+            replies.push(bulk_reply(outages.to_string().as_bytes()));
             let mut output = OutputBuffer::new();
             Answer::Replies(std::mem::take(replies)).write(&mut Reply::new(&mut output, false));
             &output.to_vec()

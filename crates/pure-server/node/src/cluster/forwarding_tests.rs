@@ -80,6 +80,18 @@ impl Peers {
         lines.collect::<Vec<_>>().join(" ")
     }
 
+    /// Ends the connection to a node. Returns the new replies for the client.
+    fn lose(&mut self, port: u16) -> String {
+        let Fixture { node, host, .. } = &mut self.fixture;
+        node.disconnected(host.clock, host, self.links[&port].1);
+        self.fixture.settle();
+        self.fixture.received(self.fixture.first()).join(" ; ")
+    }
+
+    fn is_closed(&self) -> bool {
+        !self.fixture.is_connected(self.fixture.first())
+    }
+
     /// Returns the new replies for the client.
     fn answer(&mut self, port: u16, bytes: &str) -> String {
         let (link, handle) = self.links[&port];
@@ -159,6 +171,7 @@ fn a_node_that_knows_no_shard_does_not_blame_a_connection() {
     view.published_at = fixture.host.clock.monotonic;
     let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+    fixture.check("CLIENT CAPA errors", "+OK");
     fixture.check(
         "EVAL \"return redis.call('GET', ARGV[1])\" 0 k1",
         "-ERR no node serves the slot of this request",
@@ -366,4 +379,72 @@ fn a_transaction_counts_for_the_memory_of_clients() {
         assert!(!peers.fixture.is_connected(peers.fixture.first()));
         assert_eq!(peers.fixture.node.core().stats.evicted_clients, 1);
     }
+}
+
+#[test]
+fn an_unknown_outcome_ends_the_connection_after_the_earlier_replies() {
+    let mut peers = Peers::new(&[("cluster-forwarding-split", "yes")]);
+    for line in ["MSET k1 a k2 b", "INCR k1"] {
+        peers.ask(line);
+    }
+    peers.answer(OTHER, "+OK\r\n");
+    assert_eq!(peers.lose(OTHER), "");
+    assert!(!peers.is_closed(), "the first request lacks a part");
+    assert_eq!(peers.ask("SET k2 later"), "");
+    assert_eq!(peers.answer(OWN, "+OK\r\n"), "+OK");
+    assert!(peers.is_closed());
+    assert_eq!((peers.sent(OWN).as_str(), peers.fixture.node.keyspace().len()), ("MSET k2 b", 0));
+    assert!(peers.fixture.host.has_logged("has closed the connection before its reply"));
+}
+
+#[test]
+fn a_client_or_the_directive_can_ask_for_the_errors_of_outages() {
+    for (directive, greeting) in [("yes", "PING"), ("no", "CLIENT CAPA errors")] {
+        let mut peers = Peers::new(&[("cluster-forwarding-errors", directive)]);
+        peers.ask(greeting);
+        peers.ask("INCR k1");
+        assert!(peers.lose(OTHER).ends_with("has closed the connection before its reply"));
+        assert!(!peers.is_closed());
+    }
+}
+
+#[test]
+fn a_request_that_has_not_run_waits_before_its_connection_ends() {
+    for lines in [&["SET k1 a"][..], &["MULTI", "INCR k1", "EXEC"], &["MSET k1 a k2 b"], &["SSUBSCRIBE k1"]] {
+        let mut peers = Peers::new(&[("cluster-node-timeout", "2000")]);
+        peers.give_upper_slots_to(None);
+        lines.iter().for_each(|line| drop(peers.ask(line)));
+        let closes_after_ms = (1..200).map(|step| step * 100).find(|_| {
+            peers.fixture.advance_ms(100);
+            peers.is_closed()
+        });
+        assert!(closes_after_ms >= Some(10_000), "{lines:?}: {closes_after_ms:?}");
+        assert!(peers.fixture.received(peers.fixture.first()).is_empty(), "{lines:?}");
+    }
+}
+
+#[test]
+fn only_outages_end_the_connection() {
+    for (line, error, is_outage) in [
+        ("INCR k1", "-NOREPLICAS No majority of the shard's members is in step.", true),
+        ("INCR k1", "-NOREPLICAS Not enough good replicas to write.", false),
+        ("INCR k1", "-OOM command not allowed", false),
+        ("EVAL script 1 k1", "-NOREPLICAS No majority of the shard's members is in step.", true),
+        ("EVAL script 1 k1", "-TRYAGAIN says the script", false),
+        ("EVAL script 1 k1", "-ERR The outcome is unknown, says the script", false),
+    ] {
+        let mut peers = Peers::new(&[]);
+        peers.ask(line);
+        assert_eq!(peers.answer(OTHER, &format!("{error}\r\n")), if is_outage { "" } else { error });
+        assert_eq!(peers.is_closed(), is_outage, "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_subscription_does_not_wait_for_a_shard_that_is_down() {
+    const CONFIRMATION: &str = "*3\r\n$10\r\npsubscribe\r\n$1\r\n*\r\n:1\r\n";
+    let mut peers = Peers::new(&[]);
+    assert_eq!(peers.ask("PSUBSCRIBE *"), "");
+    assert_eq!(peers.answer(OWN, CONFIRMATION), "", "the other shard may still answer");
+    assert_eq!(peers.lose(OTHER), "[\"psubscribe\", \"*\", :1]");
 }

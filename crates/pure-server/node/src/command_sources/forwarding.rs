@@ -9,7 +9,7 @@ use crate::requests::Path;
 use shoal_coordinator::{Arrival, Majority, Placement, Question, has_one_key};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, Request};
-use shoal_server_core::{Handle, RequestStatus, Session};
+use shoal_server_core::{Close, Handle, RequestStatus, Session};
 use shoal_state_machine::Now;
 
 impl Node {
@@ -192,7 +192,11 @@ impl Node {
             && let Some(forwarding) = &mut self.cluster.forwarding
         {
             let own = std::mem::replace(output, earlier).to_vec();
-            forwarding.ask_others(&mut self.base.below(now, host).for_forwarding(), handle, question, &own);
+            // A refusal that has ended the connection leaves no reply.
+            if self.base.core().close_of(handle) == Close::No {
+                let below = &mut self.base.below(now, host);
+                forwarding.ask_others(&mut below.for_forwarding(), handle, question, &own);
+            }
         }
         self.requests.leave_short_paths();
         status

@@ -29,9 +29,12 @@ use crate::host::Host;
 use crate::node::Node;
 use shoal_coordinator::{error_reply, selected_by};
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
+use shoal_protocol::error_code::is_outage;
+use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, OwnedRequest, Request};
 use shoal_script_store::{may_write, unknown_call};
-use shoal_server_core::{ClientKind, Handle, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
+use shoal_server_core::{
+    ClientCore, ClientKind, Close, Handle, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session,
+};
 use shoal_state_machine::Now;
 use shoal_upstream::STOPPED;
 use shoal_upstream::replies::Redirection;
@@ -231,6 +234,10 @@ impl Node {
         if let Some(command) = command {
             self.base.core_mut().stats.command(command.id).rejected_calls += 1;
         }
+        if matches!(source, Source::Connection) && ends_connection(self.base.core(), session, &error) {
+            session.close = Close::AfterReply;
+            return;
+        }
         // A refused EXEC ends the transaction. The reply says so, unless it is about the location of keys.
         if command.is_some_and(|command| command.id == CommandId::Exec) {
             session.transaction = None;
@@ -251,6 +258,14 @@ impl Node {
             end_asking(session);
         }
     }
+}
+
+/// Whether this node's own refusal closes a connection of its forwarding port, as the outage of another shard
+/// would. A single server that loads its data sends LOADING too.
+fn ends_connection(core: &ClientCore, session: &Session, error: &ErrorReply) -> bool {
+    core.closes_in_outage(session)
+        && is_outage(error.as_bytes())
+        && ErrorCode::of(error.as_bytes()) != ErrorCode::Loading
 }
 
 fn queue(

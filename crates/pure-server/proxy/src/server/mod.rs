@@ -246,6 +246,8 @@ impl ProxyServer {
             Event::ViewInDoubt => self.discovery.iter_mut().for_each(Discovery::hurry),
             Event::SourceFailed(at) => self.discovery.iter_mut().for_each(|own| own.try_next_source(at)),
             Event::Notice(text) => self.notice(&text),
+            // Only the clients of a forwarding port lose their connections in an outage.
+            Event::HungUp(_) => {}
         }
     }
 }

@@ -66,6 +66,8 @@ pub(super) fn capa(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     context.session.choices.answers_for_shard |=
         arguments.rest().any(|word| word.eq_ignore_ascii_case(b"shard"));
     context.session.choices.keeps_order |= arguments.rest().any(|word| word.eq_ignore_ascii_case(b"order"));
+    context.session.choices.takes_outage_errors |=
+        arguments.rest().any(|word| word.eq_ignore_ascii_case(b"errors"));
     context.reply().ok();
     Ok(())
 }

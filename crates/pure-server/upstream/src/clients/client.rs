@@ -274,7 +274,7 @@ impl Client {
     /// Whether the connection must end now.
     #[inline]
     pub(crate) fn has_ended(&self) -> bool {
-        self.is_ending && self.replies.is_empty()
+        self.is_ending && self.replies.is_empty() || self.replies.has_reached_end()
     }
 
     /// Lets the last open reply end the connection.

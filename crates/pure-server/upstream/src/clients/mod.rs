@@ -67,12 +67,18 @@ impl Clients {
     /// Whether a client that is leaving still gets replies.
     /// Data for a client that has left would be lost, so its waiting ends at once.
     pub fn can_get_replies(&self, client: Handle) -> bool {
-        self.owes_replies(client) && !self.is_blocked(client)
+        self.owes_replies(client) && !self.is_blocked(client) && !self.has_ended(client)
     }
 
     /// See `ClientService::has_deferred_request`.
     pub fn has_deferred_request(&self, core: &ClientCore, client: Handle) -> bool {
-        !self.is_blocked(client) && core.clients.session(client).is_some_and(|session| session.is_deferred)
+        !self.is_blocked(client)
+            && !self.has_ended(client)
+            && core.clients.session(client).is_some_and(|session| session.is_deferred)
+    }
+
+    fn has_ended(&self, client: Handle) -> bool {
+        self.get(client).is_some_and(|state| state.replies().has_reached_end())
     }
 
     /// Whether the last request of a client is open, and waits for data.

@@ -435,6 +435,11 @@ impl RelayContext<'_> {
         RequestStatus::Done
     }
 
+    /// Ends a request because of an outage. A client that takes such errors gets this encoded one.
+    pub fn fail(&mut self, client: Handle, error: &[u8]) {
+        self.parts().sender.fail(client, error);
+    }
+
     /// Answers a request that cannot run. In a transaction, EXEC then fails, too.
     pub fn refuse_request(
         &mut self,

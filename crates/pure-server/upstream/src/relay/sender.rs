@@ -4,11 +4,11 @@ use super::routes::Route;
 use crate::clients::Shape;
 use crate::dialect::RelayDialect;
 use crate::expected::{Expected, Task};
-use crate::link_choice;
 use crate::replicas::needs_primary;
 use crate::replies::error;
 use crate::retries::{Held, Retries, Target};
 use crate::state::State;
+use crate::{link_choice, outages};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Request, keys};
 use shoal_server_core::{ClientCore, Handle};
@@ -69,7 +69,13 @@ impl Sender<'_> {
 
     /// Refuses a request because no server is known, or all are ejected.
     pub fn reply_for_empty_pool(&mut self, client: Handle) {
-        self.reply(client, &error(self.state.settings().dialect.empty_pool_text));
+        self.fail(client, &error(self.state.settings().dialect.empty_pool_text));
+    }
+
+    /// Ends a request that has no place among the replies yet, because of an outage.
+    pub fn fail(&mut self, client: Handle, error: &[u8]) {
+        let expected = self.state.expect(self.core, Now::default(), client, None, Shape::Whole);
+        outages::refuse(self.state, self.core, &expected, error);
     }
 
     pub fn refuse(&mut self, client: Handle, refusal: &ErrorReply) {
@@ -115,7 +121,7 @@ impl Sender<'_> {
     ) {
         // These depend on the connection that they would get now.
         if matches!(call.route, Route::Subscription | Route::Tunnel | Route::Tracking) {
-            return self.state.refuse(self.core, &expected, error);
+            return outages::refuse(self.state, self.core, &expected, error);
         }
         let target = Target { home, is_read: self.suits_replica(call) };
         self.retries.delay(self.state, self.core, call.now, Held::new(expected, target, request, error));

@@ -5,8 +5,8 @@ use super::sender::{Call, Sender};
 use crate::clients::Shape;
 use crate::encoded::encoded_words;
 use crate::expected::Expected;
-use crate::link_choice;
 use crate::replies::{Answer, CURSORS_PER_SERVER};
+use crate::{link_choice, outages};
 use shoal_protocol::join::{Followup, Join, JoinKind, PartErrors};
 use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply, Request, errors};
 use shoal_state_machine::Now;
@@ -71,7 +71,7 @@ pub(super) fn send_round(sender: &mut Sender<'_>, now: Now, expected: Expected, 
             Ok(server) => {
                 link_choice::send_encoded(state, core, now, server, expected, &encoded_words(&words), false);
             }
-            Err(error) => state.refuse(core, &expected, &error),
+            Err(error) => outages::refuse(state, core, &expected, &error),
         }
     }
 }

@@ -86,7 +86,10 @@ impl Subscriptions {
                 }
                 sender.state.doubt_view();
             }
-            Heard::Refusal => self.cancel(sender, now, client, frame),
+            Heard::Refusal => {
+                self.cancel(sender, now, client);
+                sender.reply(client, frame);
+            }
             Heard::Loss => {
                 sender.state.expel(sender.core, client, "has a subscription that a server refuses");
             }
@@ -112,8 +115,8 @@ impl Subscriptions {
             let Some(subscriber) = self.subscriber(client) else { continue };
             let is_due = subscriber.renew_at().is_some_and(|at| at <= now.monotonic);
             if subscriber.is_late(now.monotonic, limit_ms) {
-                let error = error("no server has confirmed the subscription in time");
-                self.cancel(sender, now, client, &error);
+                self.cancel(sender, now, client);
+                sender.fail(client, &error("no server has confirmed the subscription in time"));
             }
             self.finish(sender, now, client);
             if is_due {
@@ -194,10 +197,9 @@ impl Subscriptions {
         is_served
     }
 
-    fn cancel(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle, error: &[u8]) {
+    fn cancel(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let topics = self.subscriber(client).map(Subscriber::cancel).unwrap_or_default();
         self.place_topics(sender, now, client, &topics);
-        sender.reply(client, error);
     }
 
     /// Confirms the client's command if the servers have done so.

@@ -14,6 +14,9 @@ use std::collections::VecDeque;
 /// The capacity that an empty queue keeps.
 const KEPT_ENTRIES: usize = 32;
 
+/// The answer after which a client gets no further reply. It is a blob error, which no script can return.
+pub const HANG_UP: &[u8] = b"!6\r\nHANGUP\r\n";
+
 #[derive(Debug)]
 enum Entry {
     Waiting,
@@ -23,6 +26,8 @@ enum Entry {
     Split(Box<Join>),
     /// The reply, which waits for earlier ones.
     Ready(Vec<u8>),
+    /// The request has got [`HANG_UP`]. The entry stays until the connection has ended.
+    End,
 }
 
 /// The result of a request or of one of its parts.
@@ -41,6 +46,8 @@ pub struct ReplyQueue {
     first: u64,
     entries: VecDeque<Entry>,
     ready_bytes: usize,
+    /// The number of the first request with [`Entry::End`].
+    end: Option<u64>,
 }
 
 impl ReplyQueue {
@@ -63,6 +70,22 @@ impl ReplyQueue {
     #[inline]
     pub fn bytes(&self) -> usize {
         self.ready_bytes
+    }
+
+    /// Whether a request has got [`HANG_UP`].
+    pub fn is_cut(&self) -> bool {
+        self.end.is_some()
+    }
+
+    /// Whether a request before this one has got [`HANG_UP`].
+    pub fn is_cut_before(&self, number: u64) -> bool {
+        self.end.is_some_and(|end| end < number)
+    }
+
+    /// Whether all replies before a [`HANG_UP`] have left the queue.
+    #[inline]
+    pub fn has_reached_end(&self) -> bool {
+        self.end == Some(self.first)
     }
 
     /// Adds a request to one server. Returns its number.
@@ -127,8 +150,13 @@ impl ReplyQueue {
                 };
                 &joined
             }
-            (Entry::Ready(_), _) => return None,
+            (Entry::Ready(_) | Entry::End, _) => return None,
         };
+        if reply == HANG_UP {
+            self.entries[index] = Entry::End;
+            self.end = Some(self.end.map_or(number, |end| end.min(number)));
+            return None;
+        }
         if index > 0 {
             self.ready_bytes += reply.len();
             self.entries[index] = Entry::Ready(reply.to_vec());
@@ -158,6 +186,24 @@ impl ReplyQueue {
 mod tests {
     use super::*;
     use shoal_protocol::join::{JoinKind, PartErrors};
+
+    #[test]
+    fn a_hang_up_follows_the_earlier_replies_and_hides_the_later_ones() {
+        let mut queue = ReplyQueue::default();
+        let mut output = OutputBuffer::new();
+        let first = queue.expect();
+        let second =
+            queue.expect_parts(Join::of_keys(JoinKind::Sum, vec![vec![0], vec![1]], PartErrors::Shown));
+        let third = queue.expect();
+        queue.answer(second, 1, Answer::Error(HANG_UP), &mut output);
+        queue.answer(second, 0, Answer::Reply(b":1\r\n"), &mut output);
+        queue.answer(third, 0, Answer::Reply(b"+c\r\n"), &mut output);
+        assert!(queue.is_cut_before(third) && !queue.is_cut_before(first) && !queue.has_reached_end());
+        queue.answer(first, 0, Answer::Reply(b"+a\r\n"), &mut output);
+        queue.reply(b"+PONG\r\n", &mut output);
+        assert!(queue.has_reached_end());
+        assert_eq!(output.to_vec(), b"+a\r\n");
+    }
 
     #[test]
     fn replies_leave_in_the_order_of_the_requests() {

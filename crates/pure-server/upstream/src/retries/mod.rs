@@ -32,7 +32,7 @@ use crate::replies::{Answer, Redirection};
 use crate::resending::{Delivery, may_send_again};
 use crate::state::State;
 use crate::stops::STOPPED;
-use crate::{questions, scripts};
+use crate::{outages, questions, scripts};
 use holds::{Holds, Named};
 use order::{find_lost, is_way_clear, precedes};
 use shoal_protocol::command::Flags;
@@ -145,7 +145,7 @@ impl Retries {
         let expected = held.expected;
         let error = held.error.clone();
         if !self.await_better_server(state, core, now, held) {
-            state.refuse(core, &expected, &error);
+            outages::refuse(state, core, &expected, &error);
         }
     }
 
@@ -200,7 +200,7 @@ impl Retries {
             questions::send_asking(state, core, now, link, expected.is_asking);
             questions::ask(state, core, now, link, Task::Probe, &scripts::probe(expected.command, request));
         } else {
-            state.answer(core, &expected, Answer::Reply(shown(reply)));
+            outages::fail(state, core, &expected, Answer::Reply(shown(reply)));
         }
         true
     }
@@ -231,7 +231,7 @@ impl Retries {
             Some(_) => state.answer(core, &held.expected, Answer::Reply(&held.error)),
             None => {
                 self.end_overtaken(state, core, &to, held.target.home, &held.keys);
-                state.refuse(core, &held.expected, &held.error);
+                outages::refuse(state, core, &held.expected, &held.error);
             }
         }
     }
@@ -270,7 +270,7 @@ impl Retries {
                 }
             });
             if !is_saved {
-                state.refuse(core, &expected, error);
+                outages::refuse(state, core, &expected, error);
             }
         }
     }
@@ -300,7 +300,7 @@ impl Retries {
         };
         match expected.task {
             Task::Waiting if could_skip(state, expected) => {
-                state.answer(core, expected, Answer::Reply(PLACE_LOST));
+                outages::fail(state, core, expected, Answer::Reply(PLACE_LOST));
                 return true;
             }
             Task::Bound => return false,
@@ -331,7 +331,7 @@ impl Retries {
         let held =
             target.map(|target| Held { named, ..Held::new(expected, target, request.to_vec(), error) });
         if !held.is_some_and(|held| self.hold(state, core, now, held)) {
-            state.answer(core, &expected, Answer::Reply(error));
+            outages::fail(state, core, &expected, Answer::Reply(error));
         }
         true
     }
@@ -370,7 +370,7 @@ impl Retries {
             (Some(server), _) => state.server(server).failing_ms(now.monotonic),
             (None, Some(since)) => now.monotonic.ms_since(since),
             // A planned failover can leave a slot without an owner for a moment.
-            (None, None) if held.expected.task == Task::Waiting => 0,
+            (None, None) if held.expected.task == Task::Waiting || outages::closes(core, &held.expected) => 0,
             (None, None) => return false,
         };
         let limit_ms = if held.expected.limit_ms > 0 { held.expected.limit_ms.into() } else { HOLD_LIMIT_MS };
@@ -380,12 +380,16 @@ impl Retries {
 
     fn retry(&mut self, state: &mut State, core: &mut ClientCore, now: Now, held: Held, way: Option<Way>) {
         let expected = held.expected;
+        // A single server runs no request behind the one at which it has failed.
+        if expected.to.is_some_and(|to| state.client(to.client).replies().is_cut_before(to.number)) {
+            return;
+        }
         if let Some(Way { server, is_asking }) = way {
             return send_encoded(state, core, now, server, expected, &held.request, is_asking);
         }
         let error = held.error.clone();
         if !self.hold(state, core, now, Held { named: None, ..held }) {
-            state.refuse(core, &expected, &error);
+            outages::refuse(state, core, &expected, &error);
         }
     }
 
@@ -536,7 +540,7 @@ fn read_again(state: &mut State, core: &ClientCore, client: Handle, request: &[u
 /// The client gets the errors of these requests.
 fn refuse_all(state: &mut State, core: &mut ClientCore, ended: Vec<Held>) {
     for held in ended {
-        state.refuse(core, &held.expected, &held.error);
+        outages::refuse(state, core, &held.expected, &held.error);
     }
 }
 

@@ -234,6 +234,7 @@ fn pipelined_writes_keep_their_order_while_their_slot_moves() {
     let write = |index: usize| {
         let (mut client, list, mut confirmed) =
             (nodes.connect(index), format!("{{{key}}}{index}"), Vec::new());
+        check(&mut client, &[("CLIENT CAPA errors", "OK")]);
         for first in (0..1_000_000).step_by(20).take_while(|_| !is_done.load(Ordering::Relaxed)) {
             let requests: Vec<_> =
                 (first..first + 20).map(|number| words(&["RPUSH", &list, &number.to_string()])).collect();
@@ -260,10 +261,55 @@ fn a_forwarded_write_is_not_confirmed_without_a_majority() {
     let (nodes, [_, key, _]) = (Nodes::start(6, "durability replicated\ndurability-timeout 1000"), keys());
     nodes.cluster.nodes[1].wait_for_info("replication", "durability_members_in_step", "2");
     let mut client = nodes.connect(3);
+    check(&mut client, &[("CLIENT CAPA errors", "OK")]);
     wait_for("a write succeeds", LATER, || client.text(&["SET", &key, "1"]) == "OK");
     nodes.cluster.nodes[4].signal("STOP");
     let reply = client.text(&["INCR", &key]);
     assert!(reply.starts_with("ERR ") || reply.starts_with("NOREPLICAS"), "{reply}");
+    for entrance in [1, 3] {
+        assert_eq!(nodes.connect(entrance).try_call(&["INCR", &key]), None, "at node {entrance}");
+    }
+}
+
+#[test]
+fn a_lost_shard_closes_the_connections_of_the_clients_that_take_no_errors() {
+    let (mut nodes, [a, b, c]) = (Nodes::start(3, "cluster-require-full-coverage no"), keys());
+    check(&mut nodes.connect(0), &[("FT.CREATE shop SCHEMA n NUMERIC", "OK")]);
+    let cases = [
+        format!("INCR {b}"),
+        format!("GET {b}"),
+        format!("BLPOP {b} 1"),
+        format!("BLPOP {a} {b} 1"),
+        format!("MSET {a} 1 {b} 2"),
+        format!("MULTI\nINCR {a}\nINCR {b}\nEXEC"),
+        format!("EVAL return(redis.call('INCR',KEYS[3])) 3 {c} {c} {b}"),
+        format!("SSUBSCRIBE {b}"),
+        "FT.SEARCH shop *".to_owned(),
+        "TS.MGET FILTER kind=any".to_owned(),
+        "DBSIZE".to_owned(),
+        "SCRIPT LOAD return(1)".to_owned(),
+    ];
+    nodes.cluster.nodes[1].kill();
+    let begin = |case: &String, greeting: &str| {
+        let mut client = nodes.connect(0);
+        for line in [greeting, "ECHO earlier"].into_iter().chain(case.lines()) {
+            client.send(&Vec::from_iter(line.split(' ')));
+        }
+        client
+    };
+    let clients = cases.each_ref().map(|case| [begin(case, "PING"), begin(case, "CLIENT CAPA errors")]);
+    for (case, [mut ordinary, mut informed]) in cases.iter().zip(clients) {
+        for _ in 0..=case.lines().count() {
+            assert!(!ordinary.read().is_error() && !informed.read().is_error(), "{case}");
+        }
+        assert_eq!(ordinary.try_read(), None, "{case}");
+        assert!(informed.read().is_error(), "{case}");
+    }
+
+    // The other primary coordinates this script, whose error only looks like an outage.
+    let error = "CLUSTERDOWN says the script";
+    let script = ["EVAL", "return redis.error_reply(ARGV[1])", "3", &c, &c, &a, error];
+    assert_eq!(nodes.connect(0).text(&script), error);
 }
 
 #[test]

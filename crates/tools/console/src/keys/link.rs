@@ -98,6 +98,10 @@ impl<'a> Servers<'a> {
             let mut client = peer.open(self.access, database).map_err(failed)?;
             client.set_reply_bytes_max(REPLY_BYTES_MAX);
             client.set_reply_timeout(Some(REPLY_TIMEOUT)).map_err(|error| failed(error.to_string()))?;
+            if self.is_forwarding_port() {
+                // The user should read why a shard has failed. The port may refuse this, and then only closes.
+                client.call(&["CLIENT", "CAPA", "errors"]).map_err(|error| failed(explain(&error)))?;
+            }
             match work(&mut Link { peer, client, is_asking }) {
                 Ok(result) => return Ok(result),
                 Err(Failure::Console(refusal)) => return Err(refusal),
@@ -108,6 +112,11 @@ impl<'a> Servers<'a> {
             }
         }
         Err("The nodes disagree about the owner of this key. Try again.".to_owned().into())
+    }
+
+    /// A forwarding port never redirects, so its callers name no nodes.
+    fn is_forwarding_port(self) -> bool {
+        self.peers.is_empty()
     }
 
     /// Returns the node that an error names, and whether the error is ASK.

@@ -152,7 +152,7 @@ impl Plan {
             settings.directives.push(("maxmemory-extra", pick(rng, &["256kb", "2mb"])));
             settings.directives.push(("maxmemory-extra-spool", pick(rng, &["yes", "no"])));
         }
-        add_features(&mut settings, rng);
+        add_features(&mut settings, seed, rng);
         if let Some(last) = episodes.last_mut() {
             Dice { rng, durability, size: last_size, line: last_line }.accompany_copies(last);
         }
@@ -161,13 +161,14 @@ impl Plan {
 }
 
 /// Draws the features that do not depend on the episodes.
-fn add_features(settings: &mut Settings, rng: &mut Rng) {
+fn add_features(settings: &mut Settings, seed: u64, rng: &mut Rng) {
     // Without `durability`, a restart of all members of a shard would lose more than the writes of its episode.
     if settings.durability != Durability::Async {
         settings.storage = pick(rng, &[Storage::Always, Storage::EverySecond, Storage::Snapshots]);
     }
     if rng.chance(1, 3) {
         settings.directives.push(("cluster-forwarding", "yes"));
+        settings.choose_outage_errors(seed);
         settings.has_banks = rng.chance(1, 2);
     }
 }

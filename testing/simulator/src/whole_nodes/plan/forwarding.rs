@@ -14,6 +14,7 @@ impl Plan {
         let rng = &mut Rng::new(seed ^ 0x666f_7277);
         let mut plan = Self::without_forwarding(seed, Topology::Cluster, promise);
         plan.settings.directives.push(("cluster-forwarding", "yes"));
+        plan.settings.choose_outage_errors(seed);
         plan.settings
             .directives
             .extend([("cluster-shared-settings", "yes"), ("cluster-secret", "a-secret-of-20-bytes")]);

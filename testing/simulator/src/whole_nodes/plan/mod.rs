@@ -288,6 +288,12 @@ impl Settings {
         self.directives.contains(&("cluster-forwarding", "yes"))
     }
 
+    /// In a third of the runs, the forwarding ports report outages with errors. Otherwise they close the
+    /// connection. The choice takes no random number, so it changes no other part of a plan.
+    pub fn choose_outage_errors(&mut self, seed: u64) {
+        self.directives.extend(seed.is_multiple_of(3).then_some(("cluster-forwarding-errors", "yes")));
+    }
+
     /// Whether the forwarding ports keep only the order of the writes to each key.
     pub fn splits(&self) -> bool {
         self.directives.contains(&SPLIT)
