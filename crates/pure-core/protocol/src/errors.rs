@@ -1,5 +1,6 @@
 //! The error texts that clients know.
 
+use crate::command::{Command, Flags, Properties};
 use crate::reply::ErrorReply;
 
 /// The key holds a value of another type.
@@ -17,6 +18,14 @@ pub const OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR value is out of range"
 pub const MUST_BE_POSITIVE: ErrorReply = ErrorReply::new("ERR value is out of range, must be positive");
 /// The result of an increment or decrement is out of range.
 pub const OVERFLOW: ErrorReply = ErrorReply::new("ERR increment or decrement would overflow");
+/// The reply to a read would need more than its [`crate::ReplyRoom`].
+pub const LONG_REPLY: ErrorReply = ErrorReply::new(
+    "ERR The reply would need too much memory. Ask for less at a time, or raise maxmemory-clients or maxmemory-extra",
+);
+/// The same for a command that can write.
+pub const LONG_REPLY_OF_WRITE: ErrorReply = ErrorReply::new(
+    "ERR The command has run, but its reply would need too much memory. Ask for less at a time, or raise maxmemory-clients or maxmemory-extra",
+);
 /// The key does not exist.
 pub const NO_SUCH_KEY: ErrorReply = ErrorReply::new("ERR no such key");
 pub const SAME_OBJECT: ErrorReply = ErrorReply::new("ERR source and destination objects are the same");
@@ -92,4 +101,13 @@ pub fn wrong_arity(name: &str) -> ErrorReply {
 
 pub fn invalid_expire(name: &str) -> ErrorReply {
     ErrorReply::from(format!("ERR invalid expire time in '{name}' command"))
+}
+
+/// The error that replaces a reply for which a command had no room.
+pub fn long_reply(command: &Command) -> ErrorReply {
+    if command.flags.contains(Flags::WRITE) || command.has(Properties::SCRIPT) {
+        LONG_REPLY_OF_WRITE
+    } else {
+        LONG_REPLY
+    }
 }

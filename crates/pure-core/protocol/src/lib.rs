@@ -42,7 +42,7 @@ pub use command::{Command, CommandId};
 pub use error_code::{ErrorCode, Prospect};
 pub use features::Features;
 pub use library::Library;
-pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};
+pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply, ReplyRoom};
 pub use request::{OwnedRequest, Request, RequestReader, SharedBytes};
 pub use size_class::{block_bytes, size_class};
 pub use slot_cursor::SlotCursor;

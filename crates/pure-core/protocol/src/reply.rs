@@ -1,8 +1,10 @@
 //! A writer for replies.
 
 mod buffer;
+mod guard;
 
 pub use buffer::{KEPT_BYTES, OutputBuffer, OutputPosition, SHARE_FROM_BYTES};
+pub use guard::{GuardedReply, ReplyRoom};
 
 use crate::number::{self, DoubleText};
 use crate::request::SharedBytes;
@@ -132,6 +134,12 @@ impl<'a> Reply<'a> {
         self.output.len()
     }
 
+    /// See [`OutputBuffer::is_cut`].
+    #[inline]
+    pub fn is_cut(&self) -> bool {
+        self.output.is_cut()
+    }
+
     #[inline]
     pub fn ok(&mut self) {
         self.output.extend(b"+OK\r\n");
@@ -193,7 +201,9 @@ impl<'a> Reply<'a> {
 
     /// Writes a bulk string. A large one is not copied.
     pub fn bulk_owned(&mut self, bytes: Vec<u8>) {
-        if bytes.len() < SHARE_FROM_BYTES { self.bulk(&bytes) } else { self.bulk_shared(&bytes.into()) }
+        self.header(b'$', bytes.len() as i64);
+        self.output.extend_owned(bytes);
+        self.output.extend(b"\r\n");
     }
 
     /// Begins a bulk string. Its bytes and a line end must follow.

@@ -1,7 +1,7 @@
 //! The limits for documents and for the work of one command. `docs/reference-data.md` states them.
 
 use crate::path::{Meaning, Patterns};
-use shoal_protocol::ErrorReply;
+use shoal_protocol::{ErrorReply, ReplyRoom};
 
 /// The number of containers around a value, as in Redis.
 pub const DEPTH_MAX: usize = 128;
@@ -30,6 +30,8 @@ const PAID_CONDITIONS_MAX: usize = 64;
 /// The reply that any command may write.
 const FREE_REPLY_BYTES: usize = 64 << 20;
 const REPLY_BYTES_PER_DOCUMENT_BYTE: usize = 16;
+/// The text of a usual document is at most this many times as large as its memory.
+const TEXT_BYTES_PER_DOCUMENT_BYTE: usize = 3;
 /// Comparing or writing this many bytes takes about as long as a step.
 pub const STEP_BYTES: usize = 16;
 /// A search for a key skips at most about this many entries, and eight of them count as a step.
@@ -60,6 +62,8 @@ pub struct Budget {
     /// The part of the steps that matches may use. Each match takes memory.
     match_steps: usize,
     reply_bytes: usize,
+    /// The limit for one text. It is built outside of the output, whose guard does not see it.
+    text_max_bytes: usize,
     /// The work that is left on this thread, in bytes.
     slice_bytes: usize,
 }
@@ -77,6 +81,7 @@ impl Budget {
             steps,
             match_steps: steps,
             reply_bytes,
+            text_max_bytes: usize::MAX,
             slice_bytes: usize::MAX,
         }
     }
@@ -86,11 +91,17 @@ impl Budget {
         Self { slice_bytes: steps.saturating_mul(STEP_BYTES), ..self }
     }
 
+    /// Limits each text to the room of a reply. The text of one whole document is always allowed.
+    pub fn with_room(self, room: ReplyRoom) -> Self {
+        Self { text_max_bytes: room.bytes, ..self }
+    }
+
     /// Adds the share for a document with this memory.
     pub fn add_document(&mut self, size_bytes: usize) {
         self.steps = self.steps.saturating_add(size_bytes * STEPS_PER_DOCUMENT_BYTE);
         self.match_steps = self.match_steps.saturating_add(size_bytes * STEPS_PER_DOCUMENT_BYTE);
         self.reply_bytes = self.reply_bytes.saturating_add(size_bytes * REPLY_BYTES_PER_DOCUMENT_BYTE);
+        self.text_max_bytes = self.text_max_bytes.max(size_bytes * TEXT_BYTES_PER_DOCUMENT_BYTE);
     }
 
     /// Adds the share for a path with this many conditions, in a document with this memory.
@@ -130,7 +141,7 @@ impl Budget {
 
     /// The highest number that [`Budget::spend_reply`] accepts.
     pub fn room_bytes(&self) -> usize {
-        self.reply_bytes.min(self.slice_bytes)
+        self.reply_bytes.min(self.slice_bytes).min(self.text_max_bytes)
     }
 
     #[inline]

@@ -208,6 +208,10 @@ struct Writer<'a, 'b> {
 impl Writer<'_, '_> {
     /// Writes the value on the top. It stays there.
     fn value(&mut self, stack: &mut Stack) {
+        // A few tables that contain each other twice have a reply without an end.
+        if self.reply.is_cut() {
+            return;
+        }
         if stack.reserve(WRITER_SLOTS).is_err() {
             self.reply.error_bytes(b"ERR reached lua stack limit");
             return;

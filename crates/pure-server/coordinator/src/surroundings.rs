@@ -6,7 +6,7 @@
 use shoal_cluster::{ClusterView, NodeMessage};
 use shoal_config::{Config, LogLevel};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, Request};
+use shoal_protocol::{Command, ReplyRoom, Request};
 use shoal_script_store::{Libraries, ScriptCache};
 use shoal_server_core::{ClientCore, CoreHost, Handle, Session};
 use shoal_spanning::{Recovery, SlotCommand};
@@ -110,6 +110,9 @@ pub trait Base {
 
     /// Drops the search catalogue of a database, also at the replicas.
     fn forget_catalogue(&mut self, now: Now, database: usize);
+
+    /// The memory for one reply that this node collects from others.
+    fn copied_reply_room(&self) -> ReplyRoom;
 
     /// Runs a data command on `keys`, which no client sees. Returns its reply.
     fn run_privately(

@@ -16,7 +16,7 @@
 use crate::base::{Base, Below};
 use shoal_coordinator::search::ENDED_SEARCHERS_MAX;
 use shoal_protocol::command::Properties;
-use shoal_protocol::{Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request};
+use shoal_protocol::{Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, errors};
 use shoal_server_core::{Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::long_read::{LongRead, Progress};
@@ -75,15 +75,20 @@ impl Running {
         Self { read, command, request, is_resp3: session.is_resp3, first_us, later_us: 0, reply_bytes }
     }
 
-    /// Writes the whole rest now, for a client whose output cannot have a gap.
+    /// Writes the whole rest now, for a client whose output cannot have a gap. That output has only this
+    /// reply.
     pub fn finish_at_once(mut self, below: &mut Below<'_>, session: &mut Session) {
-        loop {
+        let max_bytes = below.copied_reply_room().bytes;
+        while session.output.len() <= max_bytes {
             match self.step(below, &mut session.output) {
                 Progress::Continues => {}
                 Progress::Needs(job) => job.run(|| below.host.stopwatch_us()),
                 Progress::Ended { .. } => return self.end(below, session),
             }
         }
+        session.output.clear();
+        session.reply().error(&errors::long_reply(self.command));
+        self.end(below, session);
     }
 
     fn step(&mut self, below: &mut Below<'_>, output: &mut OutputBuffer) -> Progress {

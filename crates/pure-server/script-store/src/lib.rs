@@ -34,6 +34,7 @@ pub fn configured_limit(config: &Config) -> MemoryLimit {
     MemoryLimit {
         bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
         is_strict: config.lua_memory_limit_bytes != 0,
+        reply_bytes: usize::MAX,
     }
 }
 

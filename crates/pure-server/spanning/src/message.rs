@@ -382,6 +382,12 @@ impl Answer {
 }
 
 impl SlotCommand {
+    /// Whether the step may fetch a value for another shard. Its size is then limited as that of a write, and
+    /// not as that of a reply.
+    pub fn moves_value(&self) -> bool {
+        self.words.get(0) == b"DUMP"
+    }
+
     /// A command whose reply has RESP2.
     pub fn new(database: usize, words: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
         Self::of(database, Words::new(words))

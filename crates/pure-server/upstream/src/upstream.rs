@@ -18,7 +18,10 @@ use crate::slow_requests::SlowRequests;
 use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
-use crate::{outages, handover, health, link_choice, questions, recalls, replicas, rights, stops, tunnels, versions};
+use crate::{
+    handover, health, link_choice, outages, questions, recalls, replicas, rights, stops, tunnels, versions,
+};
+use shoal_protocol::errors::LONG_REPLY;
 use shoal_protocol::{Command, CommandId, ErrorCode};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
@@ -39,6 +42,8 @@ pub struct Upstream {
     greeting: Vec<(Vec<u8>, Task)>,
     /// The version of the users at the last [`Upstream::end_forbidden_waits`].
     users_version: u64,
+    /// See [`Upstream::set_read_max_bytes`].
+    read_max_bytes: usize,
 }
 
 /// Received bytes of a connection, behind the incomplete reply before them.
@@ -76,6 +81,7 @@ impl Upstream {
             slow_requests: SlowRequests::default(),
             greeting: Vec::new(),
             users_version: 0,
+            read_max_bytes: usize::MAX,
         }
     }
 
@@ -557,6 +563,12 @@ impl Upstream {
 
 /// Replies.
 impl Upstream {
+    /// Lets a read get an error if its reply has more bytes. Servers send long replies in slices, but an
+    /// upstream holds them whole.
+    pub fn set_read_max_bytes(&mut self, max_bytes: usize) {
+        self.read_max_bytes = max_bytes;
+    }
+
     /// Begins to read new bytes. The caller must call [`Upstream::read`] until it returns `None`.
     #[inline]
     pub(crate) fn input<'a>(&mut self, link: LinkId, bytes: &'a [u8]) -> Option<Input<'a>> {
@@ -581,14 +593,19 @@ impl Upstream {
             }
             let length = match self.state.link_mut(index).scan(rest) {
                 Ok(Some(length)) => length,
-                Ok(None) => break,
+                Ok(None) => {
+                    input.at += self.state.link_mut(index).skip_long_read(rest, self.read_max_bytes);
+                    break;
+                }
                 Err(()) => {
                     self.fail_open_link(core, now, index, BAD_REPLY);
                     return None;
                 }
             };
             input.at += length;
-            if let Some(origin) = self.take_reply(core, now, index, &rest[..length]) {
+            if self.state.link_mut(index).end_skipping() {
+                self.take_reply(core, now, index, &[b"-", LONG_REPLY.as_bytes(), b"\r\n"].concat());
+            } else if let Some(origin) = self.take_reply(core, now, index, &rest[..length]) {
                 return Some((origin, &input.bytes[start..input.at]));
             }
         }

@@ -28,6 +28,8 @@ mod newer_servers;
 mod one_server;
 mod rejoin;
 #[cfg(feature = "long-tests")]
+mod reply_memory;
+#[cfg(feature = "long-tests")]
 mod resharding;
 #[cfg(feature = "long-tests")]
 mod restarts;

@@ -12,6 +12,7 @@
 //! counts as one pending byte, so it is held and approved like the bytes around it. A withheld reply stops
 //! the output like a gap.
 
+use super::guard::Guard;
 use crate::block_bytes;
 use crate::request::SharedBytes;
 use std::collections::VecDeque;
@@ -63,6 +64,7 @@ pub struct OutputBuffer {
     held: usize,
     /// The number of gaps and withheld replies.
     gaps: usize,
+    pub(super) guard: Guard,
 }
 
 /// A position in an [`OutputBuffer`]. Callers can remove the bytes after it, or insert a length there later.
@@ -187,8 +189,22 @@ impl OutputBuffer {
     /// Appends a reference to bytes that are not empty.
     pub fn share(&mut self, bytes: &SharedBytes) {
         self.seal();
-        self.sealed_bytes += bytes.len();
-        self.sealed.push_back(Block::Shared(bytes.clone()));
+        if self.guard.admit_shared(bytes.len()) {
+            self.sealed_bytes += bytes.len();
+            self.sealed.push_back(Block::Shared(bytes.clone()));
+        }
+    }
+
+    /// Appends bytes that nothing else holds. Many are not copied.
+    pub fn extend_owned(&mut self, bytes: Vec<u8>) {
+        if bytes.len() < SHARE_FROM_BYTES {
+            return self.extend(&bytes);
+        }
+        self.seal();
+        if self.guard.admit(bytes.len()) {
+            self.sealed_bytes += bytes.len();
+            self.sealed.push_back(Block::Shared(bytes.into()));
+        }
     }
 
     /// Keeps the place for bytes that [`OutputBuffer::fill_gap`] brings later.
@@ -371,6 +387,10 @@ impl OutputBuffer {
     }
 
     pub(super) fn insert(&mut self, mark: OutputPosition, bytes: &[u8]) {
+        // The marked block may have been dropped.
+        if self.is_cut() {
+            return;
+        }
         let index = mark.block - self.popped;
         if index == self.sealed.len() {
             self.tail.splice(mark.offset..mark.offset, bytes.iter().copied());
@@ -386,13 +406,17 @@ impl OutputBuffer {
 
     #[inline(never)]
     fn seal(&mut self) {
-        if !self.tail.is_empty() {
-            self.sealed_bytes += self.tail.len();
-            // A block counts with its length, so it keeps no spare room.
-            let mut block = std::mem::take(&mut self.tail);
-            block.shrink_to_fit();
-            self.sealed.push_back(Block::Owned(block));
+        if self.tail.is_empty() {
+            return;
         }
+        if !self.guard.admit(self.tail.len()) {
+            return self.tail.clear();
+        }
+        self.sealed_bytes += self.tail.len();
+        // A block counts with its length, so it keeps no spare room.
+        let mut block = std::mem::take(&mut self.tail);
+        block.shrink_to_fit();
+        self.sealed.push_back(Block::Owned(block));
     }
 
     /// The first contiguous pending bytes.

@@ -105,7 +105,8 @@ fn read_keys<'q>(
     read: impl FnOnce(&mut KeyContext<'_, '_>, &mut Budget) -> Outcome,
 ) -> Outcome {
     let start = context.reply.output().mark();
-    let outcome = read(context, &mut Budget::BASIC.with_slice(many_elements(context)));
+    let mut budget = Budget::BASIC.with_slice(many_elements(context)).with_room(context.access.reply_room);
+    let outcome = read(context, &mut budget);
     let Err(error) = outcome else { return Ok(()) };
     context.reply.output().truncate(start);
     if error == Stop::EndOfSlice.into() && sets_aside(context, usize::MAX, keys) {

@@ -8,6 +8,7 @@
 
 use super::context::Context;
 use mlua_sys as ffi;
+use shoal_protocol::ReplyRoom;
 use std::cell::Cell;
 use std::ffi::c_int;
 
@@ -20,10 +21,12 @@ pub struct MemoryLimit {
     pub bytes: usize,
     /// Whether the limit also applies inside one call of a native function, such as `cjson.decode`.
     pub is_strict: bool,
+    /// The limit for the reply of a script. One string can occur in it many times.
+    pub reply_bytes: usize,
 }
 
 impl MemoryLimit {
-    pub const NONE: Self = Self { bytes: usize::MAX, is_strict: false };
+    pub const NONE: Self = Self { bytes: usize::MAX, is_strict: false, reply_bytes: usize::MAX };
 }
 
 #[derive(Default)]
@@ -44,6 +47,7 @@ pub(super) struct Budget {
     has_cache_changed: Cell<bool>,
     limit_bytes: Cell<usize>,
     is_strict: Cell<bool>,
+    reply_room: Cell<ReplyRoom>,
 }
 
 impl Budget {
@@ -54,6 +58,11 @@ impl Budget {
     pub fn set_limit(&self, limit: MemoryLimit) {
         self.limit_bytes.set(limit.bytes);
         self.is_strict.set(limit.is_strict);
+        self.reply_room.set(ReplyRoom { bytes: limit.reply_bytes, is_copied: true });
+    }
+
+    pub fn reply_room(&self) -> ReplyRoom {
+        self.reply_room.get()
     }
 
     pub fn cache_changed(&self) {

@@ -447,8 +447,14 @@ fn call(state: *mut ffi::lua_State, count: c_int, is_resp3: bool) -> End {
     let context = stack_context(state);
     let _scope = NativeScope::enter(context);
     let mut output = context.reply.borrow_mut();
-    let mut reply = Reply::new(&mut output, is_resp3);
-    End::Returned(reply::write(&mut stack, &mut reply, context.is_resp3.get()))
+    let guarded = output.begin_guard(context.budget.reply_room());
+    let failure = reply::write(&mut stack, &mut Reply::new(&mut output, is_resp3), context.is_resp3.get());
+    if output.end_guard(guarded) {
+        return End::Returned(failure);
+    }
+    let error = shoal_protocol::errors::LONG_REPLY_OF_WRITE;
+    Reply::new(&mut output, is_resp3).error(&error);
+    End::Returned(Some(Failure { text: error.as_bytes().to_vec(), is_counted: false }))
 }
 
 fn stack_context<'a>(state: *mut ffi::lua_State) -> &'a Context {

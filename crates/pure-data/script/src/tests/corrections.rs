@@ -145,7 +145,11 @@ fn only_reachable_values_count_for_the_limit() {
 
 fn check_limit(is_strict: bool) {
     let mut fixture = Fixture::new();
-    fixture.interpreter.limit_memory(crate::MemoryLimit { bytes: 8 << 20, is_strict });
+    fixture.interpreter.limit_memory(crate::MemoryLimit {
+        bytes: 8 << 20,
+        is_strict,
+        ..crate::MemoryLimit::NONE
+    });
     let start = "local s, t = ('x'):rep(10000), {} for i = 1, 700 do t[i] = s .. i end";
     for value in
         ["s .. i", "{s:byte(1, 500)}", "redis.call('words', s, i)[1]:sub(i % 5000)", "cjson.encode({s, i})"]

@@ -1,6 +1,6 @@
 //! The properties of a client that handlers need.
 
-use shoal_protocol::{Library, Reply};
+use shoal_protocol::{Library, Reply, ReplyRoom};
 
 /// The properties of the client that change the visible data or the reply.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,6 +29,8 @@ pub struct Access {
     /// The limit for pending reply bytes, or 0 for no limit.
     /// The server disconnects a client above the limit, so commands with huge replies can stop early.
     pub reply_max_bytes: usize,
+    /// The memory for one reply. The caller of the handler replaces a longer one with an error.
+    pub reply_room: ReplyRoom,
     /// A longer reply becomes a [`crate::long_read::LongRead`]. With 0, the command writes its whole reply.
     pub slice_bytes: usize,
 }
@@ -44,8 +46,8 @@ impl Access {
         !self.on_replica && !self.keeps_expired
     }
 
-    /// Whether the pending reply exceeds the limit. The client then receives nothing more.
+    /// Whether the pending reply exceeds one of the two limits. The client then receives nothing of it.
     pub fn gives_up(&self, reply: &Reply<'_>) -> bool {
-        self.reply_max_bytes > 0 && reply.waiting_bytes() > self.reply_max_bytes
+        self.reply_max_bytes > 0 && reply.waiting_bytes() > self.reply_max_bytes || reply.is_cut()
     }
 }

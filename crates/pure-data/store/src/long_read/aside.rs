@@ -9,7 +9,7 @@ use crate::entry::Entry;
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
 use crate::table::Item;
-use shoal_protocol::{Arguments, Command, ErrorReply, OutputBuffer, OwnedRequest, Reply};
+use shoal_protocol::{Arguments, Command, ErrorReply, OutputBuffer, OwnedRequest, Reply, errors};
 use shoal_state_machine::{Now, Rng};
 
 /// All that the handler reads, except its request.
@@ -92,6 +92,7 @@ impl Moment {
             }
         }
         let mut output = OutputBuffer::new();
+        let guarded = output.begin_guard(access.reply_room);
         let mut effects = Effects { skip_propagation: true, ..Effects::default() };
         let mut context = KeyContext {
             now,
@@ -112,6 +113,7 @@ impl Moment {
         };
         let handler = options.handler(command.id).expect("only data commands read long");
         let error = handler(&mut context, Arguments::of(command, request.as_request())).err();
-        (output, error)
+        let is_kept = output.end_guard(guarded);
+        (output, if is_kept { error } else { Some(errors::long_reply(command)) })
     }
 }

@@ -19,6 +19,9 @@ const BEHIND_SHARE: usize = 32;
 /// takes longer, so reads of a small share of a huge value cost no such clone.
 const ALLOCATIONS_PER_BYTE: usize = 16;
 
+/// A reply that is written at once checks its limits after this many bytes.
+const UNSLICED_STEP_BYTES: usize = 1024 * 1024;
+
 /// Writes the rest of a reply in slices. `step` writes at least one element, and returns true at the end.
 #[inline]
 pub fn read_value_in_steps(
@@ -30,8 +33,8 @@ pub fn read_value_in_steps(
     let access = context.access;
     let reply = &mut *context.reply;
     let first_bytes = match (access.slice_bytes, access.reply_max_bytes) {
-        (0, 0) => usize::MAX,
-        (0, max_bytes) => max_bytes,
+        (0, 0) => UNSLICED_STEP_BYTES,
+        (0, max_bytes) => max_bytes.min(UNSLICED_STEP_BYTES),
         (slice_bytes, _) if reply.output().has_gap() => slice_bytes.div_ceil(BEHIND_SHARE),
         (slice_bytes, _) => slice_bytes,
     };

@@ -44,7 +44,7 @@ impl<'a, 'r> Slice<'a, 'r> {
 
     #[inline]
     pub fn has_room(&self) -> bool {
-        self.reply.waiting_bytes() < self.until_bytes
+        self.reply.waiting_bytes() < self.until_bytes && !self.reply.is_cut()
     }
 
     pub fn room_bytes(&self) -> usize {

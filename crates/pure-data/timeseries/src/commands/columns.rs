@@ -92,7 +92,7 @@ fn write_table(reply: &mut Reply<'_>, mut columns: Vec<Column<'_>>, range: &Rang
     let width = columns.iter().map(|column| column.width).sum();
     let array = reply.deferred();
     let mut count = 0;
-    while count < range.count && (max_bytes == 0 || reply.waiting_bytes() <= max_bytes) {
+    while count < range.count && !reply.is_cut() && (max_bytes == 0 || reply.waiting_bytes() <= max_bytes) {
         let times_ms = columns.iter_mut().filter_map(|column| Some(column.rows.peek()?.0));
         let Some(time_ms) = (if range.is_reverse { times_ms.max() } else { times_ms.min() }) else { break };
         reply.array(2);

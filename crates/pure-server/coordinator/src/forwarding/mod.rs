@@ -34,8 +34,8 @@ pub use peers::endpoint;
 pub(crate) use pipelines::Pipeline;
 pub use questions::Question;
 pub use requests::{Arrival, Placement};
-pub(crate) use spans::{OrderReply, SpanInput};
 pub use spans::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
+pub(crate) use spans::{OrderReply, SpanInput};
 
 use crate::surroundings::{Action, Base, Below};
 use confirmations::Confirmations;
@@ -245,6 +245,7 @@ impl Forwarding {
 
     /// Takes the bytes that a node has sent.
     pub fn link_input(&mut self, below: &mut Below<'_, impl Base + ?Sized>, link: LinkId, bytes: &[u8]) {
+        self.upstream.set_read_max_bytes(below.copied_reply_room().bytes);
         self.context(below.base.core_mut()).link_input(below.now, link, bytes, |_, _| {});
         self.has_new_output = true;
         self.settle(below);
@@ -357,7 +358,9 @@ impl Forwarding {
     fn log_hang_up(&mut self, below: &mut Below<'_, impl Base + ?Sized>, error: &str) {
         if self.next_hang_up_line_at <= below.now.monotonic {
             self.next_hang_up_line_at = below.now.monotonic.plus_ms(HANG_UP_LINE_MS);
-            below.notice(&format!("Forwarding: a client is disconnected instead of getting this error: {error}"));
+            below.notice(&format!(
+                "Forwarding: a client is disconnected instead of getting this error: {error}"
+            ));
         }
     }
 

@@ -10,12 +10,16 @@ use crate::surroundings::{Base, Below, Router};
 use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::error_code::is_outage;
+use shoal_protocol::errors::long_reply;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
 use shoal_script_store::{digest_of, parse_digest};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
+
+/// A reply with one large value has its header and the value in sealed blocks.
+const ONE_VALUE_BLOCKS: usize = 2;
 
 /// Whether a request runs on this node.
 pub enum Placement {
@@ -160,6 +164,11 @@ impl Forwarding {
     ) {
         if let (Some(earlier), Some(output)) = (earlier, below.core_mut().output_mut(client)) {
             let mut reply = std::mem::replace(output, earlier);
+            // The queue needs a copy, even of the values that the reply shares with keys.
+            if reply.block_count() > ONE_VALUE_BLOCKS && reply.len() > below.copied_reply_room().bytes {
+                reply.clear();
+                reply.extend(&error_reply(&long_reply(command)));
+            }
             // A deferred request has no reply yet.
             if !reply.is_empty() {
                 let copy = (!reply.is_contiguous()).then(|| reply.to_vec());

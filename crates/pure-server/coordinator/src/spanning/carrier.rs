@@ -6,6 +6,7 @@ use super::{Tools, myself, owner_of};
 use crate::surroundings::Below;
 use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_protocol::SlotRanges;
+use shoal_protocol::errors::LONG_REPLY;
 use shoal_spanning::{ALIVE_MS, Answer, Attempt, Call, Failure, Message, Peer, Progress, UNREACHABLE, Verb};
 use shoal_state_machine::{Monotonic, Now, record_situation};
 use shoal_upstream::HOLD_LIMIT_MS;
@@ -16,6 +17,8 @@ use std::collections::BTreeMap;
 pub(super) const LOCK_WAIT_MS: u64 = 1000;
 /// A node handles a value of this size in much less than a second.
 const BYTES_PER_SECOND: u64 = 4 * 1024 * 1024;
+/// A reply up to this size is taken even without room, because it may only confirm a step.
+const SHORT_REPLY_BYTES: usize = 1024;
 
 const SLOW_LOCK: &[u8] =
     b"TRYAGAIN Another transaction keeps a slot of this one. It may wait for a failed node";
@@ -33,6 +36,8 @@ pub(super) struct Carrier {
     /// The further time that large values may take.
     extension_ms: u64,
     inquiry: Option<Inquiry>,
+    /// The memory that further replies to the last calls may take.
+    reply_room_bytes: usize,
 }
 
 impl Carrier {
@@ -60,11 +65,14 @@ impl Carrier {
             alive_at: now.plus_ms(ALIVE_MS),
             extension_ms: 0,
             inquiry: None,
+            reply_room_bytes: usize::MAX,
         }
     }
 
     /// See [`Attempt::call`].
     pub fn call(&mut self, below: &Below<'_>, calls: Vec<Call>, is_last: bool) {
+        let moves_values = calls.iter().any(|call| call.step.moves_value());
+        self.reply_room_bytes = if moves_values { usize::MAX } else { below.copied_reply_room().bytes };
         self.attempt.call(&|slot| owner_of(below.view().map(AsRef::as_ref), slot), calls, is_last);
     }
 
@@ -115,6 +123,11 @@ impl Carrier {
                     break;
                 };
                 self.heard_at = below.now.monotonic;
+                // Each participant limits only its own replies.
+                if self.reply_room_bytes == 0 && reply.len() > SHORT_REPLY_BYTES {
+                    self.attempt.abort(Failure::Refused(LONG_REPLY.as_bytes().to_vec()));
+                }
+                self.reply_room_bytes = self.reply_room_bytes.saturating_sub(reply.len());
                 self.attempt.receive(peer, Answer::parse(&reply));
             }
         }

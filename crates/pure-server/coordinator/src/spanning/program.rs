@@ -15,7 +15,7 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::array_reply;
 use shoal_protocol::partners::Partners;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request, SlotRanges, keys};
+use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, ReplyRoom, Request, SlotRanges, keys};
 use shoal_script_store::ScriptName;
 use shoal_search::Catalogue;
 use shoal_server_core::Session;
@@ -422,7 +422,10 @@ impl Scratch for EmptyKeys<'_> {
             .get_or_insert_with(|| Keyspace::new(own.database_count(), Layout::Single, own.hasher()));
         let reads_other_keys = plans::reads_other_keys(command, &request);
         let denies_other_keys = reads_other_keys && !core.allows_every_key(self.session, command, &request);
-        let access = Access { denies_other_keys, in_script: self.session.is_script, ..Access::default() };
+        // Only patterns can make a reply far larger than the fetched values. Other replies feed later steps.
+        let reply_room = if reads_other_keys { self.base.copied_reply_room() } else { ReplyRoom::UNLIMITED };
+        let in_script = self.session.is_script;
+        let access = Access { denies_other_keys, in_script, reply_room, ..Access::default() };
         let mut effects = Effects::default();
         effects.skip_propagation = true;
         effects.track_changed_keys = true;

@@ -12,7 +12,7 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::integer_reply;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, SlotRanges, errors};
-use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
+use shoal_script::{Interpreter, Invocation, MemoryLimit, Progress, Server, Turn};
 use shoal_script_store::{
     Joining, Libraries, NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptCache, ScriptFlags, ScriptName, check_permission,
     configured_limit, digest_of, log_of_script, parse_digest, take_key_count, unknown_call,
@@ -235,7 +235,8 @@ impl Compiler {
             arguments: words.skip(key_count),
             is_resp3: step.is_resp3,
         };
-        let limit = configured_limit(below.config());
+        let limit =
+            MemoryLimit { reply_bytes: below.copied_reply_room().bytes, ..configured_limit(below.config()) };
         let begun = match &name {
             ScriptName::Script(digest) => self.scripts.begin(digest, invocation, limit),
             ScriptName::Function(name) => self.libraries.begin(name, invocation, limit),

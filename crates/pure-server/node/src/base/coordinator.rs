@@ -6,7 +6,7 @@ use crate::host::{Action as NodeAction, Host, LogLevel};
 use shoal_cluster::{ClusterView, NodeMessage};
 use shoal_coordinator::{Action, Stats};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{Command, Request};
+use shoal_protocol::{Command, ReplyRoom, Request};
 use shoal_script_store::{Libraries, ScriptCache};
 use shoal_search::upkeep;
 use shoal_server_core::{ClientCore, CoreHost};
@@ -144,6 +144,10 @@ impl shoal_coordinator::Base for Base {
 
     fn forget_catalogue(&mut self, now: Now, database: usize) {
         self.change(now, Cause::Server, None, |keys| upkeep::forget(keys, database));
+    }
+
+    fn copied_reply_room(&self) -> ReplyRoom {
+        Self::copied_reply_room(self)
     }
 
     fn run_privately(

@@ -16,6 +16,7 @@ mod needs;
 mod pace;
 mod pause;
 mod record;
+mod reply_room;
 mod stats;
 mod trial;
 mod unblocking;

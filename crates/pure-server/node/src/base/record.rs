@@ -154,6 +154,7 @@ impl Base {
                     bytes => bytes.max(UNCHECKED_OUTPUT_BYTES),
                 }
             },
+            reply_room: self.reply_room(session),
             slice_bytes: if self.can_wait_for_slices(session) {
                 self.core.config.reply_slice_size_bytes as usize
             } else {

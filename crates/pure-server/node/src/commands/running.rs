@@ -1,6 +1,7 @@
 //! Runs scripts and transactions, until they end or a slow script is suspended.
 
 use super::trials;
+use crate::base::Base;
 use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
@@ -10,8 +11,9 @@ use crate::requests::{Path, may_use_fast_path};
 use crate::scripts::{Conditions, Rest, Rules, Run, Suspended};
 use shoal_change_log::Recipients;
 use shoal_config::LogLevel;
+use shoal_protocol::command::Properties;
 use shoal_protocol::reply::OutputPosition;
-use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, ReplyRoom, Request, errors};
 use shoal_script::{Interpreter, Invocation, MemoryLimit, Progress, Server, Turn};
 use shoal_script_store::{ScriptFlags, ScriptName, configured_limit, log_of_script, take_key_count};
 use shoal_server_core::Session;
@@ -106,6 +108,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mar
     if rest.is_fast {
         node.requests.set_access(node.base.access(session, true));
     }
+    session.output.begin_group(room_of_transaction(&node.base, session, &rest));
     while !node.base.is_script_running()
         && !trials::has_failed(&node.base)
         && let Some((command, request)) = rest.queue.next()
@@ -119,6 +122,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mar
             session.last_command = Some(rest.command);
         }
     }
+    session.output.end_group();
     session.is_in_exec = false;
     session.restriction = None;
     node.base.end_nested(outer);
@@ -128,6 +132,15 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mar
     } else if rest.closes_transaction {
         trials::close_transaction(context, mark);
     }
+}
+
+/// The replies of a transaction are copied if one of its scripts is suspended, or if they wait for the
+/// messages of a forwarding node.
+fn room_of_transaction(base: &Base, session: &Session, rest: &Rest) -> ReplyRoom {
+    let room = base.reply_room(session);
+    let has_script = || rest.queue.as_slice().iter().any(|(command, _)| command.has(Properties::SCRIPT));
+    let is_copied = room != ReplyRoom::UNLIMITED && (session.takes_trials() || has_script());
+    if is_copied { base.copied_reply_room() } else { room }
 }
 
 /// Checks whether a script may run, and begins it.
@@ -151,7 +164,11 @@ fn begin_script(
         arguments: words.skip(key_count),
         is_resp3: session.is_resp3,
     };
-    let limit = if is_obeyed(session) { MemoryLimit::NONE } else { configured_limit(base.config()) };
+    let limit = if is_obeyed(session) {
+        MemoryLimit::NONE
+    } else {
+        MemoryLimit { reply_bytes: base.copied_reply_room().bytes, ..configured_limit(base.config()) }
+    };
     let begun = match &name {
         ScriptName::Script(digest) => base.dataset_mut().scripts.begin(digest, invocation, limit),
         ScriptName::Function(name) => base.dataset_mut().libraries.begin(name, invocation, limit),

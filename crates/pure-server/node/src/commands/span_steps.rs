@@ -10,9 +10,9 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::{array_reply, bulk_reply};
 use shoal_protocol::partners::{Exchange, NEEDS_PARTNERS, Partners};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, errors, keys};
+use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, ReplyRoom, errors, keys};
 use shoal_script_store::may_write;
-use shoal_server_core::{ClientKind, Session};
+use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
 use shoal_spanning::{Changes, Memory, PartOf, Refusal, SlotCommand, SpanId, StepKind, Words};
 use shoal_state_machine::Now;
@@ -33,16 +33,34 @@ struct Scratch {
 }
 
 /// Handles RUN. Returns the replies.
+///
+/// # Errors
+/// A step is refused, or the replies need too much memory. The span then ends, because the later steps of a
+/// command can depend on such a reply.
 pub(super) fn run(
     context: &mut NodeContext<'_>,
     id: SpanId,
     steps: Vec<SlotCommand>,
 ) -> Result<Vec<Vec<u8>>, ErrorReply> {
     let mut scratch = None;
-    let run = |step: SlotCommand| match step.kind {
-        StepKind::Scratch => run_on_scratch(context, id, &step, &mut scratch),
-        StepKind::Linked => run_linked(context, id, &step),
-        _ => run_one(context, id, step),
+    let mut left_bytes = context.node.base.copied_reply_room().bytes;
+    let mut moved = BTreeSet::new();
+    let replaced = [errors::LONG_REPLY, errors::LONG_REPLY_OF_WRITE];
+    let run = |step: SlotCommand| {
+        let is_counted = !(step.moves_value() && moved.insert((step.database, step.words.get(1).to_vec())));
+        if is_counted && left_bytes == 0 {
+            return Err(errors::LONG_REPLY);
+        }
+        let reply = match step.kind {
+            StepKind::Scratch => run_on_scratch(context, id, &step, &mut scratch),
+            StepKind::Linked => run_linked(context, id, &step),
+            _ => run_one(context, id, step),
+        }?;
+        if reply.starts_with(b"-") && replaced.iter().any(|error| error_reply(error) == reply) {
+            return Err(errors::LONG_REPLY);
+        }
+        left_bytes = left_bytes.saturating_sub(if is_counted { reply.len() } else { 0 });
+        Ok(reply)
     };
     steps.into_iter().map(run).collect()
 }
@@ -79,6 +97,7 @@ pub(super) fn apply(context: &mut NodeContext<'_>, now: Now, changes: &Changes) 
     let was_redis = context.session.choices.is_redis;
     context.session.choices.is_redis |= is_redis;
     let outer = context.node.base.begin_nested();
+    context.session.output.begin_group(context.node.base.copied_reply_room());
     for steps in changes.steps.chunks(REQUESTS_MAX) {
         prefetch(&mut context.node.base, steps);
         for step in steps {
@@ -89,6 +108,7 @@ pub(super) fn apply(context: &mut NodeContext<'_>, now: Now, changes: &Changes) 
             }
         }
     }
+    context.session.output.end_group();
     context.node.base.end_nested(outer);
     context.session.choices.is_redis = was_redis;
     if !changes.is_queued {
@@ -139,7 +159,7 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
         return super::search_steps::run(context, id, command, step);
     }
     let connection = context.handle.0;
-    let access = private_access(context.session);
+    let access = private_access(context, &step);
     let is_valid = step.database < context.keys().database_count();
     let hasher = context.keys().hasher();
     let awaited = awaited_keys(&context.node.base, command, &step);
@@ -169,7 +189,9 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
             let closes_transaction = context.node.base.changes_mut().open_transaction();
             let mark = context.session.output.mark();
             let outer = context.node.base.begin_nested();
+            context.session.output.begin_group(access.reply_room);
             run_here(context, now, ClientKind::Normal, command, &step);
+            context.session.output.end_group();
             context.node.base.end_nested(outer);
             if closes_transaction {
                 context.node.base.changes_mut().close_transaction();
@@ -207,7 +229,7 @@ fn run_linked(context: &mut NodeContext<'_>, id: SpanId, sent: &SlotCommand) -> 
     let command = check_step(context, id, &step)?;
     // A branch that only reads must not delete an expired key.
     let access =
-        Access { keeps_expired: !may_write(command, command.flags), ..private_access(context.session) };
+        Access { keeps_expired: !may_write(command, command.flags), ..private_access(context, &step) };
     let (dataset, rng) = context.node.base.dataset_and_rng();
     let (spans, keys, options) = dataset.spans_and_keys();
     let branch = spans.branch(context.handle.0, id)?;
@@ -260,8 +282,8 @@ fn run_on_scratch(
     step: &SlotCommand,
     scratch: &mut Option<Scratch>,
 ) -> Result<Vec<u8>, ErrorReply> {
+    let access = private_access(context, step);
     let base = &mut context.node.base;
-    let access = private_access(context.session);
     let request = step.words.request();
     if step.database >= base.keys().database_count() {
         return Err(UNSUITABLE);
@@ -296,8 +318,10 @@ fn run_on_scratch(
 }
 
 /// The source of a copy decides when its keys expire.
-fn private_access(session: &Session) -> Access {
-    Access { from_primary: session.choices.copy_token != 0, ..Access::default() }
+fn private_access(context: &NodeContext<'_>, step: &SlotCommand) -> Access {
+    let reply_room =
+        if step.moves_value() { ReplyRoom::UNLIMITED } else { context.node.base.copied_reply_room() };
+    Access { from_primary: context.session.choices.copy_token != 0, reply_room, ..Access::default() }
 }
 
 /// Checks that a command uses only one locked slot, and that this node can take its changes.

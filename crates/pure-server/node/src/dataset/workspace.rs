@@ -376,6 +376,7 @@ pub(crate) fn run_privately(
     step: &SlotCommand,
 ) -> Vec<u8> {
     let mut output = OutputBuffer::new();
+    let guarded = output.begin_guard(conditions.access.reply_room);
     let mut reply = Reply::new(&mut output, step.is_resp3);
     let request = step.words.request();
     let handler =
@@ -393,7 +394,8 @@ pub(crate) fn run_privately(
         };
         handler(&mut context, Arguments::of(command, request))
     });
-    if let Err(error) = outcome {
+    let is_kept = reply.output().end_guard(guarded);
+    if let Err(error) = if is_kept { outcome } else { Err(errors::long_reply(command)) } {
         reply.error(&error);
     }
     output.to_vec()

@@ -14,7 +14,7 @@ use crate::long_reads::{FirstSlice, Running};
 use crate::node::{Node, Parts};
 use shoal_config::LogLevel;
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::{Arguments, Command, CommandId, Outcome, OwnedRequest, Request, errors};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_state_machine::Now;
 use shoal_store::Access;
@@ -152,10 +152,14 @@ impl Node {
     ) -> Handled {
         let DataCommand { command, request, handler } = data_command;
         let database = session.database;
+        let guarded = session.output.begin_guard(access.reply_room);
         let mut reply = session.reply();
-        let outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
+        let mut outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
             handler(context, Arguments::of(command, request))
         });
+        if !reply.output().end_guard(guarded) {
+            outcome = Err(self.give_up_reply(command));
+        }
         let (error_count, code) = reply.errors();
         if outcome.is_ok() && error_count == 0 {
             return Handled::Done;
@@ -166,6 +170,13 @@ impl Node {
         }
         self.record_failure(host, session, command, &request, outcome);
         Handled::Failed
+    }
+
+    /// Returns the error for a reply that had no room.
+    #[cold]
+    fn give_up_reply(&mut self, command: &Command) -> ErrorReply {
+        drop(self.base.effects_mut().long_read.take().map(|read| read.end()));
+        errors::long_reply(command)
     }
 
     /// Continues a long reply after its first slice.
@@ -222,13 +233,18 @@ impl Node {
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
+        let room = needs_guard(command, session).then(|| self.base.reply_room(session));
+        let guarded = room.map(|room| session.output.begin_guard(room));
         let mut context =
             NodeContext { node: self, session, handle, host, now, command, dispatch: Self::dispatch };
-        let outcome = if commands::changes_shared(command.id) {
+        let mut outcome = if commands::changes_shared(command.id) {
             commands::run_and_share(&mut context, Arguments::of(command, request), call_handler)
         } else {
             call_handler(&mut context, Arguments::of(command, request))
         };
+        if guarded.is_some_and(|guarded| !session.output.end_guard(guarded)) {
+            outcome = Err(self.give_up_reply(command));
+        }
         if command.flags.contains(Flags::PUBSUB) {
             self.base.expect_subscribers();
         }
@@ -291,6 +307,18 @@ impl Node {
         if !session.is_blocked && base.effects().long_read.is_none() {
             base.core_mut().record_duration(now, session, command, request, duration_us);
         }
+    }
+}
+
+/// Whether a command without a data handler has one reply, and does not limit that itself.
+fn needs_guard(command: &Command, session: &Session) -> bool {
+    match command.id {
+        // Their commands form a group.
+        CommandId::Exec | CommandId::Span => false,
+        CommandId::Sync | CommandId::Psync => false,
+        // A script limits its own reply, but not the sum in a transaction.
+        _ if command.has(Properties::SCRIPT) => session.is_in_exec,
+        _ => !command.flags.contains(Flags::PUBSUB),
     }
 }
 

@@ -69,6 +69,9 @@ pub(super) fn info(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     let mut reply = context.session.reply();
     reply.array(commands.len());
     for command in commands {
+        if reply.is_cut() {
+            break;
+        }
         reply.or_null(command, |reply, command| write_info(reply, names, command));
     }
     Ok(())
@@ -151,6 +154,9 @@ pub(super) fn docs(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>
     let mut reply = context.session.reply();
     reply.map(wanted.len());
     for command in wanted {
+        if reply.is_cut() {
+            break;
+        }
         write_docs(reply.field(command.name), names, command);
     }
     Ok(())

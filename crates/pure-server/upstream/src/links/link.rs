@@ -97,6 +97,8 @@ pub(crate) struct Link {
     scanner: ReplyScanner,
     /// The begin of an incomplete reply.
     partial: Vec<u8>,
+    /// The present reply is too long, so its bytes are dropped.
+    is_skipping: bool,
     /// The incomplete reply is large, and other clients would wait behind it.
     is_clogged: bool,
 }
@@ -423,6 +425,22 @@ impl Link {
         self.scanner.end(bytes).map_err(drop)
     }
 
+    /// Takes the scanned beginning of an incomplete reply. Returns the number of its bytes that the caller
+    /// must drop, because it answers a read and exceeds `max_bytes`. A single string can have any size.
+    pub fn skip_long_read(&mut self, beginning: &[u8], max_bytes: usize) -> usize {
+        let is_read = |expected: &Expected| expected.to.is_some() && !expected.may_write();
+        self.is_skipping |= beginning.len() > max_bytes
+            && !beginning.starts_with(b"$")
+            && self.expected.front().is_some_and(is_read);
+        if self.is_skipping { self.scanner.skip(beginning.len()) } else { 0 }
+    }
+
+    /// Must follow each complete reply. Returns whether [`Link::skip_long_read`] has dropped a part of it.
+    #[inline]
+    pub fn end_skipping(&mut self) -> bool {
+        std::mem::take(&mut self.is_skipping)
+    }
+
     /// Keeps the begin of an incomplete reply. Returns true if [`Link::is_clogged`] has changed.
     #[inline]
     pub fn end_input(&mut self, partial: Vec<u8>, lanes: Lanes) -> bool {
@@ -430,7 +448,8 @@ impl Link {
         if self.expected.is_empty() && self.expected.capacity() > 4 * KEPT_REQUESTS {
             self.expected.shrink_to(KEPT_REQUESTS);
         }
-        let is_clogged = self.purpose == Purpose::Shared && lanes.is_large(self.partial.len());
+        let is_clogged =
+            self.purpose == Purpose::Shared && (self.is_skipping || lanes.is_large(self.partial.len()));
         std::mem::replace(&mut self.is_clogged, is_clogged) != is_clogged
     }
 

@@ -46,7 +46,7 @@ pub fn write_rows(
     for (time_ms, values) in rows {
         write_row(reply, time_ms, values.as_ref());
         count += 1;
-        if max_bytes > 0 && reply.waiting_bytes() > max_bytes {
+        if max_bytes > 0 && reply.waiting_bytes() > max_bytes || reply.is_cut() {
             break;
         }
     }

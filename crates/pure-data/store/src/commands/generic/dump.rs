@@ -9,7 +9,6 @@ use crate::snapshot;
 use crate::types::Type;
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_protocol::{Arguments, Outcome};
-use std::sync::Arc;
 
 /// A payload of up to this many slices is kept while it is counted.
 const KEPT_SLICES: usize = 32;
@@ -66,7 +65,7 @@ impl Dump {
             self.writer.end();
         }
         if self.is_sending {
-            slice.reply.output().extend_shared(&Arc::new(self.writer.take()));
+            slice.reply.output().extend_owned(self.writer.take());
             slice.reply.output().extend(if has_ended { b"\r\n" } else { b"" });
             return has_ended;
         }

@@ -306,7 +306,12 @@ impl Elements {
                 0.0
             }),
         };
+        // Equal elements copy the same weight again and again.
+        let max_bytes = self.buffer.len().saturating_add(context.access.reply_room.bytes);
         for index in 0..self.items.len() {
+            if self.buffer.len() > max_bytes {
+                return Err(errors::LONG_REPLY);
+            }
             let weight = match (request.by, request.alphabetic) {
                 (None, true) => Weight::Own,
                 (None, false) => Weight::Score(rank_of(score(Text::Bytes(self.text(index))))),

@@ -55,6 +55,7 @@ pub(super) fn pop_array(
     let length = context.keyspace.collection::<List>(context.database_index, found).len();
     let count = count.min(length);
     let mut removed = None;
+    context.reply.output().lift_guard();
     context.edit(found, key, |list: &mut List, Editor { reply, settings, .. }| {
         reply.array(count);
         let outermost = if end == End::Head { 0 } else { length.saturating_sub(1) };

@@ -52,6 +52,7 @@ fn pop_many(context: &mut KeyContext<'_, '_>, key: &[u8], arguments: &mut Argume
     };
     let length = context.keyspace.collection::<Set>(context.database_index, found).len();
     context.event(EventClass::Set, "spop", key);
+    context.reply.output().lift_guard();
     context.reply.set(count.min(length));
     if count >= length {
         let set = context.keyspace.collection::<Set>(context.database_index, found);

@@ -83,6 +83,7 @@ fn pop(
     let length = set.len();
     let count = count.min(length);
     let reply = &mut *context.reply;
+    reply.output().lift_guard();
     match shape {
         Shape::Flat => reply.array(count * 2),
         Shape::Pairs => reply.array(count),
