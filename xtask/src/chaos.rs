@@ -30,7 +30,11 @@ pub struct Options {
     /// Instead, kill and freeze the nodes of that cluster, while a backup and a standby follow it. Does not need root
     #[arg(long, group = "production", conflicts_with_all = ["seconds", "durability", "spanning", "experiment", "proxy", "tls"])]
     tools: bool,
-    /// The number of faults [default: 50 with --queues, 30 with --tools]
+    /// Instead, kill and freeze its primaries under real libraries, and compare with one Redis; --durability async takes a
+    /// smaller cluster. Does not need root
+    #[arg(long, group = "production", conflicts_with_all = ["seconds", "spanning", "experiment", "proxy", "tls"])]
+    libraries: bool,
+    /// The number of faults [default: 50 with --queues, 30 with --tools, 20 with --libraries]
     #[arg(long, value_name = "N", requires = "production")]
     kills: Option<u64>,
     /// Let the clients use a proxy in front of the cluster
@@ -58,6 +62,7 @@ pub fn run(options: Options) -> Outcome<()> {
         replicas,
         queues,
         tools,
+        libraries,
         kills,
         proxy,
         tls,
@@ -78,6 +83,7 @@ pub fn run(options: Options) -> Outcome<()> {
         .args(replicas.iter().flat_map(|count| ["--replicas", count]))
         .args(queues.then_some("--queues"))
         .args(tools.then_some("--tools"))
+        .args(libraries.then_some("--libraries"))
         .args(kills.map(|count| ["--kills".to_owned(), count.to_string()]).into_iter().flatten())
         .args(proxy.then_some("--proxy"))
         .args(tls.then_some("--tls"))

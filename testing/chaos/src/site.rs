@@ -17,6 +17,8 @@ const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
 const PORTS: [u16; 3] = [7000, 7001, 7002];
 const FORWARDING_PORTS: [u16; 3] = [8000, 8001, 8002];
 const OPTIONS: &str = "--shards 3 --replicas 2 --durable --forwarding --maxmemory 75% --metrics-port 9121";
+/// Six nodes without `durability`, like those of a local cluster.
+const ASYNC_OPTIONS: &str = "--shards 3 --replicas 1 --nodes 2 --forwarding";
 pub(crate) const PASSWORD: &str = "password";
 /// Longer than a forwarding node holds a request.
 const REPLY_LIMIT: Duration = Duration::from_secs(60);
@@ -43,6 +45,15 @@ struct Share {
 
 impl Site {
     pub fn start(program: &Path, directory: &Path) -> Outcome<Self> {
+        Self::start_with(program, directory, OPTIONS)
+    }
+
+    /// Starts a smaller cluster, whose failovers can lose writes. It lacks a third of [`nodes`].
+    pub fn start_async(program: &Path, directory: &Path) -> Outcome<Self> {
+        Self::start_with(program, directory, ASYNC_OPTIONS)
+    }
+
+    fn start_with(program: &Path, directory: &Path, options: &str) -> Outcome<Self> {
         process::run(Command::new("ip").args(["link", "set", "lo", "up"]))?;
         // Each machine has its own working directory.
         let program =
@@ -51,7 +62,7 @@ impl Site {
             let directory = directory.join(host);
             std::fs::create_dir(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
             let mut command = Command::new(program);
-            command.args(["up", "--join", &HOSTS.join(","), "--address", host]).args(OPTIONS.split(' '));
+            command.args(["up", "--join", &HOSTS.join(","), "--address", host]).args(options.split(' '));
             command.env("SHOAL_CLUSTER_SECRET", "the secret of this test").env("SHOAL_PASSWORD", PASSWORD);
             let supervisor = Daemon::spawn(command.current_dir(&directory), &directory.join("output"))?;
             Ok((directory, supervisor))
@@ -119,15 +130,44 @@ pub(crate) fn any_primary(rng: &mut Rng) -> Outcome<Node> {
 pub(crate) fn kill(nodes: &[Node]) -> Outcome<()> {
     let processes = nodes.iter().map(Node::process_id).collect::<Outcome<Vec<_>>>()?;
     processes.iter().try_for_each(|id| process::signal(*id, "KILL"))?;
-    for (node, killed) in nodes.iter().zip(processes) {
-        wait_for("the node runs again", LIMIT, || node.process_id().is_ok_and(|id| id != killed))?;
-    }
-    Ok(())
+    nodes.iter().zip(processes).try_for_each(|(node, killed)| await_restart(node, killed))
+}
+
+/// Like [`kill`], for a node that may not answer.
+pub(crate) fn kill_process(node: &Node, id: u32) -> Outcome<()> {
+    process::signal(id, "KILL")?;
+    await_restart(node, id)
+}
+
+fn await_restart(node: &Node, killed: u32) -> Outcome<()> {
+    Ok(wait_for("the node runs again", LIMIT, || node.process_id().is_ok_and(|id| id != killed))?)
+}
+
+/// Waits until each primary feeds a replica. Unlike `shoal status`, this accepts a loss of writes.
+pub(crate) fn wait_for_replicas() -> Outcome<()> {
+    let has_replica = |share: &Share| {
+        let line = share.primary.connect().and_then(|mut client| client.info("slave0").ok());
+        line.is_some_and(|line| line.contains("state=online"))
+    };
+    Ok(wait_for("each primary has a replica", LIMIT, || {
+        std::thread::sleep(STATUS_INTERVAL);
+        shares().is_ok_and(|shares| shares.iter().all(has_replica))
+    })?)
+}
+
+/// The host and the port of one forwarding port.
+pub(crate) fn first_entrance() -> String {
+    format!("{}:{}", HOSTS[0], FORWARDING_PORTS[0])
 }
 
 /// Connects to any forwarding port.
 pub(crate) fn enter(rng: &mut Rng) -> Option<Client> {
-    connect(rng.choose(&HOSTS)?, *rng.choose(&FORWARDING_PORTS)?)
+    let mut client = connect(rng.choose(&HOSTS)?, *rng.choose(&FORWARDING_PORTS)?)?;
+    // Only the errors tell whether a failed request has run, which lets the checks demand more.
+    if rng.chance(1, 2) {
+        client.run(&["CLIENT", "CAPA", "errors"]).ok()?;
+    }
+    Some(client)
 }
 
 fn connect(host: &str, port: u16) -> Option<Client> {

@@ -107,7 +107,9 @@ pub fn directory() -> Outcome<TempDir> {
 #[track_caller]
 pub fn outside(program: &str) -> &str {
     let runs_ignored = std::env::args().any(|word| word == "--ignored" || word == "--include-ignored");
-    let is_xtask = std::env::current_exe().is_ok_and(|path| path.ends_with("xtask"));
+    // `cargo xtask chaos` runs a program of its own.
+    let is_xtask =
+        std::env::current_exe().is_ok_and(|path| path.ends_with("xtask") || path.ends_with("shoal-chaos"));
     assert!(
         runs_ignored || is_xtask,
         "this test needs {program}: give it the attribute #[ignore = \"needs …\"]"
