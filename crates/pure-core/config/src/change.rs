@@ -238,7 +238,10 @@ mod tests {
         let cases: &[(&[&str], &str)] = &[
             (&["maxmemory", "1gb"], "maxmemory 1073741824"),
             (&["MAXMEMORY", "12k"], "maxmemory 12000"),
-            (&["maxmemory", "-1"], "'maxmemory') - argument must be a memory value"),
+            (
+                &["maxmemory", "1.5gb"],
+                "'maxmemory') - argument must be a memory value (expected: a whole number with an optional unit, such as 1536mb or 2gb)",
+            ),
             (&["maxmemory", "75%"], "maxmemory 75%"),
             (&["maxmemory", "101%"], "'maxmemory') - percentage argument must be less or equal to 100"),
             (&["maxmemory-clients", "5%"], "maxmemory-clients 5%"),
@@ -248,7 +251,7 @@ mod tests {
             ),
             (
                 &["maxmemory-clients", "x"],
-                "'maxmemory-clients') - argument must be a memory or percent value",
+                "'maxmemory-clients') - argument must be a memory or percent value (expected: a whole number, such as 1536mb or 5%)",
             ),
             (&["save", ""], "save "),
             (&["save", "10 1 20 2"], "save 10 1 20 2"),

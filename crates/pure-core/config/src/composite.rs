@@ -407,9 +407,11 @@ impl Value for MemoryLimit {
         *self = match percent.map(u8::try_from) {
             // Redis has no percentage for `maxmemory`, and clients compare its text.
             None if matches!(kind, Kind::MemoryOrShare) => {
-                return Err("argument must be a memory value".into());
+                return Err(crate::number::NOT_A_MEMORY_VALUE.into());
             }
-            None => return Err("argument must be a memory or percent value".into()),
+            None => {
+                return Err("argument must be a memory or percent value (expected: a whole number, such as 1536mb or 5%)".into());
+            }
             Some(Ok(0)) => Self::Bytes(0),
             Some(Ok(percent @ 1..=100)) => Self::Percent(percent),
             Some(_) => return Err("percentage argument must be less or equal to 100".into()),

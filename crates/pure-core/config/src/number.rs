@@ -1,5 +1,9 @@
 //! Parsers and formatters for the numbers in redis.conf.
 
+/// The error for a text that [`parse_memory`] refuses. It begins with the words of Redis.
+pub(crate) const NOT_A_MEMORY_VALUE: &str =
+    "argument must be a memory value (expected: a whole number with an optional unit, such as 1536mb or 2gb)";
+
 /// Parses a decimal number as `strtoll` of C does, but requires that the whole text is a number.
 /// Leading white space, a sign and leading zeros are allowed. Unlike in Redis, the empty text is an error.
 pub(crate) fn parse_loose(text: &[u8]) -> Option<i64> {

@@ -128,7 +128,7 @@ fn parse_number(kind: &Kind, argument: &[u8]) -> Result<i128, String> {
         Kind::Memory { lower, .. } => parse_memory(argument)
             .map(i128::from)
             .or_else(|| parse_i64(argument).map(i128::from).filter(|number| (*lower..0).contains(number)))
-            .ok_or("argument must be a memory value"),
+            .ok_or(crate::number::NOT_A_MEMORY_VALUE),
         Kind::Octal { .. } => std::str::from_utf8(argument)
             .ok()
             .and_then(|text| i64::from_str_radix(text, 8).ok())
