@@ -2,6 +2,7 @@
 
 use crate::unsupported::is_short_secret;
 use crate::{AuthClients, Config, Mode, TlsClientUser, without_effect};
+use shoal_protocol::secret_text::warning_about_password;
 
 /// The beginnings of the directives about data, which a Sentinel does not have.
 const ONLY_FOR_SERVERS: [&str; 13] = [
@@ -46,6 +47,12 @@ impl Config {
                 unchanged.join(", ")
             ));
         }
+        for line in &self.file.users {
+            let Some((name, rules)) = line.arguments.split_first() else { continue };
+            let source = format!("a password of the user {}", name.escape_ascii());
+            let mut passwords = rules.iter().filter_map(|rule| rule.strip_prefix(b">"));
+            warnings.extend(passwords.find_map(|password| warning_about_password(&source, password)));
+        }
         if let Ok(users) = self.users() {
             warnings.extend(users.warnings());
             if !self.aclfile.is_empty() && users.is_open() && users.is_default_implicit() {
@@ -58,10 +65,14 @@ impl Config {
         warnings
     }
 
-    /// The warning if a directive has no effect, always or beside the other settings.
+    /// The warning if a directive has no effect, always or beside the other settings, or if a password has
+    /// characters that its owner probably did not mean.
     pub(crate) fn warning_of(&self, name: &str) -> Option<String> {
         let uses_tls = self.tls_port != 0 || self.tls_replication || self.tls_cluster;
         let reason = match name {
+            "requirepass" | "masterauth" => {
+                return warning_about_password(name, &self.value_of(name.as_bytes())?);
+            }
             "masteruser" if !self.primary_user.is_empty() && self.primary_auth.is_empty() => {
                 "masterauth is not set."
             }
@@ -120,6 +131,24 @@ mod tests {
         }
         assert_eq!(warnings("masterauth a", Mode::Sentinel), "masterauth has no effect in a Sentinel.");
         assert_eq!(warnings("masterauth a\nrequirepass a\nuser default on >a", Mode::Server), "");
+    }
+
+    #[test]
+    fn a_pasted_password_is_named() {
+        for (line, expected) in [
+            (
+                "requirepass \u{201c}secret\u{201d}",
+                "requirepass begins or ends with a typographic quote (U+201C)",
+            ),
+            ("requirepass secret\u{a0}", "(U+00A0)"),
+            ("masterauth secret\u{200b}", "masterauth begins or ends with an invisible character"),
+            ("requirepass \"gr\\xfcn\"", "Windows-1252"),
+            ("user app on >\u{2018}secret\u{2019}", "a password of the user app"),
+        ] {
+            let text = warnings(line, Mode::Server);
+            assert!(text.contains(expected) && !text.contains("secret"), "{line}: {text}");
+        }
+        assert_eq!(warnings("requirepass gr\u{fc}n\u{2019}s", Mode::Server), "");
     }
 
     #[test]

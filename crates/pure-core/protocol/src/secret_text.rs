@@ -32,10 +32,32 @@ pub fn warning_about(source: &str, value: &[u8]) -> Option<String> {
         _ if value.ends_with(b"\r") => "ends with a carriage return",
         Ok(text) if text.trim_ascii_end().contains('\n') => "has a second line",
         Ok(text) if text.trim_ascii_end() != text => "ends with white space",
-        _ => return None,
+        Ok(text) => return warning_about_pasted(source, text),
+        Err(_) => return None,
     };
     Some(format!(
         "Warning: {source} {fault}, which counts as a part of it. Save it as one line of UTF-8, without BOM and CR."
+    ))
+}
+
+/// Word processors and web pages add characters that look like quotes or spaces, or that cannot be seen.
+fn warning_about_pasted(source: &str, text: &str) -> Option<String> {
+    let describe = |letter: char| match letter {
+        '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' => Some((letter, "a typographic quote")),
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+            Some((letter, "an invisible character"))
+        }
+        _ if letter.is_whitespace() && !letter.is_ascii() => {
+            Some((letter, "a no-break or other special space"))
+        }
+        _ => None,
+    };
+    let (letter, kind) =
+        text.chars().next().and_then(describe).or_else(|| describe(text.chars().next_back()?))?;
+    Some(format!(
+        "Warning: {source} begins or ends with {kind} (U+{:04X}), which counts as a part of it. If you have pasted it, \
+         remove that character.",
+        u32::from(letter)
     ))
 }
 
