@@ -78,6 +78,20 @@ impl Config {
         self.rewrite_lines(old, users, true)
     }
 
+    /// The configuration to write, if these directives must keep the values that the files give them.
+    pub fn with_values_on_disk(&self, names: &[&[u8]]) -> Self {
+        let default = self.defaults();
+        let on_disk = self.file.on_disk.as_deref().unwrap_or(&default);
+        let plain = Self::default();
+        let mut written = self.clone();
+        for row in names.iter().filter_map(|name| Self::directive(name)) {
+            // The values on disk lack the defaults of `cluster-join`.
+            let has_line = self.file.given.contains(row.name) || !row.field.is_equal(on_disk, &plain);
+            row.field.copy(&mut written, if has_line { on_disk } else { &default });
+        }
+        written
+    }
+
     /// Records that the configuration file and the included files now give the current values.
     pub fn rewritten(&mut self) {
         self.file.on_disk = None;

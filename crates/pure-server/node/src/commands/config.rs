@@ -145,8 +145,11 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
     if context.node.base.config().file.path.is_none() {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
-    let Parts { below, persistence, .. } = &mut context.parts();
-    match persistence.config_file.rewrite(below, false).and_then(|()| save_password(context)) {
+    let Parts { below, persistence, cluster, .. } = &mut context.parts();
+    let mut shared = cluster.shared.as_ref().map(|shared| shared.directive_names()).unwrap_or_default();
+    // The files also get the users, and the password of the user default must fit them.
+    shared.retain(|name| *name != b"requirepass");
+    match persistence.config_file.rewrite(below, false, &shared).and_then(|()| save_password(context)) {
         Ok(()) => {
             let core = context.node.base.core();
             if let Some(shared) = context.node.cluster.shared.as_mut()

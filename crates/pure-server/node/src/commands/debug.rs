@@ -419,7 +419,7 @@ fn rewrite_all(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
     let Parts { below, persistence, .. } = &mut context.parts();
-    let result = persistence.config_file.rewrite(below, true);
+    let result = persistence.config_file.rewrite(below, true, &[]);
     result.map_err(|reason| ErrorReply::from(format!("ERR CONFIG-REWRITE-FORCE-ALL failed: {reason}")))?;
     context.reply_ok()
 }

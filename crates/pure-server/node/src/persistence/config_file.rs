@@ -14,11 +14,12 @@ impl ConfigFile {
     }
 
     /// Writes the active configuration to its file.
-    /// With `all`, the file also contains the directives that have their default values.
+    /// With `all`, the file also contains the directives that have their default values. The directives in `shared`
+    /// keep their lines, because the values of the cluster would otherwise outlive `CLUSTER CONFIG UNSET`.
     ///
     /// # Errors
     /// A description of the failure. The file is unchanged.
-    pub fn rewrite(&mut self, below: &mut Below<'_>, all: bool) -> Result<(), String> {
+    pub fn rewrite(&mut self, below: &mut Below<'_>, all: bool, shared: &[&[u8]]) -> Result<(), String> {
         let path = below.base.config().file.path.as_deref().ok_or("no file is open")?;
         let users = below.base.core().user_lines()?;
         // Without a change, the `user` lines stay where they are.
@@ -28,10 +29,11 @@ impl ConfigFile {
         let old = below.host.configuration().read(path)?;
         let is_missing = old.is_none();
         let old = old.unwrap_or_default();
+        let mut written = below.base.config().with_values_on_disk(shared);
         let text = if all {
-            below.base.config().rewrite_all(&old, users.as_deref())
+            written.rewrite_all(&old, users.as_deref())
         } else {
-            below.base.config().rewrite(&old, users.as_deref())
+            written.rewrite(&old, users.as_deref())
         };
         // The mode of a file without a secret says nothing about who may read one.
         if is_missing || has_secret(&text) && !has_secret(&old) {
@@ -39,7 +41,8 @@ impl ConfigFile {
         } else {
             below.host.configuration().write(path, &text)?;
         }
-        below.core_mut().config.rewritten();
+        written.rewritten();
+        below.core_mut().config.file.on_disk = written.file.on_disk;
         self.saved_users = below.base.core().users.lines().collect();
         Ok(())
     }

@@ -100,6 +100,12 @@ impl SharedSettings {
         self.exchange.table()
     }
 
+    /// The directives whose values the cluster shares now.
+    pub fn directive_names(&self) -> Vec<&[u8]> {
+        let entries = self.table().of_kind(Kind::Directive).into_iter();
+        entries.filter_map(|(name, value)| value.map(|_| name)).collect()
+    }
+
     pub fn digest(&self) -> &str {
         self.exchange.digest()
     }
