@@ -40,6 +40,11 @@ impl FailedEffect {
         ErrorCode::of(self.error.as_bytes()).is_general()
     }
 
+    /// Whether this server lacks a command, and the command has this name.
+    pub fn lacks_command(&self, name: &[u8]) -> bool {
+        !self.is_known && self.name.as_bytes().eq_ignore_ascii_case(name)
+    }
+
     /// Whether the other server has more databases.
     pub fn lacks_database(&self) -> bool {
         let is = |name| self.name.eq_ignore_ascii_case(name);

@@ -407,3 +407,20 @@ fn a_crash_report_can_omit_user_data() {
     assert!(log.contains("CLIENT LIST OUTPUT") && log.contains(" name= "), "{log}");
     assert!(!log.contains("alice"), "{log}");
 }
+
+#[test]
+fn a_renamed_command_in_the_append_only_file_is_named_as_the_cause() {
+    let mut server = Server::shoal("appendonly yes");
+    server.call(&["SET", "key", "1"]);
+    assert_eq!(server.call(&["FLUSHDB"]), "OK");
+    server.stop();
+    let path = server.path("server.conf");
+    std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + "rename-command flushdb \"\"\n").unwrap();
+    server.spawn();
+    assert!(!server.wait_for_end().success());
+    assert!(
+        server.log().contains("A rename-command line has renamed or removed that command"),
+        "{}",
+        server.log()
+    );
+}

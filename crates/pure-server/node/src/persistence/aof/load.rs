@@ -206,9 +206,16 @@ impl AofLoad {
         if failure.lacks_database() {
             return Err(FileRefusal::Unsuited(text));
         }
+        if below.config().file.renamed_commands.iter().any(|line| failure.lacks_command(&line.name)) {
+            return Err(FileRefusal::Unsuited(format!(
+                "{text} A rename-command line has renamed or removed that command. Start the server without that line, \
+                 send BGREWRITEAOF, and add the line again after the rewrite."
+            )));
+        }
         if failure.is_unknown() {
             return Err(FileRefusal::Unsuited(format!(
-                "{text} A newer server may have written it. Start that server again, and move its data with replication."
+                "{text} A newer server may have written it, or one with a module or a rename-command line that this one \
+                 lacks. Start that server again, and move its data with replication."
             )));
         }
         if !std::mem::replace(&mut self.has_failures, true) {
