@@ -2,6 +2,9 @@
 
 use crate::number::leading_integer;
 
+/// The name of the connections of `shoal status` and of the console. They do not count as applications.
+pub const CONSOLE_NAME: &str = "shoal-console";
+
 /// The name and the value of each line. Headlines and malformed lines are left out.
 pub fn info_fields(info: &str) -> impl Iterator<Item = (&str, &str)> {
     info.lines().filter_map(|line| line.trim_end().split_once(':'))

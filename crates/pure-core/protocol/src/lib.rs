@@ -34,6 +34,7 @@ pub mod slot;
 mod slot_cursor;
 mod slot_ranges;
 mod slot_set;
+pub mod trouble;
 pub mod value;
 pub mod value_types;
 

@@ -378,7 +378,7 @@ impl Fixture {
 
 /// The failure of a link to a port without a server.
 pub fn refused() -> LinkFailure {
-    LinkFailure { reason: "Connection refused".to_owned(), is_refused: true }
+    LinkFailure::of_network("Connection refused", true)
 }
 
 fn configuration(lines: &str) -> Config {

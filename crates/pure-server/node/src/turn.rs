@@ -375,7 +375,7 @@ impl ClientService for Node {
         }
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| match link {
             NodeLink::Span(_) => {}
-            NodeLink::Primary(ticket) => replication.primary_unreachable(below, ticket, &failure.reason),
+            NodeLink::Primary(ticket) => replication.primary_unreachable(below, ticket, failure),
             NodeLink::SnapshotChannel(ticket) => {
                 if let Some(link) = replication.replica_link_mut() {
                     link.channel_unreachable(below, ticket, &failure.reason);

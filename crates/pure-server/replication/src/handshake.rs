@@ -20,6 +20,7 @@ use crate::introduction::{Expectation, INTRODUCTION_CAPABILITY, Introduction, Ob
 use crate::line::{ByLine, LineReader};
 use crate::sync_buffer::sync_buffer_capability;
 use crate::transfer::{Framing, MARK_BYTES};
+use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_protocol::{ErrorCode, Features};
 
 const NEEDS_PASSWORD: &str =
@@ -148,6 +149,8 @@ pub struct Handshake {
     needs_origin: bool,
     origin: Option<(ReplicationId, u64)>,
     refusal: Option<String>,
+    /// The last error reply that explains a later failure, such as `NOAUTH` before a closed connection.
+    complaint: Option<Trouble>,
     is_redis: bool,
 }
 
@@ -184,7 +187,16 @@ impl Handshake {
 
     fn at(phase: Phase, settings: HandshakeSettings) -> Self {
         let lines = LineReader::default();
-        Self { settings, phase, lines, needs_origin: false, origin: None, refusal: None, is_redis: false }
+        Self {
+            settings,
+            phase,
+            lines,
+            needs_origin: false,
+            origin: None,
+            refusal: None,
+            complaint: None,
+            is_redis: false,
+        }
     }
 
     /// Whether the greeting is over, and PSYNC was sent.
@@ -206,6 +218,32 @@ impl Handshake {
     /// The line of the primary that has caused [`Output::Failed`]. `None` if that line was too long.
     pub fn refusal(&self) -> Option<&str> {
         self.refusal.as_deref()
+    }
+
+    /// Whether the primary has not replied yet.
+    pub fn awaits_first_reply(&self) -> bool {
+        matches!(self.phase, Phase::AwaitPong)
+    }
+
+    /// The reason why the handshake has failed, or why the primary may close the connection.
+    pub fn trouble(&self) -> Option<Trouble> {
+        let of_line = |line: &str| match line.strip_prefix('-') {
+            Some(error) => Trouble::of_reply(error),
+            None => Trouble::new(TroubleKind::Protocol, &format!("the reply '{}'", show(line.as_bytes()))),
+        };
+        self.complaint.clone().or_else(|| self.refusal.as_deref().map(of_line))
+    }
+
+    fn note_complaint(&mut self, line: &[u8]) {
+        // These errors only follow from an earlier one, or are usual for old primaries.
+        let is_secondary =
+            matches!(self.phase, Phase::AwaitVersion { .. } | Phase::AwaitNodeName | Phase::AwaitHeader);
+        match ErrorCode::of_reply(line) {
+            None if line.starts_with(b"+") => self.complaint = None,
+            None | Some(ErrorCode::TooLongBeforeLogin | ErrorCode::UnknownReplconfOption) => {}
+            Some(_) if is_secondary => {}
+            Some(_) => self.complaint = Some(Trouble::of_reply(&String::from_utf8_lossy(&line[1..]))),
+        }
     }
 
     /// Handles bytes from the primary. Returns how many of them belong to the handshake.
@@ -421,6 +459,7 @@ impl ByLine for Handshake {
     }
 
     fn handle(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
+        self.note_complaint(line);
         if matches!(self.phase, Phase::AwaitVersion { .. }) {
             self.is_redis = line.starts_with(UNKNOWN_OPTION);
         }

@@ -139,6 +139,8 @@ pub(crate) struct Group {
     pub identity: DatasetIdentity,
     /// The master before the last failover.
     pub replaced: Option<Address>,
+    /// The address of another Sentinel that uses the ID of this one, and the time of its last message.
+    pub twin: Option<(Address, Monotonic)>,
 }
 
 /// A member of a group.
@@ -171,6 +173,7 @@ impl Group {
             vote: Vote { epoch: state.vote_epoch, leader: None, version: 0 },
             failover: Failover::new(now),
             replaced: None,
+            twin: None,
             identity: DatasetIdentity::new(state.history),
         }
     }

@@ -45,9 +45,7 @@ pub enum Input {
     /// A connection that [`Output::Connect`] requested could not be opened.
     Unreachable {
         connection: ConnectionId,
-        /// The host answered that no process listens on the port.
-        is_refused: bool,
-        reason: String,
+        failure: shoal_server_core::LinkFailure,
     },
     /// The peer closed a connection, or it broke. [`Output::Close`] does not cause this input.
     Closed {

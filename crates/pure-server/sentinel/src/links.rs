@@ -4,6 +4,7 @@
 //! Another Sentinel has one, even if it monitors several groups with this one.
 
 use crate::interface::{Address, ConnectionId, Output};
+use crate::obstacles::Troubles;
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -64,6 +65,8 @@ pub(crate) enum Asked {
     LastOffset,
     /// `CLIENT SETINFO` at a server.
     Introduction,
+    /// `COMMAND INFO` about the commands of a failover.
+    Commands,
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +109,7 @@ pub(crate) struct Link {
     pub is_stranger: bool,
     /// The user lacks the right to `CLIENT SETINFO`. Further attempts would fill the ACL log.
     pub refuses_introduction: bool,
+    pub troubles: Troubles,
 }
 
 impl Link {
@@ -197,6 +201,9 @@ impl Links {
             && matches!(link.channel_mut(kind), Channel::Open { since, .. } if now.ms_since(*since) >= STABLE_MS)
         {
             link.attempted_at = None;
+        }
+        if let Some(link) = self.links.get_mut(&key).filter(|_| kind == Kind::Commands) {
+            link.troubles.record_closed();
         }
         self.ended(connection);
     }

@@ -15,8 +15,10 @@ use crate::tilt::{Change, Tilt};
 use crate::vote::raise_epoch;
 use crate::watch::ask_program;
 use shoal_config::LogLevel;
+use shoal_protocol::trouble::Trouble;
 use shoal_protocol::value::Value;
 use shoal_protocol::{ErrorCode, ErrorReply, glob};
+use shoal_server_core::LinkFailure;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -45,9 +47,7 @@ impl Machine for Sentinel {
         self.common.now = now;
         match input {
             Input::Opened { connection, peer_ip, local_ip } => self.opened(connection, peer_ip, local_ip),
-            Input::Unreachable { connection, is_refused, reason } => {
-                self.unreachable(connection, is_refused, &reason);
-            }
+            Input::Unreachable { connection, failure } => self.unreachable(connection, &failure),
             Input::Closed { connection } => {
                 self.common.links.closed_by_peer(now.monotonic, connection);
                 self.common.is_urgent = true;
@@ -220,6 +220,9 @@ impl Sentinel {
         *link.channel_mut(kind) = Channel::Open { id: connection, since: now };
         link.refusals = 0;
         link.refused_at = None;
+        if kind == Kind::Commands {
+            link.troubles.record_opened();
+        }
         link.local_ip = local_ip;
         link.message_at = now;
         let host = link.address.host.clone();
@@ -247,7 +250,8 @@ impl Sentinel {
         }
     }
 
-    fn unreachable(&mut self, connection: ConnectionId, is_refused: bool, reason: &str) {
+    fn unreachable(&mut self, connection: ConnectionId, failure: &LinkFailure) {
+        let LinkFailure { ref reason, is_refused, .. } = *failure;
         let Some((key, kind)) = self.common.links.find(connection) else { return };
         self.common.links.ended(connection);
         let Self { common, groups, .. } = self;
@@ -255,6 +259,7 @@ impl Sentinel {
             return;
         }
         let Some(link) = common.links.get_mut(key) else { return };
+        link.troubles.record_unreachable(Trouble::new(failure.kind, reason));
         link.refusals = if is_refused { link.refusals.saturating_add(1) } else { 0 };
         link.refused_at = is_refused.then_some(common.now.monotonic);
         if let Some((group, member)) = owner_of(groups, key) {
@@ -272,8 +277,12 @@ impl Sentinel {
             return self.take_message(key, &value);
         }
         let Some(asked) = link.outstanding.pop_front() else { return };
+        if let Some(Trouble { text, .. }) = link.troubles.record_reply(&asked, &value) {
+            let text = format!("The server {} has refused to change its role: {text}", link.address);
+            return self.common.log(Level::Warning, text);
+        }
         match asked {
-            Asked::Nothing => {}
+            Asked::Nothing | Asked::Commands => {}
             Asked::Ping => self.take_pong(key, &value),
             Asked::Program => {
                 let text = value.as_text().unwrap_or_default();
@@ -322,6 +331,7 @@ impl Sentinel {
         let is_claimed =
             self.groups.values().any(|group| group.identity.knows(&report) && group.member_of(key).is_none());
         if let Some((group, member)) = owner_of(&mut self.groups, key) {
+            group.ask_for_commands(&mut self.common, &member, report.is_shoal);
             group.take_info(&mut self.common, &member, text.into_owned(), report, is_claimed);
         }
     }
@@ -332,6 +342,9 @@ impl Sentinel {
         let common = &mut self.common;
         let Some(link) = common.links.get_mut(key) else { return };
         link.message_at = common.now.monotonic;
+        if link.greetings == 0 {
+            link.troubles.record_subscription(value);
+        }
         match value.as_elements() {
             Some([kind, _, text]) if kind.as_bytes() == Some(b"message") => {
                 let owner = owner_of(&mut self.groups, key);
@@ -403,13 +416,16 @@ impl Sentinel {
 
     fn take_hello(&mut self, text: &[u8]) {
         let Some(hello) = Hello::read(text) else { return };
-        let is_usable = |address: &Address| {
-            self.common.settings.resolve_hostnames || address.host.parse::<std::net::IpAddr>().is_ok()
-        };
         let is_own = hello.id == self.common.settings.id;
+        if let Some(group) = self.groups.get_mut(&hello.group).filter(|_| is_own) {
+            group.note_own_id(&mut self.common, &hello.sender);
+        }
         if is_own || !self.groups.contains_key(&hello.group) {
             return;
         }
+        let is_usable = |address: &Address| {
+            self.common.settings.resolve_hostnames || address.host.parse::<std::net::IpAddr>().is_ok()
+        };
         if let Some(name) = [&hello.sender, &hello.master].into_iter().find(|address| !is_usable(address)) {
             if !std::mem::replace(&mut self.common.has_warned_of_host_name, true) {
                 let text = format!(

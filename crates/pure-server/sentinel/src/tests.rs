@@ -78,8 +78,8 @@ impl Fixture {
             self.outputs.push(output.clone());
             match output {
                 Output::Connect { connection, address } if self.refusing.contains(&address.port) => {
-                    let reason = "Connection refused".to_owned();
-                    self.input(Input::Unreachable { connection, is_refused: true, reason });
+                    let failure = shoal_server_core::LinkFailure::of_network("Connection refused", true);
+                    self.input(Input::Unreachable { connection, failure });
                 }
                 Output::Connect { address, .. } if self.unreachable.contains(&address.port) => {}
                 Output::Connect { connection, address } => {

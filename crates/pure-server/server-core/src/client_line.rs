@@ -149,7 +149,7 @@ fn write_newer_fields(out: &mut String, session: &Session, output_bytes: usize) 
     let Traffic { input_bytes, output_bytes: sent_bytes, commands, reads, pipelines, thread, .. } =
         session.traffic;
     let shared_bytes = session.output.shared_bytes().min(output_bytes);
-    let _ = writeln!(
+    let _ = write!(
         out,
         " watch={} capa={} omem-shared={shared_bytes} omem-unshared={} io-thread={thread} tot-net-in={input_bytes} \
          tot-net-out={sent_bytes} tot-cmds={commands} read-events={reads} avg-pipeline-len-sum={} avg-pipeline-len-cnt={}",
@@ -159,4 +159,20 @@ fn write_newer_fields(out: &mut String, session: &Session, output_bytes: usize) 
         pipelines.requests,
         pipelines.count,
     );
+    // Some libraries refuse unknown fields in the reply to CLIENT INFO, so the lines of applications lack it.
+    if let Some(link) = link_name(session) {
+        let _ = write!(out, " link={link}");
+    }
+    out.push('\n');
+}
+
+/// The kind of program on the other side, unless it is an application.
+fn link_name(session: &Session) -> Option<&'static str> {
+    match session.kind {
+        ClientKind::Replica if session.is_monitor => None,
+        ClientKind::Replica | ClientKind::Primary => Some("replication"),
+        ClientKind::Normal if session.place != crate::session::Admission::Link => None,
+        ClientKind::Normal if session.name.starts_with(b"sentinel-") => Some("sentinel"),
+        _ => Some("node"),
+    }
 }

@@ -4,10 +4,12 @@ pub use crate::info_text::{list_value, one_line};
 
 use crate::client_core::ClientCore;
 use crate::client_line::ClientType;
-use crate::session::Session;
+use crate::session::{ClientKind, Session};
 use crate::stats::{Rate, SlowCalls, ThreadStats};
 use shoal_protocol::command::COMMANDS;
 use shoal_protocol::fixed_point;
+use shoal_protocol::info::CONSOLE_NAME;
+use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_state_machine::Now;
 use std::fmt::Write as _;
 
@@ -46,6 +48,13 @@ impl Lines {
         self.0.push(':');
         value.push_to(&mut self.0);
         self.0.push_str("\r\n");
+    }
+
+    /// Writes the field with the reason why a file cannot be written, while there is one.
+    pub fn disk_error(&mut self, name: &str, error: Option<&str>) {
+        if let Some(error) = error {
+            self.field(name, Trouble::new(TroubleKind::Disk, error).to_string());
+        }
     }
 
     /// Writes a number of bytes, and the same number in a readable form.
@@ -221,6 +230,14 @@ impl ClientCore {
         lines.field("pubsub_clients", all().filter(|client| !client.subscriptions.is_empty()).count());
         lines.field("watching_clients", all().filter(|client| !client.watches.keys.is_empty()).count());
         lines.field("total_watched_keys", waiting.watched_keys);
+        let is_other = |client: &&Session| {
+            client.place.is_limited()
+                && (client.kind != ClientKind::Normal && !client.is_monitor
+                    || client.name == CONSOLE_NAME.as_bytes())
+        };
+        let limited = self.clients.limited_count();
+        lines.field("maxclients_used", limited);
+        lines.field("connected_applications", limited.saturating_sub(all().filter(is_other).count()));
     }
 
     /// The section Threads. A client belongs to the thread that has read its last requests.

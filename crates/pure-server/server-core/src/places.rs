@@ -27,6 +27,9 @@ const DATA_FILES: u64 = 8;
 const LINK_FILES_DIVISOR: u64 = 16;
 const LINK_FILES_MAX: u64 = 256;
 
+/// The address of a connection without a socket. Tools expect an IP address and a port.
+const WITHOUT_SOCKET: &str = "127.0.0.1:0";
+
 const TOO_MANY_CLIENTS: ErrorReply = ErrorReply::new("ERR max number of clients reached");
 
 impl ClientCore {
@@ -67,7 +70,8 @@ impl ClientCore {
     /// It has all permissions.
     pub fn connect_myself(&mut self, now: Now) -> Handle {
         let identity = Identity {
-            address: "myself:0".to_owned(),
+            address: WITHOUT_SOCKET.to_owned(),
+            local_address: WITHOUT_SOCKET.to_owned(),
             is_local: true,
             descriptor: -1,
             ..Identity::default()

@@ -6,6 +6,7 @@ use crate::host::CoreHost;
 use crate::session::{Close, Identity, Session};
 use crate::turn::Service;
 use shoal_protocol::request::ProtocolError;
+use shoal_protocol::trouble::TroubleKind;
 use shoal_protocol::{Request, RequestReader};
 use shoal_state_machine::Now;
 use std::io::IoSlice;
@@ -46,6 +47,15 @@ pub struct LinkFailure {
     pub reason: String,
     /// The other host has answered that no process listens on this port.
     pub is_refused: bool,
+    pub kind: TroubleKind,
+}
+
+impl LinkFailure {
+    /// A failure of the network, without TLS or names.
+    pub fn of_network(reason: &str, is_refused: bool) -> Self {
+        let kind = if is_refused { TroubleKind::ConnectionRefused } else { TroubleKind::Network };
+        Self { reason: reason.to_owned(), is_refused, kind }
+    }
 }
 
 /// A program that serves clients, and connects to other servers itself. A connection to another server has a

@@ -41,7 +41,7 @@ pub use clock::Clock;
 pub use connection::{Stream, check_addresses};
 pub use courtesy::Courtesy;
 pub use crash_view::{CrashView, Describe, describe_crash};
-pub use error_text::error_text;
+pub use error_text::{error_text, trouble_kind};
 pub use listener::{ListenError, Listeners};
 pub use log::Log;
 pub use marks::{mark_sockets, tcp_socket};

@@ -1,7 +1,7 @@
 //! Connections to other servers.
 
 use crate::connection::Stream;
-use crate::error_text::error_text;
+use crate::error_text::{error_text, trouble_kind};
 use crate::named_links::Addresses;
 use crate::sockets::Sockets;
 use crate::source;
@@ -180,5 +180,6 @@ impl<L: Copy + Send + 'static> Sockets<L> {
 }
 
 fn failure(error: &io::Error) -> LinkFailure {
-    LinkFailure { reason: error_text(error), is_refused: error.kind() == io::ErrorKind::ConnectionRefused }
+    let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+    LinkFailure { reason: error_text(error), is_refused, kind: trouble_kind(error) }
 }

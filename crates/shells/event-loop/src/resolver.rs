@@ -43,7 +43,7 @@ impl Resolved {
     /// # Errors
     /// The lookup has failed. The text names the host.
     pub fn addresses(&self, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let failed = |reason| io::Error::other(format!("{}: {reason}", self.name));
+        let failed = |reason| io::Error::new(io::ErrorKind::NotFound, format!("{}: {reason}", self.name));
         let mut addresses = self.found.clone().map_err(failed)?;
         addresses.truncate(TRIED_MAX);
         addresses.iter_mut().for_each(|address| address.set_port(port));

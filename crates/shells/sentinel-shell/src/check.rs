@@ -8,7 +8,10 @@ use shoal_config::Config;
 use shoal_event_loop::error_text;
 use shoal_planner::Durability;
 use shoal_protocol::ErrorCode;
-use shoal_sentinel::{Address, CHANNEL, GroupState, Hello, Report, Role, Settings, State};
+use shoal_protocol::value::Value;
+use shoal_sentinel::{
+    Address, CHANNEL, GroupState, Hello, ROLE_COMMANDS, Report, Role, Settings, State, refusal_of_command,
+};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -208,6 +211,9 @@ impl<'a> GroupCheck<'a> {
             self.findings.promise(durability);
         }
         self.check_master_password(master);
+        if let Err(reason) = self.check_commands(master) {
+            self.findings.problem(format!("The master cannot become a replica: {reason}"));
+        }
         let mut usable = 0;
         for address in &report.replicas {
             match self.check_replica(address, durability.as_ref()) {
@@ -240,9 +246,27 @@ impl<'a> GroupCheck<'a> {
         }
     }
 
+    /// Checks that a server would run the commands that change its role.
+    fn check_commands(&self, server: &mut Client) -> Result<(), String> {
+        let info = server.text(&[self.command("INFO")]).map_err(|error| error.to_string())?;
+        let names = ROLE_COMMANDS.map(|name| self.command(name));
+        // A user with few permissions may not ask this.
+        let known = server.run(&[&[self.command("COMMAND"), "INFO"], &names[..]].concat()).ok();
+        let known = known.as_ref().and_then(Value::as_elements).unwrap_or_default();
+        for (index, name) in ROLE_COMMANDS.into_iter().enumerate() {
+            let is_missing = matches!(known.get(index), Some(Value::Null(_)));
+            if let Some(trouble) = refusal_of_command(&info, name, names[index] != name, is_missing) {
+                return Err(format!("a failover needs {name}, and {}", trouble.text));
+            }
+        }
+        Ok(())
+    }
+
     /// `master` is the report of a durable master.
     fn check_replica(&mut self, address: &Address, master: Option<&Durability>) -> Result<(), String> {
-        let (report, durability) = self.report(&mut self.open(address)?)?;
+        let mut replica = self.open(address)?;
+        let (report, durability) = self.report(&mut replica)?;
+        self.check_commands(&mut replica)?;
         if !report.replica.is_link_up {
             return Err("it is not connected to the master".to_owned());
         }

@@ -33,6 +33,6 @@ pub use load::{ClientCertificates, Identity, Settings, Tls, Trust};
 pub use make::{MadeFiles, make_certificates};
 pub use refusal::Refusal;
 pub use secret::{Demand, SecretId, Secrets, Traffic, Verdict};
-pub use secret_stream::{SecretStream, lacks_secret};
+pub use secret_stream::{SecretStream, has_shown_other_secret, lacks_secret};
 pub use shared::SharedTls;
 pub use stream::TlsStream;

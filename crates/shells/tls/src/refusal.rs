@@ -9,6 +9,14 @@ pub enum Refusal {
     WrongName,
     /// The server demands a certificate, and the client has none.
     CertificateRequired,
+    /// The certificate of the other side has expired, or is not valid yet.
+    Outdated,
+    /// This program does not trust the certificate of the other side for another reason.
+    Untrusted,
+    /// The other side does not accept the certificate of this program.
+    OwnCertificate,
+    /// TLS has failed for a reason that does not concern certificates.
+    Other,
 }
 
 impl Refusal {
@@ -19,7 +27,23 @@ impl Refusal {
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             ) => Some(Self::WrongName),
             Error::AlertReceived(AlertDescription::CertificateRequired) => Some(Self::CertificateRequired),
-            _ => None,
+            Error::InvalidCertificate(
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. },
+            ) => Some(Self::Outdated),
+            Error::InvalidCertificate(_) => Some(Self::Untrusted),
+            Error::AlertReceived(
+                AlertDescription::UnknownCA
+                | AlertDescription::BadCertificate
+                | AlertDescription::CertificateExpired
+                | AlertDescription::CertificateRevoked
+                | AlertDescription::CertificateUnknown
+                | AlertDescription::UnsupportedCertificate
+                | AlertDescription::DecryptError,
+            ) => Some(Self::OwnCertificate),
+            _ => Some(Self::Other),
         }
     }
 }
@@ -32,7 +56,8 @@ mod tests {
     fn only_the_kind_of_an_error_counts() {
         let of = |error: Error| Refusal::of(&io::Error::new(io::ErrorKind::InvalidData, error));
         assert_eq!(of(CertificateError::NotValidForName.into()), Some(Refusal::WrongName));
-        assert_eq!(of(CertificateError::UnknownIssuer.into()), None);
+        assert_eq!(of(CertificateError::UnknownIssuer.into()), Some(Refusal::Untrusted));
+        assert_eq!(of(CertificateError::Expired.into()), Some(Refusal::Outdated));
         assert_eq!(Refusal::of(&io::Error::other("CertificateRequired")), None);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  node ── \x01shoal-secret ID [ID] ──▶ node      any other first byte begins an ordinary connection
-//!       ◀──────────── +ID ───────────             other servers reply with an error, or disconnect
+//!       ◀──────────── +ID ───────────             otherwise an error; earlier releases disconnect
 //!       ◀────────── TLS 1.3 ────────▶
 //! ```
 
@@ -13,10 +13,21 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 const OFFER: &str = "\x01shoal-secret";
 const LINE_MAX_BYTES: usize = 256;
 const LACKS_SECRET: &str = "the other side lacks the cluster-secret of this node";
+const NO_COMMON_SECRET: &str = "-ERR no common cluster-secret";
 
-/// Whether a connection has failed because its sides have no secret in common.
+/// The other side has disconnected instead of answering. A process that ends does that, and so do the
+/// earlier releases if they lack the secret.
+#[derive(Debug)]
+struct Unanswered;
+
+/// Whether a connection may have failed because its sides have no secret in common.
 pub fn lacks_secret(error: &io::Error) -> bool {
     error.kind() == ErrorKind::Unsupported
+}
+
+/// Whether the other side has shown that it lacks the secret. A closed connection does not show that.
+pub fn has_shown_other_secret(error: &io::Error) -> bool {
+    lacks_secret(error) && !error.get_ref().is_some_and(|cause| cause.is::<Unanswered>())
 }
 
 #[derive(Debug)]
@@ -125,7 +136,13 @@ impl<S: Read + Write> SecretStream<S> {
         let line = self.read_line()?;
         let words = line.strip_prefix(if self.is_server { OFFER } else { "+" }).unwrap_or_default();
         let mut ids = words.split_whitespace().filter_map(|word| SecretId::from_str_radix(word, 16).ok());
-        let key = ids.find_map(|id| secrets.as_ref()?.find(id)).ok_or_else(refusal)?;
+        let Some(key) = ids.find_map(|id| secrets.as_ref()?.find(id)) else {
+            if self.is_server {
+                // The connection ends in any case.
+                let _ = self.send_line(NO_COMMON_SECRET);
+            }
+            return Err(refusal());
+        };
         let session = key.begin(self.traffic, self.is_server).map_err(io::Error::other)?;
         if self.is_server {
             self.send_line(&format!("+{:016x}", key.id))?;
@@ -146,10 +163,10 @@ impl<S: Read + Write> SecretStream<S> {
         let mut buffer = [0; LINE_MAX_BYTES];
         while !self.line.contains(&b'\n') && self.line.len() < LINE_MAX_BYTES {
             match self.socket_mut().read(&mut buffer) {
-                Ok(0) => return Err(refusal()),
+                Ok(0) => return Err(unanswered()),
                 Ok(count) => self.line.extend_from_slice(&buffer[..count]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::ConnectionReset => return Err(refusal()),
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => return Err(unanswered()),
                 Err(error) => return Err(error),
             }
         }
@@ -219,6 +236,18 @@ impl<S: Read + Write> Write for SecretStream<S> {
     fn flush(&mut self) -> io::Result<()> {
         self.writer()?.flush()
     }
+}
+
+impl std::fmt::Display for Unanswered {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("the other side has closed the connection before its first reply")
+    }
+}
+
+impl std::error::Error for Unanswered {}
+
+fn unanswered() -> io::Error {
+    io::Error::new(ErrorKind::Unsupported, Unanswered)
 }
 
 fn refusal() -> io::Error {

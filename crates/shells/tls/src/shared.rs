@@ -1,12 +1,17 @@
 //! The current certificates, settings and secrets, for all threads.
 
 use crate::{Secrets, Tls};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 /// The time for which a failed proof of the secret is reported.
 const MISMATCH_TIME: Duration = Duration::from_secs(10);
+/// The same for another error of the bus. The bus repeats a failed attempt far sooner.
+const BUS_ERROR_TIME: Duration = Duration::from_secs(5);
+/// The maximum number of addresses whose errors are kept.
+const BUS_ERRORS_MAX: usize = 64;
 
 /// All copies refer to the same settings. Connections keep those with which they were opened.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +25,8 @@ struct Current {
     is_mixed: bool,
     /// The last peer that had another secret.
     mismatch: Option<(IpAddr, Instant)>,
+    /// The last error of the bus with each address that it has called.
+    bus_errors: BTreeMap<String, (String, Instant)>,
 }
 
 impl SharedTls {
@@ -51,6 +58,22 @@ impl SharedTls {
     pub fn mismatch(&self) -> Option<IpAddr> {
         let (peer, at) = self.0.read().unwrap_or_else(PoisonError::into_inner).mismatch?;
         (at.elapsed() < MISMATCH_TIME).then_some(peer)
+    }
+
+    /// Records why a link of the bus to this address has failed.
+    pub fn record_bus_error(&self, address: String, error: String) {
+        let errors = &mut self.0.write().unwrap_or_else(PoisonError::into_inner).bus_errors;
+        errors.retain(|_, (_, at)| at.elapsed() < BUS_ERROR_TIME);
+        if errors.len() < BUS_ERRORS_MAX || errors.contains_key(&address) {
+            errors.insert(address, (error, Instant::now()));
+        }
+    }
+
+    /// The address and the error of each such link, if that error was recent.
+    pub fn bus_errors(&self) -> Vec<(String, String)> {
+        let errors = &self.0.read().unwrap_or_else(PoisonError::into_inner).bus_errors;
+        let recent = errors.iter().filter(|(_, (_, at))| at.elapsed() < BUS_ERROR_TIME);
+        recent.map(|(address, (error, _))| (address.clone(), error.clone())).collect()
     }
 
     /// Records whether a known node of the cluster lacks the secret.

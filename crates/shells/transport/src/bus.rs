@@ -566,9 +566,9 @@ impl Bus {
     }
 
     fn fail_to_connect(&mut self, token: usize, error: &io::Error) {
-        let Some(link) = self.drop_link(token) else { return };
-        let Some(wanted) = link.wanted.filter(|wanted| self.strangers.may_omit_secret(wanted, error)) else {
-            self.strangers.record_failure(link.peer, error);
+        let Some(mut link) = self.drop_link(token) else { return };
+        let Some(wanted) = link.wanted.take_if(|wanted| self.strangers.may_omit_secret(wanted, error)) else {
+            self.strangers.record_failure(link.peer, link.wanted.as_ref(), error);
             return self.give(Input::LinkRefused { link: link.id, by_peer: is_refusal(error) });
         };
         self.connect(wanted, Some(link.peer), false);
@@ -643,7 +643,7 @@ impl Bus {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    self.strangers.record_failure(link.peer, &error);
+                    self.strangers.record_failure(link.peer, link.wanted.as_ref(), &error);
                     return self.close_broken(token, false);
                 }
             }

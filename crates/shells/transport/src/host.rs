@@ -420,6 +420,10 @@ impl Process for ShellHost {
         self.heap
     }
 
+    fn bus_errors(&mut self) -> Vec<(String, String)> {
+        self.listeners.security().bus_errors()
+    }
+
     fn secret_mismatch(&mut self) -> Option<String> {
         self.listeners.security().mismatch().map(|peer| peer.to_string())
     }

@@ -173,8 +173,7 @@ impl World {
                     match connection.handle {
                         Some(handle) => self.server.disconnected(host.now, host, handle),
                         None => {
-                            let failure =
-                                LinkFailure { reason: "Connection reset".to_owned(), is_refused: false };
+                            let failure = LinkFailure::of_network("Connection reset", false);
                             self.server.link_failed(host.now, host, connection.id, &failure);
                         }
                     }
@@ -315,7 +314,7 @@ impl Io<ProxyServer> for Outside {
             Action::Connect { link, address: Address::Tcp { port, .. } } => {
                 let node = node_at(port).filter(|&node| self.cluster.nodes[node].down_until <= now.monotonic);
                 let Some(node) = node else {
-                    let failure = LinkFailure { reason: "Connection refused".to_owned(), is_refused: true };
+                    let failure = LinkFailure::of_network("Connection refused", true);
                     return server.link_failed(now, &mut self.host, link, &failure);
                 };
                 self.connections.push(Connection {

@@ -373,7 +373,8 @@ impl World {
 
     fn refuse(&mut self, attempt: &Attempt, is_refused: bool) {
         let reason = if is_refused { "Connection refused" } else { "Connection timed out" }.to_owned();
-        let input = Input::Unreachable { connection: attempt.connection, is_refused, reason };
+        let failure = shoal_server_core::LinkFailure::of_network(&reason, is_refused);
+        let input = Input::Unreachable { connection: attempt.connection, failure };
         self.processes[attempt.owner].deliver(input);
     }
 

@@ -186,7 +186,12 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             Some(Packet::Closed { is_refused }) => {
                 let reason =
                     if is_refused { "Connection refused" } else { "Connection timed out" }.to_owned();
-                program.link_failed(now, S::host_of(self.host), link, &LinkFailure { reason, is_refused });
+                program.link_failed(
+                    now,
+                    S::host_of(self.host),
+                    link,
+                    &LinkFailure::of_network(&reason, is_refused),
+                );
             }
             Some(_) => {
                 let identity = self.identity(socket);

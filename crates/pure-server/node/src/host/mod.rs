@@ -677,6 +677,12 @@ pub trait Process {
         false
     }
 
+    /// The addresses that the bus has just failed to reach, each with the items of its
+    /// [`Trouble`](shoal_protocol::trouble::Trouble).
+    fn bus_errors(&mut self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
     /// The address of a peer that has just shown another `cluster-secret`.
     fn secret_mismatch(&mut self) -> Option<String> {
         None

@@ -22,6 +22,8 @@ pub(crate) struct Saves {
     last_save_at: Monotonic,
     /// The number of background snapshots that have failed since the last successful snapshot.
     failures: u64,
+    /// The error of the last one of them.
+    last_error: Option<String>,
     /// The node has stopped the last background snapshot, for example for lack of memory.
     was_stopped: bool,
     /// The duration of the last background snapshot.
@@ -107,7 +109,7 @@ impl Saves {
         self.is_file_for_replicas = false;
         let context = aof.snapshot_context(below);
         self.begin_with(below, SnapshotTarget::File, &context).inspect_err(|reason| {
-            self.failures += 1;
+            self.record_failure(reason);
             below.warn(&format!("Can't save in background: {reason}"));
         })
     }
@@ -168,7 +170,9 @@ impl Saves {
             }
             (SnapshotTarget::File, Err(reason)) => {
                 below.warn(&format!("Background saving error: {reason}"));
-                self.failures += u64::from(!snapshot.is_cancelled);
+                if !snapshot.is_cancelled {
+                    self.record_failure(reason);
+                }
                 self.was_stopped = snapshot.is_cancelled;
             }
             (_, Ok(report)) => {
@@ -245,6 +249,7 @@ impl Saves {
         lines.field("rdb_bgsave_in_progress", u8::from(running_s.is_some()));
         lines.field("rdb_last_save_time", self.last_save_unix_s);
         lines.field("rdb_last_bgsave_status", status(!self.has_failed()));
+        lines.disk_error("rdb_last_bgsave_error", self.last_error.as_deref());
         lines.field("rdb_last_bgsave_time_sec", seconds(self.last_duration_s));
         lines.field("rdb_current_bgsave_time_sec", seconds(running_s));
         lines.field("rdb_saves", self.saves);
@@ -254,7 +259,13 @@ impl Saves {
         lines.field("rdb_last_load_keys_loaded", self.loaded_keys);
     }
 
+    fn record_failure(&mut self, reason: &str) {
+        self.failures += 1;
+        self.last_error = Some(reason.to_owned());
+    }
+
     fn saved(&mut self, now: Now) {
+        self.last_error = None;
         self.last_save_unix_s = now.unix_s();
         self.last_save_at = now.monotonic;
         self.saves += 1;

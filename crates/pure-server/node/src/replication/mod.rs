@@ -44,7 +44,7 @@ use shoal_config::{Config, Durability};
 use shoal_protocol::{ErrorReply, Reply, errors};
 use shoal_replication::quorum::{Notice, Rule};
 use shoal_replication::{Introduction, ReplicationId, Start};
-use shoal_server_core::{Close, Handle, Identity, Session};
+use shoal_server_core::{Close, Handle, Identity, LinkFailure, Session};
 use shoal_state_machine::Monotonic;
 use std::fmt::Write as _;
 use waits::Waits;
@@ -278,11 +278,10 @@ impl Replication {
     }
 
     /// Handles a failed connection that [`Action::ConnectPrimary`] asked for.
-    /// `reason` is the error text of the system.
-    pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
-        if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.connection.give_up(ticket)) {
+    pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, failure: &LinkFailure) {
+        if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.unreachable(ticket, failure)) {
             self.guard.record_unreachable();
-            below.warn(&format!("Error condition on socket for SYNC: {reason}"));
+            below.warn(&format!("Error condition on socket for SYNC: {}", failure.reason));
         }
     }
 

@@ -112,7 +112,7 @@ impl Fixture {
         for action in self.server.take_actions() {
             let Action::Connect { link, address: Address::Tcp { port, .. } } = action else { continue };
             if self.down.contains(&port) {
-                let failure = LinkFailure { reason: "Connection refused".to_owned(), is_refused: true };
+                let failure = LinkFailure::of_network("Connection refused", true);
                 self.server.link_failed(self.clock.now, &mut self.clock, link, &failure);
             } else {
                 let opened =

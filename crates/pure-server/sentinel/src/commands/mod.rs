@@ -9,11 +9,14 @@ use crate::group::{Group, Peer};
 use crate::interface::{Address, Answer, Request};
 use crate::machine::{NO_SUCH_MASTER, Sentinel};
 use fields::{Fields, master_fields, peer_fields, replica_fields};
+use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_protocol::{ErrorReply, Reply, errors};
 use shoal_server_core::info::list_value;
 
 /// The number of events that EVENTS returns without COUNT.
 const EVENTS_SHOWN: usize = 100;
+/// The maximum number of obstacles in INFO.
+const OBSTACLES_SHOWN: usize = 64;
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -380,8 +383,15 @@ impl Sentinel {
             u8::from(common.tilt.is_on()),
             self.scripts().count(),
         );
-        if common.saves.failure().is_some() {
-            text.push_str("sentinel_last_save_status:err\r\n");
+        if let Some(error) = common.saves.failure() {
+            let trouble = Trouble::new(TroubleKind::Disk, error);
+            text.push_str(&format!(
+                "sentinel_last_save_status:err\r\nsentinel_last_save_error:{trouble}\r\n"
+            ));
+        }
+        let obstacles = self.groups.values().flat_map(|group| group.obstacles(common));
+        for (index, obstacle) in obstacles.take(OBSTACLES_SHOWN).enumerate() {
+            text.push_str(&format!("sentinel_obstacle{index}:{obstacle}\r\n"));
         }
         for (index, group) in self.groups.values().enumerate() {
             let status = match (group.agreed_down_since, group.master.down_since) {

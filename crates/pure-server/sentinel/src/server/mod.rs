@@ -428,8 +428,7 @@ impl ClientService for SentinelServer {
         connection: ConnectionId,
         failure: &LinkFailure,
     ) {
-        let LinkFailure { reason, is_refused } = failure.clone();
-        self.give(now, host, Input::Unreachable { connection, is_refused, reason });
+        self.give(now, host, Input::Unreachable { connection, failure: failure.clone() });
     }
 
     fn link_input(

@@ -62,6 +62,25 @@ fn nodes_need_one_secret_in_common() {
 }
 
 #[test]
+fn only_an_answer_shows_that_the_other_side_lacks_the_secret() {
+    let own = holder(required(&[b"right"]));
+    let other = holder(required(&[b"wrong"]));
+    for is_answered in [true, false] {
+        let [one, two] = sockets();
+        let mut caller = SecretStream::connect(one, &own, Traffic::Commands);
+        assert!(!caller.handshake().unwrap());
+        let mut server = SecretStream::accept(two, &other, Traffic::Commands);
+        if is_answered {
+            assert!(crate::has_shown_other_secret(&server.read(&mut [0; 100]).unwrap_err()));
+        }
+        drop(server);
+        let error = caller.handshake().unwrap_err();
+        assert!(lacks_secret(&error));
+        assert_eq!(crate::has_shown_other_secret(&error), is_answered, "{error}");
+    }
+}
+
+#[test]
 fn the_id_of_a_secret_proves_nothing() {
     let own = required(&[b"right"]);
     let other = holder(required(&[b"wrong"]).with_id_of(&own));

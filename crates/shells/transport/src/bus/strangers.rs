@@ -7,9 +7,10 @@
 use super::Link;
 use super::lookups::Wanted;
 use shoal_cluster::NodeId;
-use shoal_event_loop::Log;
+use shoal_event_loop::{Log, error_text, trouble_kind};
 use shoal_node::LogLevel;
-use shoal_tls::{Demand, Secrets, SharedTls, Verdict, lacks_secret};
+use shoal_protocol::trouble::Trouble;
+use shoal_tls::{Demand, Secrets, SharedTls, Verdict, has_shown_other_secret, lacks_secret};
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::IpAddr;
@@ -122,9 +123,13 @@ impl Strangers {
             .collect()
     }
 
-    /// Logs the failure of a link if the secret is its cause.
-    pub fn record_failure(&mut self, peer: IpAddr, error: &io::Error) {
-        if !lacks_secret(error) {
+    /// Keeps the error of an own link for INFO. Logs the failure of any link if the secret is its cause.
+    pub fn record_failure(&mut self, peer: IpAddr, wanted: Option<&Wanted>, error: &io::Error) {
+        if let Some(Wanted { host, port, .. }) = wanted {
+            let trouble = Trouble::new(trouble_kind(error), &error_text(error));
+            self.security.record_bus_error(format!("{host}:{port}"), trouble.to_string());
+        }
+        if !has_shown_other_secret(error) {
             return;
         }
         self.security.record_mismatch(peer);

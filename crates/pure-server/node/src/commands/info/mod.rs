@@ -236,6 +236,25 @@ mod tests {
     }
 
     #[test]
+    fn links_and_consoles_are_no_applications() {
+        let mut fixture = Fixture::new();
+        for name in ["shop", "shoal-console", "shoal-node", "sentinel-1-cmd"] {
+            let client = fixture.connect();
+            fixture.run_as(client, &format!("CLIENT SETNAME {name}"));
+        }
+        let now = fixture.host.clock;
+        fixture.node.base.core_mut().connect_myself(now);
+        let text = fixture.text("INFO clients");
+        for line in ["connected_clients:6", "maxclients_used:3", "connected_applications:2"] {
+            assert!(text.contains(&format!("\r\n{line}\r\n")), "{line} is missing in {text}");
+        }
+        let list = fixture.text("CLIENT LIST");
+        let links = Vec::from_iter(list.lines().filter_map(|line| Some(line.split_once(" link=")?.1)));
+        assert_eq!(links, ["node", "sentinel", "node"], "{list}");
+        assert!(!list.contains("myself"), "{list}");
+    }
+
+    #[test]
     fn sections_are_chosen() {
         let titles = |fixture: &mut Fixture, line: &str| -> Vec<String> {
             names(&fixture.text(line)).into_iter().map(|(title, _)| title).collect()

@@ -6,8 +6,10 @@ use crate::cluster::Knowledge;
 use crate::dataset::Dataset;
 use crate::host::CertificateInfo;
 use shoal_cluster::view::{IdentityFacts, NodeFacts};
+use shoal_protocol::CommandId;
 use shoal_protocol::modules::{FAMILIES, Family};
-use shoal_server_core::info::{Lines, Seconds, WaitingClients, cpu_info};
+use shoal_protocol::trouble::TroubleKind;
+use shoal_server_core::info::{Lines, Seconds, WaitingClients, cpu_info, list_value};
 use shoal_state_machine::Rng;
 use shoal_store::Database;
 
@@ -49,6 +51,36 @@ pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
         "paused_timeout_milliseconds",
         pause.map_or(0, |(_, until)| until.ms_since(facts.now.monotonic)),
     );
+    if !node.base.is_cluster() {
+        sentinel_commands(facts, lines);
+    }
+}
+
+/// Names the commands of a failover that this client could not use. A Sentinel cannot try them beforehand.
+fn sentinel_commands(facts: &Facts<'_>, lines: &mut Lines) {
+    const NEEDED: [(&str, CommandId); 4] = [
+        ("slaveof", CommandId::Slaveof),
+        ("config", CommandId::ConfigRewrite),
+        ("client", CommandId::ClientKill),
+        ("exec", CommandId::Exec),
+    ];
+    let core = facts.node.base.core();
+    let user = core.users.user(facts.session.user);
+    let refusal = |(name, id): (&str, CommandId)| {
+        let mut renamed = core.config.file.renamed_commands.iter();
+        let kind = if user.is_some_and(|user| !user.root().commands.allows(id.row(), || None)) {
+            TroubleKind::Forbidden
+        } else if renamed.any(|line| line.name.eq_ignore_ascii_case(name.as_bytes())) {
+            TroubleKind::Renamed
+        } else {
+            return None;
+        };
+        Some(format!("{name}={}", kind.word()))
+    };
+    let refusals = Vec::from_iter(NEEDED.into_iter().filter_map(refusal));
+    if !refusals.is_empty() {
+        lines.field("sentinel_commands_refused", refusals.join(","));
+    }
 }
 
 pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
@@ -120,6 +152,12 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     }
     if let Some(peer) = facts.host.process().secret_mismatch() {
         lines.field("cluster_secret_mismatch", peer);
+    }
+    for (index, (address, trouble)) in facts.host.process().bus_errors().into_iter().enumerate() {
+        lines.field(
+            &format!("cluster_link_error{index}"),
+            format!("address={},{trouble}", list_value(&address)),
+        );
     }
     if let Some(forwarding) = &facts.node.cluster.forwarding {
         forwarding.info(&facts.node.base, lines);

@@ -396,7 +396,7 @@ impl Aof {
                 below.warn(&reason);
                 below.host.aof_files().discard_base(rewrite.start.process_id);
                 if !rewrite.is_cancelled {
-                    self.rewrites.record_failure(below, self.state == AofState::Starting);
+                    self.rewrites.record_failure(below, self.state == AofState::Starting, &reason);
                 }
             }
         }
@@ -418,6 +418,7 @@ impl Aof {
         lines.field("aof_enabled", u8::from(self.is_enabled()));
         self.rewrites.info(below.now.monotonic, lines);
         lines.field("aof_last_write_status", status(self.write_error.is_none()));
+        lines.disk_error("aof_last_write_error", self.write_error());
         lines.field("aof_last_cow_size", self.last_copied_bytes);
         lines.field("module_fork_in_progress", 0);
         lines.field("module_fork_last_cow_size", 0);
@@ -577,7 +578,7 @@ impl Aof {
         });
         begun.inspect_err(|reason| {
             below.warn(&format!("Can't rewrite append only file in background: {reason}"));
-            self.rewrites.record_failure(below, self.state == AofState::Starting);
+            self.rewrites.record_failure(below, self.state == AofState::Starting, reason);
         })
     }
 

@@ -30,7 +30,8 @@ pub(super) struct Rewrites {
     /// A rewrite starts as soon as possible.
     is_scheduled: bool,
     count: u64,
-    has_last_failed: bool,
+    /// The error of the last rewrite, if it has failed.
+    last_error: Option<String>,
     /// The number of consecutive failed rewrites.
     failures: u32,
     /// The earliest time of the next automatic rewrite, after repeated failures.
@@ -94,12 +95,12 @@ impl Rewrites {
     }
 
     pub fn record_success(&mut self) {
-        self.has_last_failed = false;
+        self.last_error = None;
         self.forget_failures();
     }
 
-    pub fn record_failure(&mut self, below: &Below<'_>, lacks_base: bool) {
-        self.has_last_failed = true;
+    pub fn record_failure(&mut self, below: &Below<'_>, lacks_base: bool, reason: &str) {
+        self.last_error = Some(reason.to_owned());
         self.failures = self.failures.saturating_add(1);
         let doublings = self.failures.checked_sub(FAILURES_BEFORE_DELAY);
         self.is_limit_logged = false;
@@ -138,7 +139,8 @@ impl Rewrites {
         lines.field("aof_rewrite_scheduled", u8::from(self.is_scheduled));
         lines.field("aof_last_rewrite_time_sec", seconds(self.last_duration_s));
         lines.field("aof_current_rewrite_time_sec", seconds(running_s));
-        lines.field("aof_last_bgrewrite_status", status(!self.has_last_failed));
+        lines.field("aof_last_bgrewrite_status", status(self.last_error.is_none()));
+        lines.disk_error("aof_last_bgrewrite_error", self.last_error.as_deref());
         lines.field("aof_rewrites", self.count);
         lines.field("aof_rewrites_consecutive_failures", self.failures);
     }

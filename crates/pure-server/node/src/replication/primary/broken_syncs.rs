@@ -3,6 +3,7 @@
 //! A primary lists only connected replicas. Between two attempts, a replica that never finishes would be
 //! invisible.
 
+use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,16 +12,27 @@ use std::fmt::Write as _;
 const REMEMBERED_MS: u64 = 60_000;
 const REPLICAS_MAX: usize = 64;
 
-/// The time of the last failure, by the host and the port of the replica.
+/// The time and the cause of the last failure, by the host and the port of the replica.
 #[derive(Debug, Default)]
-pub(crate) struct BrokenSyncs(BTreeMap<(String, u16), Monotonic>);
+pub(crate) struct BrokenSyncs(BTreeMap<(String, u16), (Monotonic, Trouble)>);
 
 impl BrokenSyncs {
-    pub(super) fn record(&mut self, now: Monotonic, host: &str, port: u16) {
-        self.0.retain(|_, at| now.ms_since(*at) < REMEMBERED_MS);
+    pub(super) fn record(&mut self, now: Monotonic, host: &str, port: u16, is_over_limit: bool) {
+        self.0.retain(|_, (at, _)| now.ms_since(*at) < REMEMBERED_MS);
         let place = (host.to_owned(), port);
         if self.0.len() < REPLICAS_MAX || self.0.contains_key(&place) {
-            self.0.insert(place, now);
+            let trouble = if is_over_limit {
+                Trouble::new(
+                    TroubleKind::OutputLimit,
+                    "the writes that waited for it have exceeded their limit",
+                )
+            } else {
+                Trouble::new(
+                    TroubleKind::Interrupted,
+                    "the connection has ended before it had loaded the data",
+                )
+            };
+            self.0.insert(place, (now, trouble));
         }
     }
 
@@ -30,10 +42,11 @@ impl BrokenSyncs {
     }
 
     pub fn info(&self, now: Monotonic, text: &mut String) {
-        let recent = self.0.iter().filter(|(_, at)| now.ms_since(**at) < REMEMBERED_MS);
-        for (index, ((host, port), at)) in recent.enumerate() {
+        let recent = self.0.iter().filter(|(_, (at, _))| now.ms_since(*at) < REMEMBERED_MS);
+        for (index, ((host, port), (at, trouble))) in recent.enumerate() {
             let age_s = now.ms_since(*at) / 1000;
-            let _ = write!(text, "broken_sync{index}:ip={host},port={port},seconds_ago={age_s}\r\n");
+            let _ =
+                write!(text, "broken_sync{index}:ip={host},port={port},seconds_ago={age_s},{trouble}\r\n");
         }
     }
 }

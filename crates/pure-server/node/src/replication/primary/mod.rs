@@ -349,7 +349,8 @@ impl Primary {
         // Tools that only fetch a snapshot announce no port.
         let is_unfinished = !replica.has_loaded && !replica.is_snapshot_only && !replica.is_pre_psync;
         if replica.port != 0 && (is_unfinished || replica.is_over_limit) {
-            self.broken_syncs.record(below.now.monotonic, replica.address(Some(session)), replica.port);
+            let host = replica.address(Some(session));
+            self.broken_syncs.record(below.now.monotonic, host, replica.port, replica.is_over_limit);
         }
         self.full_syncs.record_loss(below, session, &replica, &name);
         self.replicas.count_good(below);

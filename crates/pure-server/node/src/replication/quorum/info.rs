@@ -6,6 +6,7 @@ use super::peers::Peers;
 use super::{Own, Quorum, Role};
 use crate::base::{Base, Below};
 use shoal_config::Durability;
+use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_replication::quorum::{Members, Notice};
 use shoal_server_core::info::list_value;
 use std::fmt::Write as _;
@@ -51,6 +52,8 @@ pub(super) fn write(below: &Below<'_>, quorum: &Quorum, text: &mut String) {
     }
     let _ = write!(text, "durability_state:{word}\r\n");
     text.extend(reason.map(|reason| format!("durability_reason:{reason}\r\n")));
+    let error = own.and_then(|own| own.file.error()).map(|error| Trouble::new(TroubleKind::Disk, error));
+    text.extend(error.map(|error| format!("durability_save_error:{error}\r\n")));
     let outage_ms = quorum.outage_since.map_or(0, |since| below.now.monotonic.ms_since(since));
     let _ = write!(text, "durability_outage_ms:{outage_ms}\r\n");
     let (epoch, count, votes) = members

@@ -27,6 +27,7 @@ use super::dual_channel::{DualChannel, Fault, Joined, converse};
 use super::gate::Keeper;
 use super::guard::{Guard, Standing};
 use super::install::{cancel_snapshot_for_load, install_dataset, replace_keyspace};
+use super::link_error::LinkError;
 use super::retries::is_stopped_by_disk;
 use super::snapshot_receive::{Arrival, LoadKind, SnapshotReceiver};
 use super::stream::Incoming;
@@ -35,6 +36,7 @@ use crate::host::Action;
 use crate::persistence::{Aof, LoadProgress};
 use shoal_cluster::PrimaryLink;
 use shoal_protocol::request::RequestReader;
+use shoal_protocol::trouble::TroubleKind;
 use shoal_replication::{Framing, Handshake, HandshakeSettings, Output, ReplicationId};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;
@@ -51,6 +53,8 @@ pub(crate) struct PrimaryConnection {
     down_since: Option<Monotonic>,
     /// A connection that the shell must not read for now.
     held_input: Option<Handle>,
+    /// The reason why the link is down, for INFO.
+    pub(super) error: LinkError,
 }
 
 /// The state of the link to the primary.
@@ -84,7 +88,13 @@ struct Single {
 
 impl PrimaryConnection {
     pub(super) fn new(now: Monotonic) -> Self {
-        Self { link: Link::Waiting, last_io: now, down_since: None, held_input: None }
+        Self {
+            link: Link::Waiting,
+            last_io: now,
+            down_since: None,
+            held_input: None,
+            error: LinkError::default(),
+        }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -271,6 +281,7 @@ impl PrimaryConnection {
                 "This replica cannot write to its append-only file, so it has closed the link to its primary. It \
                  continues when it can write again, or with 'replica-ignore-disk-write-errors yes'.",
             );
+            self.error.record_disk(aof);
             self.drop_link(below);
             return None;
         }
@@ -372,6 +383,7 @@ impl PrimaryConnection {
                 let has_arrived = dual.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived);
                 let loading = if has_arrived { dual.forget_channel(below) } else { None };
                 below.warn(&format!("Dual channel sync failed: the {which} connection is lost"));
+                self.error.record(TroubleKind::Interrupted, "the connection has ended during the snapshot");
                 self.drop_link(below);
                 self.link = loading.map_or(Link::Waiting, Link::Loading);
             }
@@ -383,15 +395,22 @@ impl PrimaryConnection {
         self.held_input = None;
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // After CLIENT KILL, the data is old from that time on, even if the command took long.
-            Link::Up(_) => self.record_lost_link(below, session.killed_at),
+            Link::Up(_) => {
+                self.error.record(TroubleKind::Interrupted, "the connection has ended");
+                self.record_lost_link(below, session.killed_at);
+            }
             Link::Transfer(single) if single.receiver.has_arrived() => {
                 self.link = Link::Loading(Box::new(single.receiver));
             }
             Link::Transfer(single) => {
                 single.receiver.discard(below.host);
                 below.warn("I/O error trying to sync with MASTER: connection lost");
+                self.error.record(TroubleKind::Interrupted, "the connection has ended during the snapshot");
             }
-            _ => {
+            link => {
+                if let Link::Handshake { machine, .. } = &link {
+                    self.error.record_handshake(machine, session.identity.is_tls);
+                }
                 below.warn("Failed to read response from the server: connection lost");
                 below.warn("Master did not respond to command during SYNC handshake");
             }
@@ -435,6 +454,9 @@ impl PrimaryConnection {
         if !is_up {
             let since = self.down_since.map_or(-1, |point| seconds_since(point).cast_signed());
             let _ = write!(text, "master_link_down_since_seconds:{since}\r\n");
+            let is_calling = matches!(self.link, Link::Connecting { .. } | Link::Handshake { .. });
+            let silent_s = if is_calling { seconds_since(self.last_io) } else { 0 };
+            self.error.info(self.is_accepted(), silent_s, text);
         }
     }
 
@@ -469,6 +491,9 @@ impl PrimaryConnection {
                     session.choices.is_redis = machine.is_redis();
                 }
                 *results = converse(below, handle, outputs);
+                if results.iter().any(|result| matches!(result, Output::Failed(_))) {
+                    self.error.record_handshake(machine, false);
+                }
                 return Ok((consumed, Arrival::Incomplete));
             }
             Link::Transfer(single) if single.receiver.has_arrived() => single.early.extend_from_slice(bytes),
@@ -594,6 +619,7 @@ impl PrimaryConnection {
             session.database = database;
         }
         guard.record_link_up();
+        self.error = LinkError::default();
         self.link = Link::Up(Box::new(incoming));
     }
 

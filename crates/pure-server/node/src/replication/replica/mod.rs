@@ -10,6 +10,7 @@ mod dual_channel;
 mod gate;
 mod guard;
 mod install;
+mod link_error;
 mod retries;
 mod snapshot_check;
 mod snapshot_receive;
@@ -25,12 +26,13 @@ use crate::base::{Base, Below};
 use crate::host::{Action, cluster_config};
 use crate::persistence::Aof;
 use dual_channel::Fault;
-use retries::Retries;
+use retries::{Retries, is_stopped_by_disk};
 use shoal_protocol::Reply;
 use shoal_protocol::request::RequestReader;
+use shoal_protocol::trouble::TroubleKind;
 use shoal_replication::{HandshakeSettings, Objection, Output};
 use shoal_server_core::info::one_line;
-use shoal_server_core::{ClientKind, Handle, Identity, ReplyMode, Session};
+use shoal_server_core::{ClientKind, Handle, Identity, LinkFailure, ReplyMode, Session};
 use shoal_state_machine::Monotonic;
 use snapshot_receive::Arrival;
 use std::fmt::Write as _;
@@ -143,6 +145,15 @@ impl ReplicaLink {
         Some(handle)
     }
 
+    /// Handles a failed connection. Returns false if the node does not wait for it any more.
+    pub(super) fn unreachable(&mut self, ticket: u64, failure: &LinkFailure) -> bool {
+        let is_awaited = self.connection.give_up(ticket);
+        if is_awaited {
+            self.connection.error.record(failure.kind, &failure.reason);
+        }
+        is_awaited
+    }
+
     /// Accepts the connection that [`Action::ConnectSnapshotChannel`] asked for.
     /// Returns `None` for an abandoned attempt.
     pub fn channel_connected(
@@ -226,7 +237,8 @@ impl ReplicaLink {
             ),
         };
         below.stream_mut().lose_offset();
-        self.fail(below, Fault::Link(text));
+        self.fail(below, Fault::Link(text.clone()));
+        self.connection.error.record(TroubleKind::Command, &text);
     }
 
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
@@ -235,12 +247,15 @@ impl ReplicaLink {
         }
         if let Some(text) = self.connection.timeout(below) {
             below.warn(text);
+            self.connection.error.record(TroubleKind::Timeout, "no answer within repl-timeout");
             self.reconnect(below);
         }
         if !self.connection.is_waiting() {
             self.connection.keep_alive(below, aof);
         } else if !self.retries.is_paused(below, aof) {
             self.connect(below, "Connecting");
+        } else if is_stopped_by_disk(below, aof) {
+            self.connection.error.record_disk(aof);
         }
     }
 
@@ -357,7 +372,7 @@ impl ReplicaLink {
     /// Ends an attempt, because the other server is not the one to follow.
     fn object(&mut self, below: &mut Below<'_>, guard: &mut Guard, objection: Objection) {
         self.connection.drop_link(below);
-
+        self.connection.error.record(TroubleKind::Other, &format!("the server {}", objection.description()));
         if guard.record_objection(objection) {
             let consequence = match objection {
                 _ if guard.should_stay_primary() => "This server stays a primary.",
@@ -390,6 +405,12 @@ impl ReplicaLink {
         if let Fault::Link(text) | Fault::Snapshot(text) = &fault {
             below.warn(text);
         }
+        let (kind, text) = match &fault {
+            Fault::Link(text) => (TroubleKind::Interrupted, text.as_str()),
+            Fault::Snapshot(text) => (TroubleKind::Snapshot, text.as_str()),
+            Fault::Handshake(_) => (TroubleKind::Interrupted, "the primary has refused the dual channel"),
+        };
+        self.connection.error.record(kind, text);
         self.connection.drop_link(below);
         self.retries.record_fault(below, &fault);
     }

@@ -205,7 +205,10 @@ fn a_slow_replica_is_disconnected_and_the_stream_freed() {
         net.node(0).host.has_logged("127.0.0.1:7001 is disconnected for overcoming of output buffer limits.")
     );
     assert_eq!(net.info(0, "connected_slaves"), "0");
-    assert_eq!(net.info(0, "broken_sync0"), "ip=127.0.0.1,port=7001,seconds_ago=0");
+    assert_eq!(
+        net.info(0, "broken_sync0"),
+        "ip=127.0.0.1,port=7001,seconds_ago=0,kind=output_limit,error=the writes that waited for it have exceeded their limit"
+    );
     assert!(net.node(0).node.base.stream().bytes().size_bytes() < 400 << 10);
     net.are_wires_dead = false;
     net.pass_s(5);
