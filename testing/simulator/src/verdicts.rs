@@ -34,7 +34,7 @@ impl Sample {
     pub fn of(node: &mut Node, now: Now, host: &mut TestHost, keys: &[String]) -> Self {
         let [info, cluster_info, cluster_nodes] = node.status_replies(now, host);
         Self {
-            replies: Replies { info, cluster_info, cluster_nodes },
+            replies: Replies::of(info, cluster_info, cluster_nodes),
             refusals: keys.iter().map(|key| node.refusal_of_write(now, key)).collect(),
             is_synchronized: node.is_synchronized(),
         }

@@ -1,11 +1,18 @@
 //! The facts that a node reports about itself in INFO and CLUSTER INFO.
 
+mod reasons;
+
+pub use reasons::{BrokenSync, LinkError, SentinelObstacle};
+
 use crate::durability::Durability;
 use crate::node_fault::{NodeFault, counted_memory_bytes};
+use crate::probed::Probed;
+use crate::silence::Silence;
 use crate::text::printable;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{database_sizes, info_count, info_field, info_number, numbered_fields, property};
 use shoal_protocol::loss::Loss;
+use shoal_protocol::trouble::Trouble;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -51,8 +58,10 @@ pub struct Facts {
     /// The position in the replication stream, in bytes.
     pub offset: u64,
     pub followers: Vec<Follower>,
-    /// The addresses of the replicas whose synchronisation has just broken off. Only Shoal reports them.
-    pub broken_syncs: Vec<String>,
+    /// The replicas whose synchronisation has just broken off. Only Shoal reports them.
+    pub broken_syncs: Vec<BrokenSync>,
+    /// Whether the program is a release of Shoal that reports the reasons of its failures.
+    pub gives_reasons: bool,
     /// The value of `min-replicas-to-write`. Only Shoal reports it.
     pub replicas_for_writes: u64,
     /// The number of each database that has keys, and the number of its keys.
@@ -68,7 +77,12 @@ pub struct Facts {
     /// The value of `maxmemory-policy`. Empty for a Sentinel.
     pub memory_policy: String,
     pub evicts: bool,
+    /// The value of `connected_clients`, which includes the links of other nodes.
     pub clients: u64,
+    /// The connections of applications. Only Shoal reports them.
+    pub applications: Option<u64>,
+    /// The connections that count for `maxclients`.
+    pub limited_clients: u64,
     pub clients_max: u64,
     /// Whether the server has disconnected a client or a replica at a limit of its output.
     pub has_dropped_output: bool,
@@ -89,6 +103,12 @@ pub struct Facts {
     /// The prefix of keys for which a `{tag}` would pay.
     pub untagged_prefix: Option<String>,
     pub faults: Vec<NodeFault>,
+    /// The error behind [`NodeFault::Disk`], if the node reports it.
+    pub disk_error: Option<Trouble>,
+    /// The reasons why a Sentinel cannot watch a member, or could not fail over.
+    pub sentinel_obstacles: Vec<SentinelObstacle>,
+    /// The addresses on the bus that the node has just failed to reach, with the errors.
+    pub bus_errors: Vec<(String, Trouble)>,
     /// The time until the first of the node's own certificates expires.
     pub certificate_left_s: Option<i64>,
     /// The IP address of a peer that has just shown another `cluster-secret`.
@@ -103,28 +123,50 @@ pub struct Facts {
     pub unfit: Option<String>,
     /// The sentence of a replica about why it does not replace its failed primary.
     pub failover_obstacle: Option<String>,
-    /// Whether the node says `cluster_state:fail`.
-    pub is_cluster_down: bool,
+    /// The reply to CLUSTER INFO.
+    pub cluster_state: Probed<ClusterState>,
     /// The digest of the shared settings, if the node has any.
     pub settings_digest: Option<String>,
-    /// The number of nodes that a cluster node knows, with itself.
-    pub known_nodes: usize,
     pub goal: Option<GoalReport>,
     pub copy: Option<CopyReport>,
     /// The destination of a reverse copy from this node, if it has refused a write.
     pub incomplete_destination: Option<String>,
     /// Whether the node has `cluster-join`, and has not got its role yet.
     pub awaits_role: bool,
-    /// The IDs of the nodes that this one cannot reach on the bus. INFO does not have them.
-    pub suspects: Vec<String>,
-    /// The IDs of the nodes that have not answered this one since its start. INFO does not have them.
-    pub unheard: Vec<String>,
-    /// The id of a cluster node. INFO does not have it.
+    /// The reply to CLUSTER NODES.
+    pub view: Probed<View>,
+    /// The id of a cluster node, from that reply.
     pub id: Option<String>,
-    /// The number of slots that the node migrates or imports. INFO does not have it.
-    pub open_slots: usize,
     /// The topology comes from the node with the greatest rank.
     pub rank: (bool, bool, u64),
+}
+
+/// A question beside INFO that a verdict needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Question {
+    ClusterState,
+    View,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterState {
+    /// Whether the node says `cluster_state:fail`.
+    pub is_down: bool,
+    /// The number of nodes that it knows, with itself.
+    pub known_nodes: usize,
+}
+
+/// The state of a cluster node's own slots and links.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    /// The IDs of the nodes that this one cannot reach on the bus.
+    pub suspects: Vec<String>,
+    /// The IDs of the nodes that have not answered this one since its start.
+    pub unheard: Vec<String>,
+    /// The address on the bus of each suspect, by its ID.
+    pub bus_addresses: BTreeMap<String, String>,
+    /// The number of slots that the node migrates or imports.
+    pub open_slots: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,6 +192,9 @@ pub struct Link {
     pub protects_data: bool,
     /// False with `replica-priority 0`.
     pub may_take_over: bool,
+    /// The value of `master_sync_refused`, if the replica does not want to follow that server.
+    pub objection: Option<String>,
+    pub error: LinkError,
 }
 
 /// A replica, as its primary sees it.
@@ -217,6 +262,37 @@ impl Link {
             copied_bytes: info_count(info, "master_sync_read_bytes"),
             protects_data: matches!(text("master_sync_refused"), "empty" | "behind"),
             may_take_over: text("slave_priority") != "0",
+            objection: info_field(info, "master_sync_refused").map(str::to_owned),
+            error: LinkError::read(info),
+        })
+    }
+}
+
+impl Question {
+    pub fn command(self) -> &'static str {
+        match self {
+            Self::ClusterState => "CLUSTER INFO",
+            Self::View => "CLUSTER NODES",
+        }
+    }
+
+    /// The facts that its answer has, as the beginning of a sentence.
+    pub fn subject(self) -> &'static str {
+        match self {
+            Self::ClusterState => "The cluster state and the known nodes",
+            Self::View => "The slots and the links",
+        }
+    }
+}
+
+impl ClusterState {
+    fn read(cluster: &str) -> Probed<Self> {
+        if cluster.is_empty() {
+            return Probed::NotAsked;
+        }
+        Probed::Seen(Self {
+            is_down: info_field(cluster, "cluster_state") == Some("fail"),
+            known_nodes: usize::try_from(info_count(cluster, "cluster_known_nodes")).unwrap_or(0),
         })
     }
 }
@@ -258,7 +334,13 @@ impl Form {
 }
 
 impl Facts {
-    /// Reads the replies. `cluster` is empty outside a cluster.
+    /// Reads the reply to INFO, and the reply to CLUSTER INFO or its error.
+    pub fn of_replies(info: &str, cluster: &Probed<String>) -> Self {
+        let facts = Self::read(info, cluster.seen().map_or("", String::as_str));
+        Self { cluster_state: cluster.and_then(|text| ClusterState::read(text)), ..facts }
+    }
+
+    /// Reads the replies. `cluster` is empty if CLUSTER INFO was not asked.
     pub fn read(info: &str, cluster: &str) -> Self {
         let text = |name| info_field(info, name).unwrap_or_default();
         let number = |name| info_count(info, name);
@@ -271,7 +353,7 @@ impl Facts {
             Form::Cluster => rank_in_cluster(cluster),
             Form::Server | Form::Sentinel => (link.is_none(), false, followers.len() as u64),
         };
-        Self {
+        let facts = Self {
             form,
             software: software(info).unwrap_or_default(),
             commit: info_field(info, "shoal_commit").filter(|commit| *commit != "unknown").map(str::to_owned),
@@ -286,7 +368,7 @@ impl Facts {
             offset: number(if link.is_some() { "slave_repl_offset" } else { "master_repl_offset" }),
             link,
             followers,
-            broken_syncs: broken_syncs(info),
+            broken_syncs: BrokenSync::all_in(info),
             replicas_for_writes: number("min_replicas_to_write"),
             databases: database_sizes(info).map(|(number, keys)| (number, keys.unsigned_abs())).collect(),
             memory_bytes: number("used_memory"),
@@ -296,9 +378,6 @@ impl Facts {
             compression_saved_bytes: number("compression_saved_bytes"),
             memory_policy: text("maxmemory_policy").to_owned(),
             evicts: text("maxmemory_policy") != "noeviction",
-            clients: number("connected_clients"),
-            clients_max: number("maxclients"),
-            has_dropped_output: number("client_output_buffer_limit_disconnections") > 0,
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
@@ -309,7 +388,40 @@ impl Facts {
             kept_files: number("set_aside_files"),
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
             untagged_prefix: words("span_prefix"),
+            settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
+            cluster_state: ClusterState::read(cluster),
+            goal: GoalReport::read(info),
+            copy: CopyReport::read(info),
+            incomplete_destination: words("copy_incomplete_destination"),
+            awaits_role: text("cluster_goal_placed") == "0",
+            rank,
+            ..Self::default()
+        };
+        facts.with_clients(info).with_faults(info)
+    }
+
+    fn with_clients(self, info: &str) -> Self {
+        let count = |name| info_field(info, name).and_then(|text| text.parse().ok());
+        let clients = info_count(info, "connected_clients");
+        Self {
+            clients,
+            applications: count("connected_applications"),
+            limited_clients: count("maxclients_used").unwrap_or(clients),
+            clients_max: info_count(info, "maxclients"),
+            has_dropped_output: info_count(info, "client_output_buffer_limit_disconnections") > 0,
+            ..self
+        }
+    }
+
+    fn with_faults(self, info: &str) -> Self {
+        let words = |name| info_field(info, name).filter(|text| !text.is_empty()).map(printable);
+        Self {
+            // The count of applications has come with the same release.
+            gives_reasons: self.applications.is_some(),
             faults: NodeFault::find_all(info),
+            disk_error: NodeFault::disk_error(info),
+            sentinel_obstacles: SentinelObstacle::all_in(info),
+            bus_errors: reasons::bus_errors(info),
             certificate_left_s: certificate_left_s(info),
             foreign_caller: words("cluster_foreign_caller"),
             secret_mismatch: words("cluster_secret_mismatch"),
@@ -317,26 +429,48 @@ impl Facts {
             identity_fault: words("cluster_identity_fault"),
             unfit: words("cluster_unfit"),
             failover_obstacle: words("cluster_failover_obstacle"),
-            is_cluster_down: info_field(cluster, "cluster_state") == Some("fail"),
-            settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
-            known_nodes: usize::try_from(info_number(cluster, "cluster_known_nodes")).unwrap_or(0),
-            goal: GoalReport::read(info),
-            copy: CopyReport::read(info),
-            incomplete_destination: words("copy_incomplete_destination"),
-            awaits_role: text("cluster_goal_placed") == "0",
-            suspects: Vec::new(),
-            unheard: Vec::new(),
-            id: None,
-            open_slots: 0,
-            rank,
+            ..self
         }
+    }
+
+    /// The questions that have failed, with their errors.
+    pub fn unknown(&self) -> impl Iterator<Item = (Question, &Silence)> {
+        let errors =
+            [(Question::View, self.view.error()), (Question::ClusterState, self.cluster_state.error())];
+        errors.into_iter().filter_map(|(question, error)| Some((question, error?)))
+    }
+
+    /// Whether the node has said `cluster_state:fail`.
+    pub fn says_cluster_is_down(&self) -> bool {
+        self.cluster_state.seen().is_some_and(|state| state.is_down)
+    }
+
+    /// The number of nodes that the node knows, if it has said so.
+    pub fn known_nodes(&self) -> Option<usize> {
+        self.cluster_state.seen().map(|state| state.known_nodes)
+    }
+
+    /// The IDs of the nodes that this one has reported as unreachable on the bus.
+    pub fn reported_suspects(&self) -> &[String] {
+        self.view.seen().map_or(&[], |view| &view.suspects)
+    }
+
+    /// Whether the node has reported slots that it migrates or imports.
+    pub fn reports_open_slots(&self) -> bool {
+        self.view.seen().is_some_and(|view| view.open_slots > 0)
+    }
+
+    /// The error of the last attempt to reach the suspect with this ID on the bus.
+    pub fn bus_error(&self, id: &str) -> Option<&Trouble> {
+        let wanted = self.view.seen()?.bus_addresses.get(id)?;
+        self.bus_errors.iter().find(|(address, _)| address == wanted).map(|(_, trouble)| trouble)
     }
 
     /// Adds the facts from the node's reply to CLUSTER NODES.
     pub fn add_view(&mut self, nodes: &[Node]) {
         let myself = nodes.iter().find(|node| node.has_flag("myself"));
         self.id = myself.map(|myself| myself.id.clone());
-        self.open_slots = myself.map_or(0, |myself| myself.migrating.len() + myself.importing.len());
+        let open_slots = myself.map_or(0, |myself| myself.migrating.len() + myself.importing.len());
         // A node that still calls this one is not suspected, although the other direction is blocked.
         let is_blocked = |node: &Node| {
             node.has_flag("disconnected")
@@ -344,13 +478,16 @@ impl Facts {
         };
         let suspects =
             nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?") || is_blocked(node));
-        self.suspects = suspects.map(|node| node.id.clone()).collect();
+        let on_bus = |node: &Node| (node.id.clone(), format!("{}:{}", node.host, node.bus_port));
+        let bus_addresses = suspects.clone().map(on_bus).collect();
+        let suspects = suspects.map(|node| node.id.clone()).collect();
         // The uptime is a difference of whole seconds, so the start can be at the end of its second.
         let started_s = (self.clock_ms / 1000).saturating_sub(self.uptime_s);
         let started_ms = (started_s + 1).saturating_mul(1000);
         let first_pings = 1..=started_ms.saturating_add(FIRST_PING_MS);
         let unheard = nodes.iter().filter(|node| first_pings.contains(&node.ping_sent_ms));
-        self.unheard = unheard.map(|node| node.id.clone()).collect();
+        let unheard = unheard.map(|node| node.id.clone()).collect();
+        self.view = Probed::Seen(View { suspects, unheard, bus_addresses, open_slots });
     }
 
     /// Compares the node's clock with the observer's times before the request for INFO and after its reply.
@@ -389,11 +526,6 @@ fn rank_in_cluster(cluster: &str) -> (bool, bool, u64) {
         info_field(cluster, "cluster_state") == Some("ok"),
         info_number(cluster, "cluster_current_epoch").unsigned_abs(),
     )
-}
-
-/// The addresses of the replicas whose synchronisation has broken off.
-fn broken_syncs(info: &str) -> Vec<String> {
-    numbered_fields(info, "broken_sync").filter_map(|(_, list)| address_in(list)).collect()
 }
 
 fn certificate_left_s(info: &str) -> Option<i64> {

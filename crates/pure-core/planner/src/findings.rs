@@ -7,15 +7,20 @@ mod differences;
 pub mod domains;
 mod promise;
 mod replicas;
+pub(crate) mod sentinels;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use promise::{Weakness, level_name};
 
-use crate::facts::{CopyReport, Facts, Form, GoalReport, Link, Pause};
+use crate::facts::{
+    BrokenSync, CopyReport, Facts, Form, GoalReport, Link, Pause, Question, SentinelObstacle,
+};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
+use crate::silence::{Silence, SilenceKind};
 use domains::{Domain, Harm};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::loss::LastCopy;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +60,8 @@ pub enum Problem<'a> {
     WeakDomain(Domain<'a>, Harm<'a>),
     /// The observer or the other nodes cannot reach the node.
     Absent(&'a Node),
+    /// The node answers INFO, but this further question has failed with this error.
+    Unknown(&'a Node, Question, &'a Silence),
     /// The node is absent, and the cluster has reached its goal without it.
     Replaced(&'a Node),
     /// The replica receives a snapshot.
@@ -63,9 +70,8 @@ pub enum Problem<'a> {
     Unlinked(&'a Node, &'a Link),
     /// The replica has loaded its snapshot, but its primary does not send it changes yet.
     Unfed(&'a Node),
-    /// The synchronisation of the replica at this address has broken off.
-    /// Only its primary knows that replica.
-    BrokenSync(&'a Node, &'a str),
+    /// The synchronisation of a replica has broken off. Only its primary knows that replica.
+    BrokenSync(&'a Node, &'a BrokenSync),
     /// The node is a replica although it is listed as a primary, or the reverse.
     OtherRole(&'a Node),
     /// The writes to this primary wait.
@@ -134,7 +140,12 @@ pub enum Problem<'a> {
         group: &'a str,
         needed: u64,
         running: u64,
+        known: u64,
     },
+    /// These Sentinels cannot watch a member of their group, or could not fail over.
+    Obstacle(&'a SentinelObstacle, Vec<&'a Node>),
+    /// All replicas of this primary have `replica-priority 0`, so the Sentinels could not replace it.
+    NoCandidate(&'a Node),
 }
 
 impl Level {
@@ -194,13 +205,15 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     found.extend(layout.nodes.iter().find_map(other_cluster));
     found.extend(certificate(layout));
     found.extend(bus_links(layout));
+    found.extend(sentinels::obstacles(layout));
     for node in layout.nodes.iter().chain(&layout.sentinels) {
         if node.is_lost() && is_at_goal && !node.shows_life() {
             found.push(Problem::Replaced(node).at(Level::Note));
-        } else if node.is_lost() {
+        } else if node.is_lost() && !(node.facts().is_some() && sentinels::is_explained(layout, node)) {
             found.push(Problem::Absent(node).at(Level::critical_if(layout.serves(node))));
         }
         if let Some(facts) = node.facts() {
+            found.extend(unknown(node, facts));
             found.extend(replicas::of_node(layout, node, facts));
             if layout.serves(node) {
                 found.extend(facts.pause.map(|pause| Problem::Paused(node, pause).at(Level::Warning)));
@@ -214,10 +227,11 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     found.extend(differences::clocks(layout));
     found.extend(promise::mixed_levels(layout));
     found.extend(differences::options(layout));
-    found.extend(layout.nodes.iter().filter_map(|primary| quorum(layout, primary)));
+    found.extend(layout.nodes.iter().filter_map(|primary| sentinels::of_group(layout, primary)));
+    found.extend(layout.nodes.iter().filter_map(|primary| sentinels::without_candidate(layout, primary)));
     if layout.form == Form::Cluster {
         // Before a cluster is founded, the state of its goal says all.
-        let is_founding = layout.goal().is_some() && layout.owners().next().is_none();
+        let is_founding = layout.goal().is_some() && layout.knows_slots() && layout.owners().next().is_none();
         let ahead = goal_ahead(layout).map(|problem| problem.at(Level::critical_if(is_founding)));
         if !is_founding || ahead.is_none() {
             found.extend(cluster(layout));
@@ -243,24 +257,36 @@ pub fn unfolded<'a, 'b>(findings: &'b [Finding<'a>]) -> impl Iterator<Item = &'b
     })
 }
 
+/// The first question that has failed. A node that loads its data has a finding of its own.
+fn unknown<'a>(node: &'a Node, facts: &'a Facts) -> Option<Finding<'a>> {
+    let (question, error) = facts.unknown().next()?;
+    let problem = match error.kind {
+        SilenceKind::Reply(ErrorCode::Loading) if facts.is_loading => return None,
+        SilenceKind::Reply(ErrorCode::Loading) => Problem::Loading(node),
+        _ => Problem::Unknown(node, question, error),
+    };
+    Some(problem.at(Level::Warning))
+}
+
 fn identity(node: &Node) -> Option<Finding<'_>> {
     let facts = node.facts()?;
     let problem = Problem::Identity(node, facts.identity_fault.as_deref()?);
-    Some(problem.at(Level::critical_if(facts.is_cluster_down)))
+    Some(problem.at(Level::critical_if(facts.says_cluster_is_down())))
 }
 
 /// The nodes of other clusters can call too. They are harmless while the node reaches all members.
 fn other_secret<'a>(layout: &Layout, node: &'a Node) -> Option<Finding<'a>> {
-    let machine = node.facts().filter(|facts| !facts.suspects.is_empty())?.secret_mismatch.as_deref()?;
+    let machine =
+        node.facts().filter(|facts| !facts.reported_suspects().is_empty())?.secret_mismatch.as_deref()?;
     let is_of_member = layout.nodes.iter().any(|other| other.place.machine == machine);
     is_of_member.then(|| Problem::OtherSecret(node, machine).at(Level::Critical))
 }
 
 /// One of the two may run on the directory of another cluster. A takeover would then serve the wrong keys.
 pub(crate) fn other_cluster(node: &Node) -> Option<Finding<'_>> {
-    let facts = node.facts().filter(|facts| !facts.suspects.is_empty())?;
+    let facts = node.facts().filter(|facts| !facts.reported_suspects().is_empty())?;
     let problem = Problem::OtherCluster(node, facts.foreign_caller.as_deref()?);
-    Some(problem.at(Level::critical_if(facts.is_cluster_down)))
+    Some(problem.at(Level::critical_if(facts.says_cluster_is_down())))
 }
 
 /// Nodes often share a certificate, so only the one that ends first is named.
@@ -316,7 +342,7 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let can_fill_up = !facts.evicts && !facts.faults.contains(&NodeFault::Full);
     let memory = if can_fill_up { percent(facts.counted_memory_bytes, facts.memory_max_bytes) } else { None };
     let memory = memory.map(|share| Problem::MemoryNear(node, share).at(Level::critical_if(share >= 100)));
-    let clients = percent(facts.clients, facts.clients_max);
+    let clients = percent(facts.limited_clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
     let unfit = facts.unfit.as_deref().map(|reason| Problem::Unfit(node, reason).at(Level::Warning));
     let is_of_loss = |name: &str| {
@@ -344,25 +370,20 @@ fn may_run(node: &Node) -> bool {
     !node.is_unreachable() || node.shows_life()
 }
 
-fn quorum<'a>(layout: &Layout, primary: &'a Node) -> Option<Finding<'a>> {
-    let (group, quorum) = primary.observed.group.as_ref()?;
-    let running = layout.sentinels.iter().filter(|sentinel| may_run(sentinel)).count() as u64;
-    let needed = (layout.sentinels.len() as u64 / 2 + 1).max(*quorum);
-    (running < needed).then(|| Problem::NoQuorum { group, needed, running }.at(Level::Warning))
-}
-
 fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
     let mut found = Vec::new();
     let owned: usize = layout.nodes.iter().map(Node::slot_count).sum();
-    if let unowned @ 1.. = usize::from(SLOT_COUNT).saturating_sub(owned) {
+    if let unowned @ 1.. = usize::from(SLOT_COUNT).saturating_sub(owned)
+        && layout.knows_slots()
+    {
         found.push(Problem::Unowned(unowned).at(Level::Critical));
     }
     let mut add = |level, problem: fn(Vec<&'a Node>) -> Problem<'a>, has_it: &dyn Fn(&Node) -> bool| {
         let nodes: Vec<&Node> = layout.nodes.iter().filter(|node| has_it(node)).collect();
         found.extend((!nodes.is_empty()).then(|| problem(nodes).at(level)));
     };
-    add(Level::Critical, Problem::Down, &|node| node.facts().is_some_and(|facts| facts.is_cluster_down));
-    add(Level::Warning, Problem::OpenSlots, &|node| node.facts().is_some_and(|facts| facts.open_slots > 0));
+    add(Level::Critical, Problem::Down, &|node| node.facts().is_some_and(Facts::says_cluster_is_down));
+    add(Level::Warning, Problem::OpenSlots, &|node| node.facts().is_some_and(Facts::reports_open_slots));
     let usual = usual_digests(layout);
     add(Level::Warning, Problem::OtherSettings, &|node| {
         digest(node).is_some_and(|own| !usual.contains(&own))
@@ -371,7 +392,9 @@ fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
         node.has_slots() && !node.is_unreachable() && !layout.replicas(node).any(may_run)
     });
     let has_spares = layout.goal().is_some();
-    add(Level::Note, Problem::Empty, &|node| !has_spares && node.is_empty() && node.facts().is_some());
+    add(Level::Note, Problem::Empty, &|node| {
+        !has_spares && node.is_empty() && node.facts().is_some_and(|facts| facts.view.error().is_none())
+    });
     found
 }
 
@@ -395,7 +418,7 @@ fn bus_links(layout: &Layout) -> Vec<Finding<'_>> {
     let mut found = Vec::new();
     let mut named = BTreeSet::new();
     for node in layout.nodes.iter().filter(works) {
-        let suspects = node.facts().into_iter().flat_map(|facts| &facts.suspects);
+        let suspects = node.facts().into_iter().flat_map(Facts::reported_suspects);
         for other in suspects.filter_map(|id| layout.node(id)).filter(works) {
             let own = &node.place.machine;
             let its = &other.place.machine;
@@ -412,7 +435,8 @@ fn weak_domains(layout: &Layout) -> Vec<Finding<'_>> {
     let is_impaired = |node: &Node| {
         !domains::can_serve(node)
             || domains::is_unlinked(node)
-            || node.facts().is_some_and(|facts| !facts.suspects.is_empty())
+            || node.facts().is_some_and(domains::cannot_write)
+            || node.facts().is_some_and(|facts| !facts.reported_suspects().is_empty())
     };
     if !layout.has_replicas() || layout.nodes.iter().any(is_impaired) {
         return Vec::new();

@@ -132,6 +132,14 @@ impl Layout {
         answers.rev().max_by_key(|&(_, offset)| offset).map(|(replica, _)| replica)
     }
 
+    /// Whether the slots and roles come from a node. Otherwise no node has answered that question, and a slot
+    /// without an owner proves nothing.
+    pub fn knows_slots(&self) -> bool {
+        self.nodes
+            .iter()
+            .any(|node| node.has_slots() || node.facts().is_some_and(|facts| facts.view.error().is_none()))
+    }
+
     pub fn has_replicas(&self) -> bool {
         self.nodes.iter().any(|node| node.primary().is_some())
     }
@@ -185,7 +193,8 @@ impl Node {
 
     /// Whether neither node has reported that it cannot reach the other on the bus.
     pub fn reaches(&self, other: &Self) -> bool {
-        let suspects = |one: &Self, id| one.facts().is_some_and(|facts| facts.suspects.contains(id));
+        let suspects =
+            |one: &Self, id| one.facts().is_some_and(|facts| facts.reported_suspects().contains(id));
         !suspects(self, &other.id) && !suspects(other, &self.id)
     }
 

@@ -2,16 +2,48 @@
 
 use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{info_field, info_number};
+use shoal_protocol::trouble::Trouble;
 
 const USE_DIRECTORY: &str = "use its directory, which was deleted";
-/// A field, its value after a failure, and the work that fails.
-const DISK_WORK: [(&str, &str, &str); 5] = [
-    ("dir_deleted", "1", USE_DIRECTORY),
-    ("aof_last_write_status", "err", "write its append-only file"),
-    ("durability_state", "cannot_save", "save its files"),
-    ("rdb_last_bgsave_status", "err", "save a snapshot"),
-    ("aof_last_bgrewrite_status", "err", "rewrite its append-only file"),
+const SAVE_SNAPSHOT: &str = "save a snapshot";
+const REWRITE: &str = "rewrite its append-only file";
+const DISK_WORK: [DiskWork; 6] = [
+    DiskWork { failure: ("dir_deleted", "1"), error_field: None, work: USE_DIRECTORY },
+    DiskWork {
+        failure: ("aof_last_write_status", "err"),
+        error_field: Some("aof_last_write_error"),
+        work: "write its append-only file",
+    },
+    DiskWork {
+        failure: ("durability_state", "cannot_save"),
+        error_field: Some("durability_save_error"),
+        work: "save its files",
+    },
+    DiskWork {
+        failure: ("rdb_last_bgsave_status", "err"),
+        error_field: Some("rdb_last_bgsave_error"),
+        work: SAVE_SNAPSHOT,
+    },
+    DiskWork {
+        failure: ("aof_last_bgrewrite_status", "err"),
+        error_field: Some("aof_last_bgrewrite_error"),
+        work: REWRITE,
+    },
+    DiskWork {
+        failure: ("sentinel_last_save_status", "err"),
+        error_field: Some("sentinel_last_save_error"),
+        work: "save its configuration file, and does not vote",
+    },
 ];
+
+/// A kind of work on the disk, and the fields of INFO about it.
+struct DiskWork {
+    /// A field, and its value after a failure.
+    failure: (&'static str, &'static str),
+    /// The field with the error.
+    error_field: Option<&'static str>,
+    work: &'static str,
+}
 
 /// A fault of a node that answers. Its text continues a sentence that starts with the node's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,12 +63,32 @@ impl NodeFault {
             Some(codes) => codes.split(',').map(ErrorCode::of).collect(),
             None => likely_refusals(info),
         };
-        let failing = DISK_WORK.iter().find(|(field, value, _)| info_field(info, field) == Some(value));
-        let disk = failing
-            .map(|(.., work)| Self::Disk { work, stops_writes: refusals.contains(&ErrorCode::Misconf) });
+        let disk = failing_work(info).next().map(|DiskWork { work, .. }| Self::Disk {
+            work,
+            stops_writes: refusals.contains(&ErrorCode::Misconf),
+        });
         let full = refusals.contains(&ErrorCode::OutOfMemory).then_some(Self::Full);
         let lonely = refusals.contains(&ErrorCode::NoReplicas).then_some(Self::TooFewReplicas);
         [disk, full, lonely].into_iter().flatten().collect()
+    }
+
+    /// The error behind the fault of the disk, if the node reports one.
+    pub fn disk_error(info: &str) -> Option<Trouble> {
+        failing_work(info).find_map(|work| Trouble::read(info_field(info, work.error_field?)?))
+    }
+
+    pub(crate) fn has_lost_directory(self) -> bool {
+        matches!(self, Self::Disk { work: USE_DIRECTORY, .. })
+    }
+
+    /// The sentence about the command that repeats the failed work, after a space. Empty if the node always
+    /// repeats it by itself.
+    pub(crate) fn repetition(self) -> &'static str {
+        match self {
+            Self::Disk { work: SAVE_SNAPSHOT, .. } => " Then send BGSAVE.",
+            Self::Disk { work: REWRITE, .. } => " Then send BGREWRITEAOF.",
+            _ => "",
+        }
     }
 
     pub fn stops_writes(self) -> bool {
@@ -48,9 +100,7 @@ impl NodeFault {
             Self::Disk { work: USE_DIRECTORY, .. } => {
                 "Its data are only in memory. If no other node has them, run `shoal backup`. Then restart it."
             }
-            Self::Disk { .. } => {
-                "Its log names the error. Check the free space, and whether the disk is read-only."
-            }
+            Self::Disk { .. } => "`shoal status` and its log name the error.",
             Self::Full => "Increase maxmemory, delete large keys, or choose a maxmemory-policy that evicts.",
             Self::TooFewReplicas => "Start or add replicas, or lower min-replicas-to-write.",
         }
@@ -73,6 +123,12 @@ impl std::fmt::Display for NodeFault {
 pub fn counted_memory_bytes(info: &str) -> u64 {
     let uncounted = info_number(info, "mem_not_counted_for_evict");
     u64::try_from(info_number(info, "used_memory").saturating_sub(uncounted)).unwrap_or(0)
+}
+
+fn failing_work(info: &str) -> impl Iterator<Item = &'static DiskWork> {
+    DISK_WORK
+        .iter()
+        .filter(move |DiskWork { failure: (field, value), .. }| info_field(info, field) == Some(value))
 }
 
 /// The error codes that writes get at a server without the field `write_refusals`, as far as its other fields

@@ -3,27 +3,41 @@
 
 use crate::facts::{Facts, Form};
 use crate::layout::{Layout, Node, Observation, Role};
-use crate::silence::Silence;
+use crate::probed::Probed;
+use crate::silence::{Silence, SilenceKind};
 use shoal_protocol::cluster_nodes::{Node as ListedNode, parse_nodes};
 
-/// The replies of one node. Those of CLUSTER are empty outside a cluster.
+/// The replies of one node.
 #[derive(Clone, Debug, Default)]
 pub struct Replies {
     pub info: String,
-    pub cluster_info: String,
-    pub cluster_nodes: String,
+    pub cluster_info: Probed<String>,
+    pub cluster_nodes: Probed<String>,
 }
 
 /// Returns the replies of the node at a `host:port`, or the reason why there are none.
 pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, Silence>;
 
 impl Replies {
-    /// The facts of the node, and the members that it knows.
+    /// The replies of a node that has answered each question. Those of CLUSTER are empty outside a cluster.
+    pub fn of(info: String, cluster_info: String, cluster_nodes: String) -> Self {
+        let seen = |text: String| if text.is_empty() { Probed::NotAsked } else { Probed::Seen(text) };
+        Self { info, cluster_info: seen(cluster_info), cluster_nodes: seen(cluster_nodes) }
+    }
+
+    /// The facts of the node, and the members that it has listed.
     pub fn read(&self) -> (Facts, Vec<ListedNode>) {
-        let mut facts = Facts::read(&self.info, &self.cluster_info);
-        let lines = parse_nodes(&self.cluster_nodes).unwrap_or_default();
-        facts.add_view(&lines);
-        (facts, lines)
+        let mut facts = Facts::of_replies(&self.info, &self.cluster_info);
+        let unreadable = || Silence::new(SilenceKind::Other, "The reply has an unknown format");
+        match self.cluster_nodes.and_then(|text| parse_nodes(text).ok_or_else(unreadable).into()) {
+            Probed::Seen(lines) => {
+                facts.add_view(&lines);
+                return (facts, lines);
+            }
+            Probed::Failed(error) => facts.view = Probed::Failed(error),
+            Probed::NotAsked => {}
+        }
+        (facts, Vec::new())
     }
 }
 

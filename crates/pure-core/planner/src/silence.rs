@@ -21,6 +21,22 @@ pub enum SilenceKind {
     ConnectionRefused,
     /// The network has no route to the machine.
     NoRoute,
+    /// The name of the host has no address.
+    UnknownHost,
+    /// The port has taken part in a TLS handshake, and the observer uses no TLS.
+    NeedsTls,
+    /// The port has answered without TLS, and the observer uses TLS.
+    LacksTls,
+    /// The observer does not trust the certificate of the node.
+    Untrusted,
+    /// That certificate names another host.
+    WrongName,
+    /// That certificate has expired, or is not valid yet.
+    Outdated,
+    /// The node does not accept the observer's certificate, or demands one.
+    OwnCertificate,
+    /// The program at that address does not speak the protocol.
+    OtherProgram,
     /// The observer's time limit has passed.
     Timeout,
     /// The address is a forwarding port, and the ordinary port of its node cannot be reached.
@@ -69,15 +85,32 @@ impl Silence {
     /// Whether the node has sent an error that shows a running server. Other errors can come from any program
     /// at that address.
     pub fn shows_life(&self) -> bool {
-        use ErrorCode::{Busy, Denied, Loading, Misconf, TooManyClients};
+        use ErrorCode::{Busy, Denied, Loading, Misconf, TooManyClients, UnknownCommand};
         self.is_login_error()
-            || matches!(self.kind, SilenceKind::Reply(Busy | Loading | Denied | Misconf | TooManyClients))
+            || self.is_tls_error()
+            || matches!(
+                self.kind,
+                SilenceKind::Reply(Busy | Loading | Denied | Misconf | TooManyClients | UnknownCommand)
+            )
+    }
+
+    /// Whether the node and the observer disagree about TLS or a certificate.
+    pub fn is_tls_error(&self) -> bool {
+        use SilenceKind::{LacksTls, NeedsTls, Outdated, OwnCertificate, Untrusted, WrongName};
+        matches!(self.kind, LacksTls | NeedsTls | Outdated | OwnCertificate | Untrusted | WrongName)
+    }
+
+    /// The advice for this cause, for an observer with the options of `shoal status ADDRESS`.
+    pub fn advice(&self) -> &'static str {
+        crate::verdict::remedy(self)
     }
 
     /// The behaviour of the node, as the end of a sentence about it.
     pub fn fault(&self) -> &'static str {
-        if self.kind == SilenceKind::Reply(ErrorCode::NoPerm) {
+        if matches!(self.kind, SilenceKind::Reply(ErrorCode::NoPerm | ErrorCode::UnknownCommand)) {
             "refuses a command"
+        } else if self.is_tls_error() {
+            "cannot be asked"
         } else if self.is_login_error() {
             "refuses the login"
         } else if self.shows_life() {

@@ -2,17 +2,32 @@
 //!
 //! Both forms of `shoal status`, `--cluster check`, the console and `/ready` print this verdict.
 //! A tool adds a remark only for a fact that the nodes cannot know, such as the end of `shoal up`.
+//!
+//! Advice follows from a fact, and never from a guess:
+//!
+//! | fact | file |
+//! |---|---|
+//! | the error that the observer has got | `absence.rs` |
+//! | the error that a node reports about itself | `reported.rs`, with `remedies.rs` |
+//! | the goal of a cluster that heals itself | `healing.rs` |
+//! | a figure or a state in INFO | `words.rs` |
 
 mod absence;
+mod healing;
 mod losses;
 mod readiness;
+mod remedies;
+mod reported;
 mod start;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod tests_of_causes;
+#[cfg(test)]
+mod tests_of_reasons;
 mod words;
 
+pub(crate) use absence::remedy;
 pub use losses::unresolved_losses;
 pub use readiness::Readiness;
 pub use start::Start;
@@ -76,7 +91,7 @@ impl Verdict {
     pub fn of_seed(address: &str, problem: Option<&crate::Silence>) -> Self {
         let (text, advice) = match problem {
             Some(cause) => (absence::failure(address, cause), absence::remedy(cause)),
-            None => (format!("{address} has not named its nodes yet."), "Wait. It may be loading its data."),
+            None => (format!("{address} has not named its nodes yet."), "Wait, and repeat `shoal status`."),
         };
         Self { remarks: vec![Remark::new(Level::Critical, &text, advice)] }
     }

@@ -6,6 +6,8 @@ use shoal_tls::Refusal;
 use std::fmt;
 use std::io;
 
+const LOOKUP_FAILED: &str = "failed to lookup address information: ";
+
 /// The reason why a request failed.
 #[derive(Debug)]
 pub enum ClientError {
@@ -68,6 +70,20 @@ impl ClientError {
         matches!(self, Self::Io(error) if Refusal::of(error) == Some(Refusal::WrongName))
     }
 
+    /// The reason why TLS has refused the connection. After its handshake, only the server can refuse it.
+    pub fn tls_refusal(&self) -> Option<Refusal> {
+        match self {
+            Self::Io(error) => Refusal::of(error),
+            Self::Tls(_) => Some(Refusal::OwnCertificate),
+            _ => None,
+        }
+    }
+
+    /// Whether the name of the host has no address. The standard library has no kind for that error.
+    pub fn is_unknown_host(&self) -> bool {
+        matches!(self, Self::Io(error) if error.to_string().starts_with(LOOKUP_FAILED))
+    }
+
     /// Whether the peer has closed the connection, so that a new connection may help.
     pub fn is_disconnect(&self) -> bool {
         match self {
@@ -83,7 +99,7 @@ impl ClientError {
 /// The text of an I/O error as C programs print it, without Rust's remark on its number.
 pub fn io_error_text(error: &io::Error) -> String {
     let text = error.to_string();
-    let text = text.strip_prefix("failed to lookup address information: ").unwrap_or(&text);
+    let text = text.strip_prefix(LOOKUP_FAILED).unwrap_or(&text);
     match text.find(" (os error ") {
         Some(end) => text[..end].to_owned(),
         None => text.to_owned(),

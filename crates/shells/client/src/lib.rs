@@ -4,6 +4,7 @@
 mod address;
 mod client;
 mod error;
+mod port_kind;
 mod slot_map;
 mod stream;
 mod tls;
@@ -12,6 +13,8 @@ mod wait;
 pub use address::{Address, Timeouts};
 pub use client::Client;
 pub use error::{ClientError, io_error_text};
+pub use port_kind::{answers_with_tls, answers_without_tls};
+pub use shoal_tls::Refusal;
 pub use slot_map::{SlotMap, redirection_in};
 pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
 pub use tls::{Encryption, secure, use_tls, uses_tls};

@@ -79,7 +79,7 @@ pub fn set_read_timeout(socket: &Socket, limit: Option<Duration>) -> io::Result<
     socket.set_read_timeout(limit.map(|limit| limit.max(Duration::from_micros(1))))
 }
 
-fn connect_tcp(host: &str, port: i64, limit: Option<Duration>) -> io::Result<TcpStream> {
+pub(crate) fn connect_tcp(host: &str, port: i64, limit: Option<Duration>) -> io::Result<TcpStream> {
     let port = u16::try_from(port).map_err(|_| io::Error::other("Servname not supported for ai_socktype"))?;
     let mut addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
     sort_addresses(&mut addresses);

@@ -493,7 +493,7 @@ impl Session {
         }
         err!("Error: {error}");
         if error.is_disconnect() {
-            self.hints.explain_disconnect(&self.options.server.address());
+            self.hints.explain_disconnect(&self.options.server.address(), &self.options.server.login);
         }
         let can_continue = self.interactive || self.options.server.group.is_used();
         if can_continue && error.is_disconnect() { Ok(Err(Failed)) } else { Err(Exit(1)) }

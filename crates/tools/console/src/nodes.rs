@@ -6,13 +6,14 @@ use shoal_manager::Access;
 use shoal_manager::entrance::address_of;
 use shoal_manager::layout::silence_of;
 use shoal_planner::Silence;
+use shoal_protocol::ErrorCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The time limit for a connection and for a reply. After it, a node counts as hanging.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The name of the console's connections in CLIENT LIST.
-pub(crate) const CLIENT_NAME: &str = "shoal-console";
+pub(crate) const CLIENT_NAME: &str = shoal_protocol::info::CONSOLE_NAME;
 const REPLY_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of nodes that one request of the page asks at a time.
 const PARALLEL_MAX: usize = 128;
@@ -59,8 +60,17 @@ pub(crate) fn connect(access: &Access, address: &str) -> Result<Client, ClientEr
     let mut client = access.connect(&address_of(address), Timeouts::all(TIMEOUT))?;
     client.set_reply_bytes_max(REPLY_BYTES_MAX);
     // A user without the permission to set a name can still use the console.
-    client.call(&["CLIENT", "SETNAME", CLIENT_NAME])?;
-    Ok(client)
+    match client.run(&["CLIENT", "SETNAME", CLIENT_NAME]) {
+        // The server closes the connection after these errors, so no later reply would name the cause.
+        Err(error)
+            if error
+                .code()
+                .is_none_or(|code| matches!(code, ErrorCode::TooManyClients | ErrorCode::Denied)) =>
+        {
+            Err(error)
+        }
+        _ => Ok(client),
+    }
 }
 
 /// Explains a failed request.

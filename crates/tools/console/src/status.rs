@@ -92,7 +92,10 @@ fn role(row: &Row<'_>) -> String {
     match &row.member.observed.group {
         Some((name, _)) => format!("primary of {name}"),
         None if is_spare => "spare".to_owned(),
-        None => row.role.name().to_owned(),
+        None => match row.member.primary().filter(|id| *id != row.shard && row.shard != row.member.id) {
+            Some(feeder) => format!("replica of {feeder}"),
+            None => row.role.name().to_owned(),
+        },
     }
 }
 

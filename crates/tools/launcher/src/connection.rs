@@ -30,9 +30,17 @@ pub(crate) fn connect_to(address: &Address) -> Result<Client, ClientError> {
     let mut client = Client::connect(address, Timeouts::all(LOCAL_TIMEOUT))?;
     if let Some(password) = password() {
         // A new node refuses the password until it has the shared settings.
-        client.call(&[b"AUTH", password.as_slice()])?;
+        match client.run(&[b"AUTH", password.as_slice()]) {
+            Err(error) if error.code().is_none_or(ends_connection) => return Err(error),
+            _ => {}
+        }
     }
     Ok(client)
+}
+
+/// Whether a server closes the connection after this error, so that no later reply would name the cause.
+pub(crate) fn ends_connection(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::TooManyClients | ErrorCode::Denied)
 }
 
 /// Sends one command to a node on 127.0.0.1, and returns its reply as text.
@@ -76,9 +84,17 @@ pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client
         let host = common.text("bind-source-addr").unwrap_or_else(|| "127.0.0.1".to_owned());
         Address::Tcp { host, port: port.into() }
     };
-    let mut client = Client::connect(&address, Timeouts::all(JOIN_TIMEOUT))
-        .map_err(|_| Silence::new(SilenceKind::ConnectionRefused, "does not answer"))?;
-    log_in(&mut client, &common).map_err(|error| format!("does not answer ({error})"))?;
+    let failed = |error: ClientError| {
+        let cause = silence_of(&error);
+        // The socket of a node is missing until the node listens.
+        let is_missing =
+            matches!(&error, ClientError::Io(error) if error.kind() == std::io::ErrorKind::NotFound);
+        let kind = if is_missing { SilenceKind::ConnectionRefused } else { cause.kind };
+        Silence::new(kind, format!("{} ({cause})", cause.fault()))
+    };
+    let mut client =
+        Client::connect(&address, Timeouts::all(JOIN_TIMEOUT)).map_err(|error| failed(error.into()))?;
+    log_in(&mut client, &common).map_err(failed)?;
     Ok(client)
 }
 

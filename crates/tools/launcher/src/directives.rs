@@ -41,6 +41,13 @@ impl Directives {
         String::from_utf8(self.value(name)?).ok()
     }
 
+    /// The value of a directive in a file of shared settings. Its lines have the kind, the name, three words
+    /// about the change, and the value. A line without a value ends the sharing.
+    pub(crate) fn shared_value(&self, name: &str) -> Option<&Vec<u8>> {
+        let mut changes = self.0.iter().rev().filter(|words| words[0] == b"directive");
+        changes.find(|words| words.get(1).is_some_and(|own| own == name.as_bytes()))?.get(5)
+    }
+
     fn lines<'a>(&'a self, name: &'a [u8]) -> impl Iterator<Item = &'a Vec<Vec<u8>>> {
         self.0.iter().filter(move |words| words[0] == name)
     }

@@ -81,6 +81,7 @@ pub(crate) fn role_name(mode: Mode, answer: &Answer) -> &'static str {
     match (mode, answer.role()) {
         (Mode::Join, _) if answer.facts.link.is_some() => "replica",
         (Mode::Join, _) if answer.facts.awaits_role => "waiting",
+        (Mode::Join, _) if answer.facts.view.error().is_some() => "unknown",
         (Mode::Join, _) if answer.slots().is_empty() => "spare",
         (_, Role::Primary) => "primary",
         (_, Role::Replica) => "replica",

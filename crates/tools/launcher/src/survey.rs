@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use shoal_client::{Client, ClientError};
 use shoal_manager::layout::silence_of;
 use shoal_planner::facts::{Facts, Form, zones_in};
-use shoal_planner::{Silence, SilenceKind};
+use shoal_planner::replies::Replies;
+use shoal_planner::{Probed, Silence, SilenceKind};
 use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{info_field, property};
 
-use crate::connection::{USER_VARIABLE, connect_own};
+use crate::connection::{USER_VARIABLE, connect_own, ends_connection};
 use crate::directory::DataDirectory;
 use crate::options::Mode;
 
@@ -64,7 +65,7 @@ impl NodeReport {
         let process = directory.process(port);
         let answer = connect_own(directory, port).and_then(|mut client| match directory.mode() {
             Mode::Local => ask(client, port, form).map_err(|error| silence_of(&error)),
-            Mode::Join => examine(&mut client, port).map_err(|error| describe_refusal(&error)),
+            Mode::Join => examine(&mut client, port).map_err(describe_refusal),
         });
         Self { port, added_host: None, process, answer }
     }
@@ -102,8 +103,8 @@ impl Answer {
             replicas: field("slaves")?.parse().ok()?,
             sentinels: field("sentinels")?.parse().ok()?,
         };
-        let Facts { software, commit, .. } = Facts::read(info, "");
-        let facts = Facts { software, commit, ..Facts::default() };
+        let Facts { software, commit, faults, disk_error, sentinel_obstacles, .. } = Facts::read(info, "");
+        let facts = Facts { software, commit, faults, disk_error, sentinel_obstacles, ..Facts::default() };
         Some(Self { port, id, watched: Some(watched), facts, ..Self::default() })
     }
 
@@ -141,9 +142,13 @@ impl Answer {
         }
     }
 
-    /// `ok` or `fail`, as a cluster node says.
+    /// `ok` or `fail`, as a cluster node says, or else `unknown`.
     pub(crate) fn cluster_state(&self) -> &'static str {
-        if self.facts.is_cluster_down { "fail" } else { "ok" }
+        match self.facts.cluster_state {
+            Probed::Failed(_) => "unknown",
+            _ if self.facts.says_cluster_is_down() => "fail",
+            _ => "ok",
+        }
     }
 
     /// Whether the link to the primary is up. True for a primary.
@@ -166,28 +171,37 @@ pub(crate) fn ask(mut client: Client, port: u16, form: Form) -> Result<Answer, C
         }
         Form::Cluster => {
             match client.run(&["PING"]) {
-                Err(error) if error.code().is_some_and(|code| code != ErrorCode::Loading) => {}
+                Err(error)
+                    if error
+                        .code()
+                        .is_some_and(|code| code != ErrorCode::Loading && !ends_connection(code)) => {}
                 other => drop(other?),
             }
-            // `examine` hides the reason why this command fails.
-            client.run(&["CLUSTER", "NODES"])?;
-            let mut answer = examine(&mut client, port)?;
+            // The plans for a local cluster need all facts of each node, so any error counts for the whole node.
+            let asked_ms = shoal_manager::now_ms();
+            let info = client.text(&["INFO"])?;
+            let answered_ms = shoal_manager::now_ms();
+            let cluster_info = client.text(&["CLUSTER", "INFO"])?;
+            let (mut facts, view) =
+                Replies::of(info, cluster_info, client.text(&["CLUSTER", "NODES"])?).read();
+            facts.note_times(asked_ms, answered_ms);
+            let mut answer = Answer::of_member(port, facts, view);
             if !answer.facts.zone.is_empty() {
                 answer.zones = zones_in(&client.call(&["CLUSTER", "SHARDS"])?);
             }
-            Some(answer).filter(|answer| answer.facts.known_nodes > 0 && answer.myself().is_some())
+            Some(answer).filter(|answer| answer.facts.known_nodes() > Some(0) && answer.myself().is_some())
         }
     };
     answer.ok_or(ClientError::UnexpectedReply)
 }
 
-fn examine(client: &mut Client, port: u16) -> Result<Answer, ClientError> {
-    let (facts, view) = shoal_manager::examine(|words| client.text(words))?;
+fn examine(client: &mut Client, port: u16) -> Result<Answer, Silence> {
+    let (facts, view) =
+        shoal_manager::examine(|words| client.text(words).map_err(|error| silence_of(&error)))?;
     Ok(Answer::of_member(port, facts, view))
 }
 
-fn describe_refusal(error: &ClientError) -> Silence {
-    let cause = silence_of(error);
+fn describe_refusal(cause: Silence) -> Silence {
     let refusal = format!("{} ({cause})", cause.fault());
     let text = if cause.kind == SilenceKind::Reply(ErrorCode::NoPerm) {
         format!(
@@ -208,7 +222,9 @@ pub(crate) mod tests {
     /// The answer of a node with these replies.
     pub(crate) fn read(nodes: &str, cluster: &str, info: &str) -> Option<Answer> {
         let mut replies = [info, cluster, nodes].into_iter();
-        let (facts, view) = shoal_manager::examine(|_| replies.next().map(str::to_owned).ok_or(())).ok()?;
+        let (facts, view) =
+            shoal_manager::examine(|_| replies.next().map(str::to_owned).ok_or_else(Silence::not_running))
+                .ok()?;
         Some(Answer::of_member(0, facts, view)).filter(|answer| answer.myself().is_some())
     }
 
@@ -224,7 +240,7 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
         let answer = read(NODES, CLUSTER, "role:slave\r\nmaster_link_status:up\r\n").unwrap();
         assert_eq!((answer.id.as_str(), answer.role(), answer.is_link_up()), ("bb", Role::Replica, true));
         assert_eq!(answer.replica_of().as_deref(), Some("127.0.0.1:30001"));
-        assert_eq!((answer.cluster_state(), answer.facts.known_nodes), ("ok", 3));
+        assert_eq!((answer.cluster_state(), answer.facts.known_nodes()), ("ok", Some(3)));
         let primary = NODES.replace("myself,", "").replace("30002@40002 master", "30002@40002 myself,master");
         let answer = read(&primary, CLUSTER, "role:master\r\n").unwrap();
         assert_eq!(answer.slots(), Vec::from_iter(5461..=16383));
@@ -238,7 +254,7 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
 
     #[test]
     fn the_advice_fits_the_refusal() {
-        let text = |error: &str| describe_refusal(&ClientError::Refused(error.to_owned())).text;
+        let text = |error: &str| describe_refusal(Silence::of_reply(error)).text;
         assert!(text("NOPERM User a has no permissions").contains("Give the user this right"));
         assert!(text("NOAUTH Authentication required.").contains("Set REDISCLI_AUTH"));
         assert!(!text("ERR unknown command").contains("REDISCLI_AUTH"));

@@ -235,7 +235,8 @@ impl LinkedNode {
     fn hint(&self, error: &CallError) -> Option<&'static str> {
         match error {
             CallError::Connection(error) if error.is_disconnect() && !self.has_replied && !uses_tls() => {
-                Some(WITHOUT_TLS)
+                let address = crate::entrance::address_of(&self.node.address());
+                shoal_client::answers_with_tls(&address).then_some(WITHOUT_TLS)
             }
             _ => hint_on(error.inner_code()?, self.side),
         }

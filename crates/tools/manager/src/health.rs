@@ -65,6 +65,7 @@ impl<'a> Health<'a> {
         let is_due = |finding: &&Finding<'_>| match finding.problem {
             Problem::Down(_) => are_slots_clean,
             Problem::Identity(..)
+            | Problem::Unknown(..)
             | Problem::Unfit(..)
             | Problem::NoBusLink(..)
             | Problem::OtherClock { .. }

@@ -11,8 +11,8 @@ pub(crate) enum Side {
     Source,
 }
 
-/// A port with TLS closes a connection without TLS before the first reply.
-pub const WITHOUT_TLS: &str = "If this port uses TLS, add --tls and --cacert.";
+/// The hint for a port that has closed a connection without TLS, and has then taken part in a handshake.
+pub const WITHOUT_TLS: &str = "This port uses TLS, so add --tls and --cacert.";
 
 /// The source of an import connects to the cluster itself, so both need TLS, or neither.
 pub(crate) const SOURCE_WITH_TLS: &str =

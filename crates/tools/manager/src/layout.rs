@@ -1,13 +1,15 @@
 //! Collects the nodes of a [`Layout`] for the planner.
 //! A node is first [`listed`] by another one, and then [`answered`].
 
-use crate::client::{CallError, Cluster, LinkedNode};
+use crate::client::{Cluster, LinkedNode};
 use crate::node::Node;
 use crate::timeouts::now_ms;
-use shoal_client::ClientError;
+use shoal_client::{Address, ClientError, Refusal, answers_with_tls, answers_without_tls};
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_planner::replies::Replies;
-use shoal_planner::{Layout, Location, Observation, Silence, SilenceKind, Standing};
+use shoal_planner::{Layout, Location, Observation, Probed, Silence, SilenceKind, Standing};
+use shoal_protocol::ErrorCode;
+use shoal_protocol::error_code::without_arguments;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
@@ -32,29 +34,64 @@ pub fn answered(node: shoal_planner::Node, answer: Option<Result<Facts, Silence>
 /// Describes a failed request for the planner. A caller that can name its time limit uses
 /// [`Silence::timeout`] instead when that limit has passed.
 pub fn silence_of(error: &ClientError) -> Silence {
-    let kind = match error {
-        ClientError::Io(error) => match error.kind() {
+    let kind = match (error, error.tls_refusal()) {
+        (_, Some(Refusal::Untrusted)) => SilenceKind::Untrusted,
+        (_, Some(Refusal::WrongName)) => SilenceKind::WrongName,
+        (_, Some(Refusal::Outdated)) => SilenceKind::Outdated,
+        (_, Some(Refusal::OwnCertificate | Refusal::CertificateRequired)) => SilenceKind::OwnCertificate,
+        _ if error.is_unknown_host() => SilenceKind::UnknownHost,
+        _ if error.is_timeout() => return Silence::new(SilenceKind::Timeout, "Timeout"),
+        (ClientError::Io(error), _) => match error.kind() {
             ErrorKind::ConnectionRefused => SilenceKind::ConnectionRefused,
             ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => SilenceKind::NoRoute,
             _ => SilenceKind::Other,
         },
-        _ => error.code().map_or(SilenceKind::Other, SilenceKind::Reply),
+        (ClientError::Protocol(_), _) => SilenceKind::OtherProgram,
+        (ClientError::Refused(text), _) => return Silence::of_reply(without_arguments(text)),
+        _ => SilenceKind::Other,
     };
     Silence::new(kind, error.to_string())
+}
+
+/// Replaces a silence without a known cause, if a trial shows that only one side uses TLS.
+pub fn check_tls(address: &Address, uses_tls: bool, silence: Silence) -> Silence {
+    match silence.kind {
+        SilenceKind::Other | SilenceKind::OtherProgram if !uses_tls && answers_with_tls(address) => {
+            Silence::new(SilenceKind::NeedsTls, "That port uses TLS")
+        }
+        SilenceKind::Other | SilenceKind::Timeout if uses_tls && answers_without_tls(address) => {
+            Silence::new(SilenceKind::LacksTls, "That port does not use TLS")
+        }
+        _ => silence,
+    }
+}
+
+/// Keeps the refusal of one question as an unknown fact, if the connection can take further questions.
+///
+/// # Errors
+/// The connection has failed, or the node closes it because it is full.
+pub fn probed(answer: Result<String, Silence>) -> Result<Probed<String>, Silence> {
+    match answer {
+        Err(error) if !matches!(error.kind, SilenceKind::Reply(code) if code != ErrorCode::TooManyClients) => {
+            Err(error)
+        }
+        answer => Ok(answer.into()),
+    }
 }
 
 /// Asks a cluster node for all that a verdict needs. Also returns the nodes that it knows.
 /// `ask` sends one command.
 ///
 /// # Errors
-/// The node does not answer INFO.
-pub fn examine<E>(mut ask: impl FnMut(&[&str]) -> Result<String, E>) -> Result<(Facts, Vec<Node>), E> {
+/// The node does not answer INFO, or its connection ends.
+pub fn examine(
+    mut ask: impl FnMut(&[&str]) -> Result<String, Silence>,
+) -> Result<(Facts, Vec<Node>), Silence> {
     let asked_ms = now_ms();
     let info = ask(&["INFO"])?;
     let answered_ms = now_ms();
-    // A node that loads its data may refuse these commands.
-    let [cluster_info, cluster_nodes] =
-        ["INFO", "NODES"].map(|word| ask(&["CLUSTER", word]).unwrap_or_default());
+    let cluster_info = probed(ask(&["CLUSTER", "INFO"]))?;
+    let cluster_nodes = probed(ask(&["CLUSTER", "NODES"]))?;
     let (mut facts, nodes) = Replies { info, cluster_info, cluster_nodes }.read();
     facts.note_times(asked_ms, answered_ms);
     Ok((facts, nodes))
@@ -63,8 +100,10 @@ pub fn examine<E>(mut ask: impl FnMut(&[&str]) -> Result<String, E>) -> Result<(
 /// Adds the facts that only a verdict needs to the result of [`collect`].
 pub(crate) fn complete(cluster: &mut Cluster, layout: &mut Layout) {
     let facts_of = |member: &mut LinkedNode| {
-        let ask =
-            |words: &[&str]| Ok::<_, CallError>(member.call(words)?.as_text().unwrap_or_default().into());
+        let ask = |words: &[&str]| {
+            let reply = member.call(words).map_err(|error| error.silence())?;
+            Ok(reply.as_text().unwrap_or_default().into())
+        };
         examine(ask).ok().map(|(facts, _)| facts)
     };
     for (member, node) in cluster.members.iter_mut().zip(&mut layout.nodes) {

@@ -12,10 +12,12 @@ const LINK_WAIT: Duration = Duration::from_secs(10);
 
 /// Says why a replica receives nothing.
 pub(crate) fn fault(replica: &mut LinkedNode) -> String {
-    let cause = if lacks_password(replica) {
-        "It has no masterauth: CONFIG SET masterauth gives it the password of its master, and its configuration file needs it, too."
-    } else {
-        "Its log names the reason."
+    let info = replica.call(&["INFO", "replication"]).ok();
+    let link = info.and_then(|info| Facts::read(&info.as_text()?, "").link);
+    let cause = match link.as_ref().and_then(|link| link.error.last()) {
+        _ if lacks_password(replica) => "It has no masterauth: CONFIG SET masterauth gives it the password of its master, and its configuration file needs it, too.".to_owned(),
+        Some(error) => format!("Its last error is: {}", shoal_planner::text::printable(&error.text)),
+        None => "Its log names the reason.".to_owned(),
     };
     format!("Node {} gets no data, because the link to its master is down. {cause}", replica.node.address())
 }

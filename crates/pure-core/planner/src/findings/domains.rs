@@ -2,6 +2,7 @@
 
 use crate::facts::{Facts, Form};
 use crate::layout::{Layout, Node};
+use crate::node_fault::NodeFault;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -155,13 +156,23 @@ pub fn domains(layout: &Layout) -> Vec<Domain<'_>> {
 /// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node
 /// has slots, and while the observer cannot ask a node that runs.
 pub fn losses<'a>(layout: &'a Layout) -> Vec<(Domain<'a>, Option<Harm<'a>>)> {
-    if layout.nodes.iter().any(|node| node.refuses_login() || node.is_out_of_reach()) {
+    let is_unknown = |node: &Node| {
+        node.refuses_login()
+            || node.is_out_of_reach()
+            || node.facts().is_some_and(|facts| facts.unknown().next().is_some())
+    };
+    if layout.nodes.iter().any(is_unknown) {
         return Vec::new();
     }
-    let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
+    let mut shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
+    for shard in &mut shards {
+        shard.working.retain(|node| !node.facts().is_some_and(cannot_write));
+    }
+    // A shard that fails already survives no loss.
+    let failing = shards.iter().find_map(Shard::present_harm);
     let working = domains(layout).into_iter().filter(|domain| !domain.is_lost() && !shards.is_empty());
     let with_harm = |domain: Domain<'a>| {
-        let harm = harm(&shards, &|node| domain.has(node), false);
+        let harm = harm(&shards, &|node| domain.has(node), false).or(failing);
         (domain, harm)
     };
     working.map(with_harm).collect()
@@ -184,6 +195,14 @@ pub(super) fn can_serve(node: &Node) -> bool {
         && node.durability().is_none_or(|report| report.state != "cannot_save")
 }
 
+/// Whether the disk of a node makes writes fail, or would do so after its promotion.
+pub(super) fn cannot_write(facts: &Facts) -> bool {
+    let is_fatal = |fault: &NodeFault| {
+        matches!(fault, NodeFault::Disk { .. }) && (fault.stops_writes() || facts.link.is_some())
+    };
+    facts.faults.iter().any(is_fatal) || facts.has_append_only_file && facts.has_full_disk()
+}
+
 pub(super) fn is_unlinked(node: &Node) -> bool {
     node.facts().and_then(|facts| facts.link.as_ref()).is_some_and(|link| !link.is_up)
 }
@@ -191,7 +210,10 @@ pub(super) fn is_unlinked(node: &Node) -> bool {
 /// One sentence about the zones and one about the machines, if the cluster has several.
 pub fn answers(layout: &Layout) -> Vec<String> {
     // The last copy of a stopped shard can be anywhere.
-    let is_down = layout.owners().any(Node::is_lost);
+    // A durable shard replaces a primary that cannot write. Another shard refuses writes until the disk works.
+    let refuses =
+        |facts: &Facts| facts.says_cluster_is_down() || facts.durability.is_none() && cannot_write(facts);
+    let is_down = layout.owners().any(|owner| owner.is_lost() || owner.facts().is_some_and(refuses));
     let answer = |losses: &[(Domain<'_>, Option<Harm<'_>>)]| {
         let kind = losses.first()?.0.kind.name();
         let names = |is_harmless| -> Vec<&str> {
@@ -239,6 +261,14 @@ impl<'a> Shard<'a> {
         }
         left.retain(|node| may_vote(node));
         (2 * most_in_contact(&left) <= self.voters?).then_some(Harm::ShardMajority(self.primary))
+    }
+
+    /// The harm that the shard has without any further loss.
+    fn present_harm(&self) -> Option<Harm<'a>> {
+        if self.working.is_empty() {
+            return Some(Harm::WholeShard(self.primary));
+        }
+        (2 * self.working.len() <= self.voters?).then_some(Harm::ShardMajority(self.primary))
     }
 
     /// Whether the shard fails over and serves without most primaries.

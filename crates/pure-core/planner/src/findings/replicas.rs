@@ -10,7 +10,8 @@ const LAG_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) fn of_node<'a>(layout: &Layout, node: &'a Node, facts: &'a Facts) -> Vec<Finding<'a>> {
     let mut found = Vec::from_iter(link(layout, node, facts).map(|problem| problem.at(Level::Warning)));
-    if !facts.is_loading && facts.link.is_some() != node.primary().is_some() {
+    let has_listed_role = layout.form != Form::Cluster || layout.knows_slots();
+    if has_listed_role && !facts.is_loading && facts.link.is_some() != node.primary().is_some() {
         // In a cluster, the node redirects the clients to the right primary.
         let refuses_writes = layout.form != Form::Cluster && layout.serves(node);
         found.push(Problem::OtherRole(node).at(Level::critical_if(refuses_writes)));
@@ -18,8 +19,8 @@ pub(super) fn of_node<'a>(layout: &Layout, node: &'a Node, facts: &'a Facts) -> 
     // A cluster knows all its replicas, and each of them speaks for itself.
     if layout.form != Form::Cluster {
         let is_listed = |address: &str| layout.nodes.iter().any(|other| other.address == address);
-        let unlisted = facts.broken_syncs.iter().filter(|address| !is_listed(address));
-        found.extend(unlisted.map(|address| Problem::BrokenSync(node, address).at(Level::Warning)));
+        let unlisted = facts.broken_syncs.iter().filter(|broken| !is_listed(&broken.address));
+        found.extend(unlisted.map(|broken| Problem::BrokenSync(node, broken).at(Level::Warning)));
     }
     found
 }

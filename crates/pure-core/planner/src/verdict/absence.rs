@@ -3,6 +3,8 @@
 //! The advice follows from what was seen. A node that shows any sign of life is never to be started, replaced
 //! or removed.
 
+use super::healing;
+use super::remedies::{self, CLOSE_CLIENTS, Caller};
 use crate::facts::{Facts, Form};
 use crate::findings::other_cluster;
 use crate::layout::{Layout, Node, Standing, is_loopback};
@@ -11,7 +13,8 @@ use shoal_protocol::ErrorCode;
 
 const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
 const START: &str = "Start the server. If it has crashed, its log names the reason.";
-const UNKNOWN_CAUSE: &str = "Check its address, its log, and whether it needs --tls.";
+const UNKNOWN_CAUSE: &str =
+    "The cause of that error is unknown. Check the address, and the log of that server.";
 
 /// Says what a node does, followed by its error.
 pub(super) fn failure(node: &str, cause: &Silence) -> String {
@@ -23,7 +26,7 @@ pub(super) fn failure(node: &str, cause: &Silence) -> String {
 }
 
 /// The advice for the cause of a failed request.
-pub(super) fn remedy(cause: &Silence) -> &'static str {
+pub(crate) fn remedy(cause: &Silence) -> &'static str {
     match cause.kind {
         SilenceKind::NotRunning | SilenceKind::ConnectionRefused => START,
         SilenceKind::NoRoute => NETWORK,
@@ -32,16 +35,38 @@ pub(super) fn remedy(cause: &Silence) -> &'static str {
         }
         SilenceKind::ForwardingPort => "Give the ordinary port of a node. Only that one shows the cluster.",
         SilenceKind::Reply(code) => remedy_of_reply(code),
-        SilenceKind::OtherId | SilenceKind::NotAsked | SilenceKind::Other => UNKNOWN_CAUSE,
+        SilenceKind::UnknownHost => "Correct the host name, or its entry in DNS.",
+        SilenceKind::NeedsTls => "Add --tls, and give the CA with --cacert.",
+        SilenceKind::LacksTls => "Leave out --tls, or give the tls-port of that server.",
+        SilenceKind::Untrusted => "Give the CA of its certificate with --cacert.",
+        SilenceKind::WrongName => "Use a host name that its certificate has, or give that name with --sni.",
+        SilenceKind::Outdated => {
+            "Replace its certificate. If the dates are right, set the clock of this machine."
+        }
+        SilenceKind::OwnCertificate => {
+            "Give a certificate of a CA that the server trusts, with --cert and --key."
+        }
+        SilenceKind::OtherProgram => {
+            "Another program answers at that address. Correct the address or the port."
+        }
+        SilenceKind::OtherId => {
+            "Check which node should have that address, and the address that it announces."
+        }
+        SilenceKind::NotAsked => "Remove the cause of that error on this machine.",
+        SilenceKind::Other => UNKNOWN_CAUSE,
     }
 }
 
 fn remedy_of_reply(code: ErrorCode) -> &'static str {
     match code {
-        ErrorCode::TooManyClients => "Close idle clients, or raise maxclients and the limit of open files.",
+        ErrorCode::TooManyClients => CLOSE_CLIENTS,
+        ErrorCode::UnknownCommand => {
+            "`shoal status` needs that command under its usual name. Remove its rename-command line, and restart the \
+             server. An ACL rule can forbid the command instead."
+        }
         ErrorCode::Denied => "It is in protected mode. Give it a password, or ask it from its own machine.",
         ErrorCode::NoAuth => "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user.",
-        ErrorCode::WrongPass => "Check the user and the password.",
+        ErrorCode::WrongPass | ErrorCode::InvalidPassword => "Check the user and the password.",
         ErrorCode::NoPasswordSet | ErrorCode::AuthFailed => {
             "The user default takes no password there. Name your user with --user, or leave the password out."
         }
@@ -68,27 +93,41 @@ pub(super) fn absence(layout: &Layout, node: &Node) -> (String, String) {
     // A cluster drops the address of a node when one with another id answers there.
     if node.address.ends_with(":0") {
         let text = format!("The {role} {} has lost its address to a new node.", node.id);
-        let advice = "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.";
-        return (text, format!("{advice}{}", succession(layout, node)));
+        return (text, advice_for_reused_address(layout, node));
     }
     match node.silence() {
         Some(cause) if cause.shows_life() => (failure(&name, cause), remedy(cause).to_owned()),
         Some(cause) if cause.kind != SilenceKind::NotRunning && has_contact(layout, node) => {
             out_of_reach(&name, node, cause)
         }
-        Some(cause) => (failure(&name, cause), advice_for_loss(layout, node, remedy(cause))),
-        None => {
-            let text = format!("Other nodes cannot reach the {role} {}.", node.address);
-            let advice = if node.shows_life() {
-                "It runs. If it has just returned, wait. Otherwise check the network between the nodes, and their \
-                 cluster-secret."
-                    .to_owned()
-            } else {
-                advice_for_loss(layout, node, NETWORK)
-            };
-            (text, advice)
+        Some(cause) if cause.kind == SilenceKind::OtherId => {
+            (failure(&name, cause), advice_for_reused_address(layout, node))
         }
+        Some(cause) => (failure(&name, cause), advice_for_loss(layout, node, remedy(cause))),
+        None => unreached_by_others(layout, node, role),
     }
+}
+
+fn unreached_by_others(layout: &Layout, node: &Node, role: &str) -> (String, String) {
+    let text = format!("Other nodes cannot reach the {role} {}", node.address);
+    if !node.shows_life() {
+        return (format!("{text}."), advice_for_loss(layout, node, NETWORK));
+    }
+    let errors = layout.nodes.iter().filter_map(|other| other.facts()?.bus_error(&node.id));
+    match errors.max_by_key(|trouble| trouble.is_lasting()) {
+        Some(trouble) => (format!("{text} on the bus: {}.", trouble.text), remedies::of(trouble, Caller::Bus)),
+        None => (
+            format!("{text}."),
+            "It runs, and they report no error. If it has just returned, wait. Otherwise check that no firewall drops \
+             the packets between them."
+                .to_owned(),
+        ),
+    }
+}
+
+fn advice_for_reused_address(layout: &Layout, node: &Node) -> String {
+    let by_hand = "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.";
+    healing::for_reused_address(layout).unwrap_or_else(|| by_hand.to_owned()) + &succession(layout, node)
 }
 
 /// Whether another server has a link to the node.
@@ -105,7 +144,7 @@ fn has_contact(layout: &Layout, node: &Node) -> bool {
 fn out_of_reach(name: &str, node: &Node, cause: &Silence) -> (String, String) {
     let text = format!("{} Other servers still have a link to it.", failure(name, cause));
     // A process that has ended closes its links. One that is stopped keeps them, and so does a lost machine.
-    if cause.kind == SilenceKind::Timeout {
+    if matches!(cause.kind, SilenceKind::Timeout | SilenceKind::UnknownHost | SilenceKind::OtherProgram) {
         return (text, format!("{} If it has failed, the other servers notice that soon.", remedy(cause)));
     }
     if is_loopback(&node.address) && cause.kind == SilenceKind::ConnectionRefused {
@@ -114,8 +153,8 @@ fn out_of_reach(name: &str, node: &Node, cause: &Silence) -> (String, String) {
                       replica-announce-ip.";
         return (text, advice.to_owned());
     }
-    let advice = "Check the way from here: firewalls, its directive bind, the address that it announces, and --tls. If it \
-                  has just failed, the other servers notice that soon.";
+    let advice = "Check the way from here: firewalls, its directive bind, and the address that it announces. If it has \
+                  just failed, the other servers notice that soon.";
     (text, advice.to_owned())
 }
 
@@ -125,10 +164,8 @@ fn advice_for_loss(layout: &Layout, node: &Node, first_step: &str) -> String {
         && node.silence().is_some_and(|cause| cause.kind == SilenceKind::Timeout);
     if layout.serves(node) || layout.form != Form::Cluster || may_only_hang {
         format!("{first_step}{}", succession(layout, node))
-    } else if layout.goal().is_some() {
-        format!(
-            "{first_step} If it is lost permanently, start an empty node. The cluster then repairs itself."
-        )
+    } else if let Some(advice) = healing::for_lost_member(layout) {
+        format!("{first_step} {advice}")
     } else {
         format!("{first_step} If it is lost permanently, remove it from the cluster.")
     }

@@ -75,7 +75,7 @@ fn own_lack(facts: &Facts, info: &str) -> Option<String> {
 fn missing_contact(facts: &Facts) -> Option<String> {
     if facts.link.as_ref().is_some_and(|link| !link.is_up) {
         Some("The replica has not reached its primary yet.".to_owned())
-    } else if facts.is_cluster_down {
+    } else if facts.says_cluster_is_down() {
         Some("The node has not found a working cluster yet.".to_owned())
     } else {
         // `primary_differs` and `not_on_disk` last until a rolling restart has changed `durability` on all

@@ -5,13 +5,16 @@
 //! node, ends the calm for all findings, because that fault may be their cause.
 
 use super::Remark;
+use super::reported::{link_trouble, may_overflow};
 use super::words::named;
 use crate::facts::{Facts, Form, Pause};
+use crate::findings::sentinels::subject;
 use crate::findings::{Finding, Level, Problem, Weakness, unfolded};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use crate::silence::SilenceKind;
 use shoal_protocol::ErrorCode;
+use shoal_protocol::trouble::Trouble;
 
 /// A new process has this time to find its links and votes. It equals the default of `cluster-node-timeout`.
 const SETTLING_S: u64 = 15;
@@ -140,12 +143,15 @@ impl<'a> Start<'a> {
             Problem::LostDomain(_, effects) => effects.iter().all(|effect| self.follows(&effect.problem)),
             Problem::Absent(node) | Problem::Loading(node) => self.has(node),
             Problem::NoBusLink(one, other) => self.has(one) || self.has(other),
-            Problem::Copying(replica, _) | Problem::Unlinked(replica, _) | Problem::Unfed(replica) => {
-                let primary = replica.primary().and_then(|id| self.layout.node(id));
-                let has_overflowed =
-                    primary.and_then(Node::facts).is_some_and(|facts| facts.has_dropped_output);
-                !has_overflowed && (self.has(replica) || primary.is_some_and(|primary| self.has(primary)))
-                    || has_any && self.changes_roles()
+            Problem::Copying(replica, link) | Problem::Unlinked(replica, link) => {
+                let trouble = link_trouble(self.layout, replica, link);
+                !trouble.is_some_and(Trouble::is_lasting) && self.explains_link(replica)
+            }
+            Problem::Unfed(replica) => self.explains_link(replica),
+            Problem::Obstacle(obstacle, sentinels) => {
+                !obstacle.trouble.is_lasting()
+                    && (sentinels.iter().all(|sentinel| self.has(sentinel))
+                        || subject(self.layout, obstacle).is_some_and(|node| self.has(node)))
             }
             Problem::OtherRole(_) | Problem::Paused(_, Pause::Failover | Pause::Shutdown) => has_any,
             Problem::Fault(primary, NodeFault::TooFewReplicas) => {
@@ -166,7 +172,9 @@ impl<'a> Start<'a> {
                 nodes.iter().all(|node| self.has(node)) || self.layout.owners().any(|owner| self.has(owner))
             }
             Problem::Unowned(_) => self.is_founding || self.has_outdated_views(),
-            Problem::GoalAhead(goal) if self.layout.owners().next().is_none() => {
+            Problem::GoalAhead(goal)
+                if self.layout.knows_slots() && self.layout.owners().next().is_none() =>
+            {
                 self.is_founding && goal.state != "paused"
             }
             Problem::GoalAhead(goal) => has_any && goal.state != "paused",
@@ -176,6 +184,13 @@ impl<'a> Start<'a> {
             Problem::NoQuorum { .. } => self.layout.sentinels.iter().any(|sentinel| self.has(sentinel)),
             _ => false,
         }
+    }
+
+    fn explains_link(&self, replica: &Node) -> bool {
+        let primary = replica.primary().and_then(|id| self.layout.node(id));
+        !may_overflow(self.layout, replica)
+            && (self.has(replica) || primary.is_some_and(|primary| self.has(primary)))
+            || !self.starting.is_empty() && self.changes_roles()
     }
 
     /// Whether a weakness ends by itself when the members have their links.
@@ -236,7 +251,10 @@ fn is_awaited(layout: &Layout, node: &Node) -> bool {
         && node.silence().is_none_or(|cause| cause.kind != SilenceKind::NotRunning)
         && !node.address.ends_with(":0")
         && running.peek().is_some()
-        && running.all(|facts| has_run_for_less(facts, REUNION_S) && facts.unheard.contains(&node.id))
+        && running.all(|facts| {
+            has_run_for_less(facts, REUNION_S)
+                && facts.view.seen().is_some_and(|view| view.unheard.contains(&node.id))
+        })
 }
 
 /// Whether all nodes are new and empty, want the same cluster, and get no calls that they must refuse.
@@ -250,6 +268,7 @@ fn is_founding(layout: &Layout) -> bool {
             && facts.foreign_caller.is_none()
     };
     layout.form == Form::Cluster
+        && layout.knows_slots()
         && layout.owners().next().is_none()
         && layout.nodes.iter().filter_map(Node::facts).all(is_founder)
 }

@@ -1,7 +1,8 @@
 //! The verdicts on small layouts.
 
 use super::*;
-use crate::facts::Facts;
+use crate::Probed;
+use crate::facts::{Facts, View};
 use crate::findings::tests::{DURABLE, facts_of, layout};
 use crate::silence::{Silence, SilenceKind};
 
@@ -10,6 +11,10 @@ const SPREAD: &str = "abc bca cab";
 fn texts(layout: &Layout) -> Vec<String> {
     let text = |remark: Remark| format!("{}: {}", remark.level.name(), remark.text);
     Verdict::of(layout).remarks.into_iter().map(text).collect()
+}
+
+fn suspecting(suspects: Vec<String>) -> Probed<View> {
+    Probed::Seen(View { suspects, ..View::default() })
 }
 
 /// A healthy durable cluster in which each node of the machine `c` is changed.
@@ -61,7 +66,7 @@ fn the_sentences_of_a_node_about_itself_are_shown() {
 #[test]
 fn a_node_that_is_kept_out_is_named_before_the_effects() {
     let layout = with_change("", |facts| {
-        facts.is_cluster_down = true;
+        facts.cluster_state = Facts::read("", "cluster_state:fail").cluster_state;
         facts.identity_fault = Some("It is a copy.".to_owned());
     });
     assert_eq!(texts(&layout)[0], "critical: c:02 reports: It is a copy.");
@@ -83,7 +88,7 @@ fn no_takeover_is_advised_beside_calls_from_another_cluster() {
     assert!(advises_takeover(&layout));
     let facts = facts_of(&mut layout.nodes[1]);
     facts.foreign_caller = Some("a:00".to_owned());
-    facts.suspects = vec!["n00".to_owned()];
+    facts.view = suspecting(vec!["n00".to_owned()]);
     assert!(!advises_takeover(&layout));
 }
 
@@ -145,7 +150,7 @@ fn a_cut_link_is_a_fault_and_makes_the_third_machine_necessary() {
         // One direction is enough.
         let ids = ["n00", "n12", "n21"].map(str::to_owned);
         for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
-            facts_of(node).suspects = ids.to_vec();
+            facts_of(node).view = suspecting(ids.to_vec());
         }
         assert_eq!(texts(&layout), ["warning: c:02 cannot reach a:00 on the bus."]);
         assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except b."]);
@@ -169,7 +174,7 @@ fn another_secret_is_named_if_it_cuts_off_a_member() {
     let first = |machine: &str, suspects: &[&str]| {
         texts(&with_change("", |facts| {
             facts.secret_mismatch = Some(machine.to_owned());
-            facts.suspects = suspects.iter().map(|id| (*id).to_owned()).collect();
+            facts.view = suspecting(suspects.iter().map(|id| (*id).to_owned()).collect());
         }))
         .into_iter()
         .find(|text| text.contains("secret"))
@@ -185,7 +190,7 @@ fn another_secret_is_named_if_it_cuts_off_a_member() {
 fn a_caller_of_another_cluster_is_named_if_a_member_is_missing() {
     let first = |suspects: &[&str]| {
         texts(&with_change("cluster_foreign_caller:d:1 (test)\n", |facts| {
-            facts.suspects = suspects.iter().map(|id| (*id).to_owned()).collect();
+            facts.view = suspecting(suspects.iter().map(|id| (*id).to_owned()).collect());
         }))
         .into_iter()
         .find(|text| text.contains("another cluster"))

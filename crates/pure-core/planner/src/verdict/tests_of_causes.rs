@@ -24,7 +24,7 @@ fn after_restart(shards: &str, uptime_s: u64) -> Layout {
     change(&mut layout, "c", |node| {
         let facts = facts_of(node);
         facts.uptime_s = uptime_s;
-        facts.is_cluster_down = true;
+        facts.cluster_state = Facts::read("", "cluster_state:fail").cluster_state;
         facts.link.iter_mut().for_each(|link| link.is_up = false);
         let report = facts.durability.as_mut().unwrap();
         report.holds = false;

@@ -1,6 +1,8 @@
 //! Puts findings into words.
 
 use super::absence::absence;
+use super::remedies::FREE_SPACE;
+use super::{healing, reported};
 use crate::facts::{CopyReport, Facts, Pause};
 use crate::findings::COPY_LAG_MAX_MS;
 use crate::findings::{Problem, Weakness};
@@ -9,12 +11,19 @@ use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
 
 const READ_KEPT: &str = "If keys, functions or search indexes are missing, `shoal restore FILE ADDRESS` can load the file into an empty server, where you can read them. Delete the file otherwise.";
-const FREE_SPACE: &str = "Free disk space, or enlarge the disk.";
 
 /// The text and the advice.
 pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
-    let (text, advice) = match problem {
-        Problem::Absent(node) => return Some(absence(layout, node)),
+    if let Problem::Absent(node) = problem {
+        return Some(absence(layout, node));
+    }
+    let own = || of_state(layout, problem).map(|(text, advice)| (text, advice.to_owned()));
+    let (text, advice) = reported::words(layout, problem).or_else(own)?;
+    Some((format!("{}.", text.trim_end_matches('.')), healing::advice(layout, problem).unwrap_or(advice)))
+}
+
+fn of_state(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'static str)> {
+    Some(match problem {
         Problem::Replaced(node) => {
             (format!("The node {} is absent, and no shard needs it", node.id), "The cluster will forget it.")
         }
@@ -36,28 +45,26 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
             "They cost far less if the prefix contains a hash tag, such as {jobs}. The application then uses new keys, so empty its queues first.",
         ),
         Problem::Promise(primary, weakness) => promise(layout, primary, weakness)?,
-        Problem::NoQuorum { group, needed, running } => (
+        Problem::NoQuorum { group, needed, known, .. } if known < needed => (
+            format!(
+                "A failover of {group} needs {needed} Sentinels because of its quorum, and only {known} are known"
+            ),
+            "Add Sentinels, or lower the quorum with `SENTINEL SET NAME quorum NUMBER` on each Sentinel.",
+        ),
+        Problem::NoQuorum { group, needed, running, .. } => (
             format!("A failover of {group} needs {needed} Sentinels, and only {running} can be reached"),
             "Start the Sentinels that do not run, and check the network to the others.",
+        ),
+        Problem::NoCandidate(Node { address, .. }) => (
+            format!("No replica can take over from {address}, because all have replica-priority 0"),
+            "Give one of them a replica-priority above 0.",
         ),
         Problem::Fault(primary, NodeFault::TooFewReplicas) if has_enough_replicas(layout, primary) => (
             of_node(problem)?.0,
             "Enough replicas run, but they lag or have no link. Check their logs, the network and min-replicas-max-lag.",
         ),
-        Problem::Copying(replica, _) | Problem::Unlinked(replica, _) if may_overflow(layout, replica) => (
-            of_node(problem)?.0,
-            "Its primary has disconnected a client whose output grew too large. If the copy begins again and again, raise \
-             client-output-buffer-limit replica there. The logs of both have the reason.",
-        ),
         _ => of_node(problem).or_else(|| difference(problem)).or_else(|| of_cluster(layout, problem))?,
-    };
-    Some((format!("{}.", text.trim_end_matches('.')), advice.to_owned()))
-}
-
-fn may_overflow(layout: &Layout, replica: &Node) -> bool {
-    let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
-    let link = replica.facts().and_then(|facts| facts.link.as_ref());
-    primary.is_some_and(|primary| primary.has_dropped_output) && link.is_some_and(|link| !link.protects_data)
+    })
 }
 
 fn has_enough_replicas(layout: &Layout, primary: &Node) -> bool {
@@ -92,11 +99,6 @@ fn of_replication(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             format!("The replica {address} gets no changes from its primary"),
             "If this lasts, check the network between them, and the logs of both.",
         ),
-        Problem::BrokenSync(Node { address, .. }, replica) => (
-            format!("The synchronisation of the replica {replica} with {address} has broken off"),
-            "The logs of both have the reason. If it begins again and again, check client-output-buffer-limit replica \
-             and repl-timeout. If you have stopped that replica, this warning ends within a minute.",
-        ),
         Problem::OtherRole(node) => (
             match node.primary() {
                 Some(_) => format!("{} is listed as a replica, but is a primary", node.address),
@@ -110,34 +112,13 @@ fn of_replication(problem: &Problem<'_>) -> Option<(String, &'static str)> {
 
 fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
     Some(match problem {
-        Problem::Copying(Node { address, .. }, link) => (
-            format!("{address} is copying the data of {}", link.primary),
-            "Wait. It cannot take over until then.",
-        ),
         Problem::Loading(Node { address, .. }) => {
             (format!("{address} is loading its data"), "Wait. It refuses requests until then.")
         }
-        Problem::Unlinked(Node { address, .. }, link) if link.protects_data => (
-            format!("The replica {address} keeps data that its primary {} has lost", link.primary),
-            "If it does not take over by itself, promote it. In a cluster, send it CLUSTER FAILOVER.",
-        ),
-        Problem::Unlinked(Node { address, .. }, link) if link.primary.starts_with(':') => (
-            format!("The replica {address} does not know the address of its primary"),
-            "It learns the address when the primary runs and has joined.",
-        ),
-        Problem::Unlinked(Node { address, .. }, link) => (
-            format!("The replica {address} has no link to its primary {}", link.primary),
-            "If the primary runs, check masterauth and the log of the replica.",
-        ),
         Problem::Behind(Node { address, .. }, bytes) => (
             format!("The replica {address} is {} behind its primary", shown_bytes(*bytes)),
             "Check its load and the network. A failover now can lose these writes.",
         ),
-        Problem::Fault(node, fault @ NodeFault::Disk { .. })
-            if node.facts().is_some_and(Facts::has_full_disk) =>
-        {
-            (format!("{} {fault}, because its disk is full", node.address), FREE_SPACE)
-        }
         Problem::KeptFile(node, name, facts) => (kept_text(node, name, facts), READ_KEPT),
         Problem::DiskFull(Node { address, .. }) => (format!("The disk of {address} is full"), FREE_SPACE),
         Problem::DiskNear(Node { address, .. }, bytes) => (
@@ -272,8 +253,9 @@ fn of_cluster(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'stati
             format!("{count} slots have no owner"),
             match layout.goal() {
                 Some(_) => "The nodes assign them. CLUSTER GOAL says what they wait for.",
+                None if layout.owners().next().is_some() => "`shoal cli --cluster fix` gives them an owner.",
                 None => {
-                    "`shoal cli --cluster create` forms a new cluster, and `--cluster fix` repairs an existing one."
+                    "No node has slots. `shoal cli --cluster create` forms a new cluster, and `--cluster fix` repairs an existing one."
                 }
             },
         ),
@@ -286,10 +268,6 @@ fn of_cluster(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'stati
                 "paused" => "CLUSTER GOAL RESUME continues its steps.",
                 _ => "The nodes continue by themselves when nothing is in their way.",
             },
-        ),
-        Problem::NoBusLink(node, other) => (
-            format!("{} cannot reach {} on the bus", node.address, other.address),
-            "Both nodes run. If this lasts, check the network and the firewalls between them.",
         ),
         Problem::Down(nodes) => (
             format!("The cluster is down for the clients of {}", named(nodes)),

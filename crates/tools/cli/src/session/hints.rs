@@ -1,15 +1,23 @@
 //! Advice for errors that an option avoids. It goes to standard error, once in a run.
 
-use shoal_client::{Address, Client, Timeouts};
+use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_manager::Login;
 use shoal_protocol::ErrorCode;
+use shoal_protocol::error_code::without_arguments;
+use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::value::Value;
 use shoal_terminal::output::err;
 use std::time::Duration;
 
 /// The time for the connection that shows whether a server still answers.
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
-const CLOSED_BY_SERVER: &str = "The server still answers, and has closed only this connection. Its log says if the request or \
-    the reply has exceeded a limit, such as client-query-buffer-limit, client-output-buffer-limit or maxmemory.";
+const STILL_ANSWERS: &str = "The server still answers, and has closed only this connection.";
+/// The fields of INFO that count the clients that a limit has disconnected, and the directives of these limits.
+const LIMITS: [(&str, &str); 3] = [
+    ("client_query_buffer_limit_disconnections", "client-query-buffer-limit"),
+    ("client_output_buffer_limit_disconnections", "client-output-buffer-limit or maxmemory"),
+    ("evicted_clients", "maxmemory-clients or maxmemory"),
+];
 
 /// The kinds of errors, and the advice for them.
 const HINTS: [(&[ErrorCode], &str); 3] = [
@@ -51,16 +59,23 @@ impl Hints {
         }
     }
 
-    /// Explains a connection that was closed before its first reply. A port with TLS does that to each
-    /// connection without TLS, and a limit only to one. So a second connection tells them apart.
-    pub(crate) fn explain_disconnect(&mut self, address: &Address) {
+    /// Explains a connection that was closed before its first reply, as far as a second connection shows the
+    /// cause.
+    pub(crate) fn explain_disconnect(&mut self, address: &Address, login: &Login) {
         if std::mem::replace(&mut self.is_tls_settled, true) {
             return;
         }
         let Ok(mut client) = Client::connect(address, Timeouts::all(PROBE_LIMIT)) else { return };
-        match client.call(&["PING"]) {
-            Ok(_) => err!("Hint: {CLOSED_BY_SERVER}"),
-            Err(error) if error.is_disconnect() && !shoal_client::uses_tls() => {
+        let logged_in = login.words().map_or(Ok(()), |words| client.call(&words).map(drop));
+        match logged_in.and_then(|()| client.text(&["INFO"])) {
+            Ok(info) => err!("Hint: {STILL_ANSWERS} {}", reasons_in(&info)),
+            Err(ClientError::Refused(error)) => {
+                err!(
+                    "Hint: {STILL_ANSWERS} The reason is unknown, because INFO has failed: {}",
+                    without_arguments(&error)
+                );
+            }
+            Err(_) if !shoal_client::uses_tls() && shoal_client::answers_with_tls(address) => {
                 err!("Hint: {}", shoal_manager::WITHOUT_TLS);
             }
             Err(_) => {}
@@ -74,5 +89,43 @@ impl Hints {
             *stage = Stage::Printed;
             err!("Hint: {text}");
         }
+    }
+}
+
+/// The reasons for a closed connection for which INFO has evidence.
+fn reasons_in(info: &str) -> String {
+    let mut sentences = Vec::new();
+    if info_field(info, "forwarded_requests").is_some() {
+        sentences.push(
+            "This is a forwarding port. It closes a connection if the primary of a request fails, because the outcome of \
+             that request is unknown. `shoal status` shows the state of the cluster.".to_owned(),
+        );
+    }
+    let reached =
+        Vec::from_iter(LIMITS.iter().filter(|(field, _)| info_count(info, field) > 0).map(|(_, name)| *name));
+    if !reached.is_empty() {
+        sentences.push(format!(
+            "It has disconnected clients at the limit of {}. Its log says whether this client was one of them.",
+            reached.join(", and of ")
+        ));
+    }
+    if sentences.is_empty() {
+        sentences.push("INFO shows no reason, so read its log.".to_owned());
+    }
+    sentences.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_limit_that_was_reached_is_named() {
+        let none = "client_query_buffer_limit_disconnections:0\nevicted_clients:0\n";
+        assert_eq!(reasons_in(none), "INFO shows no reason, so read its log.");
+        let forwarded = reasons_in(&format!("{none}forwarded_requests:3\n"));
+        assert!(forwarded.contains("primary") && !forwarded.contains("limit"), "{forwarded}");
+        let reached = reasons_in("client_query_buffer_limit_disconnections:1\n");
+        assert!(reached.contains("client-query-buffer-limit") && !reached.contains("maxmemory"), "{reached}");
     }
 }

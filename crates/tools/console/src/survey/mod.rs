@@ -246,7 +246,16 @@ impl Survey {
             {
                 // Equal nodes keep their places, so that the view does not change back and forth.
                 let place = self.witnesses.iter().position(|witness| witness == address).unwrap_or(WITNESSES);
-                ranked.push((std::cmp::Reverse((facts.form, facts.rank)), place, address));
+                // The way to the top of a chain leads through the replica that the view lists as the primary.
+                let is_above = facts.form == Form::Server
+                    && facts.link.is_some()
+                    && self.topology.form == Form::Server
+                    && self.topology.find(address).is_some_and(|member| member.role == Role::Primary);
+                ranked.push((
+                    std::cmp::Reverse((facts.form, facts.rank.0, is_above, facts.rank)),
+                    place,
+                    address,
+                ));
             }
         }
         ranked.sort_unstable();
@@ -280,9 +289,15 @@ impl Survey {
         if view.form == Form::Server && self.topology.form == Form::Server {
             // A replica knows less than its primary did.
             if is_replica && view.members.iter().all(|member| self.topology.find(&member.node.id).is_some()) {
+                view = self.topology.clone();
+                self.add_chained(&mut view);
+                self.topology = view;
                 return;
             }
+            self.add_chained(&mut view);
             self.keep_absent_servers(&mut view, now_ms);
+        } else if view.form != Form::Cluster {
+            self.add_chained(&mut view);
         }
         view.members.truncate(MEMBERS_MAX);
         let has_logs =
@@ -298,11 +313,28 @@ impl Survey {
         self.topology = view;
     }
 
+    fn add_chained(&self, view: &mut Topology) {
+        let is_known = |known: &str, other: &str| known == other || self.is_same_process(known, other);
+        view.add_chained(|address| self.nodes.get(address)?.facts(), is_known);
+    }
+
+    /// Whether two addresses have answered with the same run ID.
+    fn is_same_process(&self, one: &str, other: &str) -> bool {
+        let run_id =
+            |address| self.nodes.get(address)?.facts().map(|facts| &facts.run_id).filter(|id| !id.is_empty());
+        run_id(one).is_some() && run_id(one) == run_id(other)
+    }
+
     /// Keeps the servers that the primary no longer lists, unless they have chosen another role.
     fn keep_absent_servers(&self, view: &mut Topology, now_ms: u64) {
         let Some(primary) = view.members.first().map(|primary| primary.node.id.clone()) else { return };
-        let follows = |link: &Link| !link.is_up || link.primary == primary;
         for KnownServer { node: member, .. } in &self.topology.members {
+            let is_replica = |topology: &Topology, id| {
+                topology.find(id).is_some_and(|server| server.role == Role::Replica)
+            };
+            let feeder = member.primary().filter(|id| is_replica(&self.topology, id) && is_replica(view, id));
+            let primary = feeder.unwrap_or(&primary);
+            let follows = |link: &Link| !link.is_up || link.primary == primary;
             let Some(node) = self.nodes.get(&member.address) else { continue };
             let is_kept = match &node.problem {
                 Some((_, since_ms)) => now_ms.saturating_sub(*since_ms) < ABSENT_MS,
@@ -311,7 +343,7 @@ impl Survey {
             if is_kept
                 && !view.members.iter().any(|other| self.is_alias(&member.address, &other.node.address))
             {
-                view.add(KnownServer::at(&member.address, Role::Replica, Some(&primary)));
+                view.add(KnownServer::at(&member.address, Role::Replica, Some(primary)));
             }
         }
     }

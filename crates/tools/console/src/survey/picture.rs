@@ -18,6 +18,8 @@ pub(crate) struct Picture<'a> {
     pub seed: &'a str,
     /// Why that address does not answer, while the survey needs it.
     pub seed_problem: Option<&'a Silence>,
+    /// Whether the node at that address says that it loads its data.
+    is_seed_loading: bool,
     /// The node at that address, if it is kept out of the cluster that it names.
     outsider: Option<&'a Facts>,
     /// The servers behind that address, if it is a proxy.
@@ -53,7 +55,7 @@ impl<'a> Picture<'a> {
         let row = |server: &'a KnownServer| {
             let member = &server.node;
             let primary = member.primary().and_then(|id| topology.find(id));
-            let head = primary.filter(|primary| primary.role == Role::Primary).unwrap_or(server);
+            let head = topology.head_of(member).unwrap_or(server);
             let mut row = Row::new(server, &head.node.id, survey.nodes.get(&member.address));
             let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.node.address)?.facts());
             row.lag_bytes = of_primary.and_then(|primary| row.facts?.lag_bytes(&member.address, primary));
@@ -74,6 +76,11 @@ impl<'a> Picture<'a> {
             pool: survey.pool(),
             seed: &survey.seed,
             seed_problem: survey.nodes.get(&survey.seed).and_then(problem_of),
+            is_seed_loading: survey
+                .nodes
+                .get(&survey.seed)
+                .and_then(Observed::facts)
+                .is_some_and(|facts| facts.is_loading),
             form: topology.form,
             rows: rows.into_iter().map(|(_, row)| row).collect(),
         }
@@ -95,6 +102,12 @@ impl<'a> Picture<'a> {
     pub fn verdict(&self, layout: &Layout) -> Verdict {
         let seed = self.seed;
         let problem = self.seed_problem;
+        if self.rows.is_empty() && self.is_seed_loading {
+            let text = format!("{seed} is loading its data, so its nodes are unknown.");
+            return Verdict {
+                remarks: vec![Remark::new(Level::Critical, &text, "Wait, or ask another node.")],
+            };
+        }
         let answering_pool = if problem.is_none() { self.pool } else { None };
         let Some(pool) = answering_pool else {
             let needs_seed = self.rows.is_empty() || self.pool.is_some();
@@ -156,6 +169,8 @@ impl<'a> Picture<'a> {
         totals["keys"] = json!(sum(|facts| if facts.link.is_none() { facts.keys() } else { 0 }));
         totals["memory_bytes"] = json!(sum(|facts| facts.memory_bytes));
         totals["clients"] = json!(sum(|facts| facts.clients));
+        // The links of other programs cannot be told from their clients.
+        totals["applications"] = json!(sum(|facts| facts.applications.unwrap_or(facts.clients)));
         totals
     }
 
@@ -222,9 +237,11 @@ impl<'a> Row<'a> {
             (Standing::Failed, _) => "failed",
             _ if self.problem.as_ref().is_some_and(Silence::is_login_error) => "unknown",
             (Standing::Trusted, _) if self.problem.is_some() && self.is_connected => "unreachable",
+            _ if self.problem.as_ref().is_some_and(Silence::shows_life) => "unknown",
             _ if self.problem.is_some() => "down",
             (Standing::Suspected, _) => "suspected",
             (_, None) => "unknown",
+            (_, Some(facts)) if !facts.is_loading && facts.unknown().next().is_some() => "unknown",
             _ if link.is_some_and(|link| link.is_copying) => "copying",
             (_, Some(facts)) if facts.is_loading => "loading",
             _ if link.is_some_and(|link| !link.is_up) => "unlinked",
@@ -244,11 +261,12 @@ impl<'a> Row<'a> {
             "id": member.id, "address": member.address, "role": self.role.name(), "shard": self.shard,
             "slots": member.slots, "group": member.observed.group.as_ref().map(|(name, _)| name),
             "state": self.state(), "problem": self.problem.as_ref().map(Silence::to_string),
-            "lag_bytes": self.lag_bytes,
+            "lag_bytes": self.lag_bytes, "replica_of": member.primary(),
             "zone": Some(self.zone).filter(|zone| !zone.is_empty()),
         }));
         if let Some(facts) = facts {
             add(json!({"software": facts.software, "uptime_s": facts.uptime_s, "clients": facts.clients}));
+            add(json!({"applications": facts.applications}));
         }
         if let Some(facts) = facts
             && self.role != Role::Sentinel

@@ -7,10 +7,13 @@ use crate::nodes::{TIMEOUT, connect, silence};
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_manager::entrance::{PoolServer, address_of, ask_for_info, pool_of};
+use shoal_manager::layout::check_tls;
 use shoal_manager::{Access, now_ms};
-use shoal_planner::facts::{Facts, Form, zones_in};
-use shoal_planner::{Silence, SilenceKind};
+use shoal_planner::facts::{Facts, Form, View, zones_in};
+use shoal_planner::{Probed, Silence, SilenceKind};
+use shoal_protocol::ErrorCode;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
+use shoal_protocol::info::info_field;
 
 /// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings.
 /// That reply grows with the cluster, so asking all nodes each time would cost the square of their number.
@@ -51,9 +54,10 @@ pub(crate) struct Probe {
 impl Probe {
     /// Connects to a node. A forwarding port leads to the ordinary port of its node.
     pub fn open(access: &Access, address: &str) -> Result<Self, Silence> {
-        let mut client = connect(access, address).map_err(silence)?;
+        let explain = |error| check_tls(&address_of(address), access.uses_tls(), silence(error));
+        let mut client = connect(access, address).map_err(explain)?;
+        let info = ask_for_info(&mut client).map_err(explain)?;
         let mut address = address.to_owned();
-        let info = ask_for_info(&mut client).map_err(silence)?;
         let ordinary =
             access.ordinary_port(&address_of(&address), &mut client, &info, Timeouts::all(TIMEOUT));
         let unreached = |error: ClientError| Silence::new(SilenceKind::ForwardingPort, error.to_string());
@@ -84,16 +88,18 @@ impl Probe {
         }
         let form = Form::of(&info);
         let cluster =
-            if form == Form::Cluster { self.optional_text(&["CLUSTER", "INFO"])? } else { String::new() };
-        let mut reading = Reading { facts: Facts::read(&info, &cluster), ..Reading::default() };
+            if form == Form::Cluster { self.probe(&["CLUSTER", "INFO"])? } else { Probed::NotAsked };
+        let mut reading = Reading { facts: Facts::of_replies(&info, &cluster), ..Reading::default() };
         reading.facts.note_times(asked_ms, answered_ms);
         match form {
             Form::Sentinel => return self.read_groups(reading),
+            // Without its role, a server would pass for a primary.
+            Form::Server if info_field(&info, "role").is_none() => return Err(ClientError::UnexpectedReply),
             Form::Server => reading.view = Some(Topology::of_server(&self.address, &reading.facts)),
             Form::Cluster if reading.facts.is_loading => {}
-            Form::Cluster => self.read_cluster(&mut reading, &cluster, is_witness)?,
+            Form::Cluster => self.read_cluster(&mut reading, cluster.seen(), is_witness)?,
         }
-        let commands = self.optional_text(&["INFO", "commandstats"])?;
+        let commands = self.client.text(&["INFO", "commandstats"])?;
         let histograms =
             self.has_histograms.then(|| self.client.call(&["LATENCY", "HISTOGRAM"])).transpose()?;
         self.has_histograms &= histograms.as_ref().is_some_and(|reply| !reply.is_error());
@@ -107,13 +113,16 @@ impl Probe {
     fn read_cluster(
         &mut self,
         reading: &mut Reading,
-        info: &str,
+        info: Option<&String>,
         is_witness: bool,
     ) -> Result<(), ClientError> {
-        let summary: String = info.lines().filter(|line| !line.contains("_stats_")).collect();
+        let lines = info.into_iter().flat_map(|info| info.lines());
+        let summary: String = lines.filter(|line| !line.contains("_stats_")).collect();
         reading.facts.add_view(&self.lines);
-        let Facts { id, open_slots, suspects, unheard, .. } = &reading.facts;
-        let is_unsettled = id.is_none() || *open_slots > 0 || !suspects.is_empty() || !unheard.is_empty();
+        let is_calm =
+            |view: &View| view.open_slots == 0 && view.suspects.is_empty() && view.unheard.is_empty();
+        let is_unsettled =
+            info.is_none() || reading.facts.id.is_none() || !reading.facts.view.seen().is_some_and(is_calm);
         self.view_age += 1;
         if is_witness || is_unsettled || summary != self.summary || self.view_age >= VIEW_PERIOD {
             let nodes =
@@ -126,11 +135,12 @@ impl Probe {
             let shards = has_zone.then(|| self.client.call(&["CLUSTER", "SHARDS"])).transpose()?;
             let zones = shards.as_ref().map(zones_in).unwrap_or_default();
             reading.view = Some(Topology::of_cluster(&self.address, &nodes, &zones));
-            let Facts { suspects, unheard, .. } = &reading.facts;
-            let is_kept = |node: &Node| {
-                node.has_flag("myself") || suspects.contains(&node.id) || unheard.contains(&node.id)
-            };
-            self.lines = nodes.into_iter().filter(is_kept).collect();
+            let is_in_doubt = |view: &View, id| view.suspects.contains(id) || view.unheard.contains(id);
+            let view = reading.facts.view.seen();
+            let kept = nodes.iter().filter(|node| {
+                node.has_flag("myself") || view.is_some_and(|view| is_in_doubt(view, &node.id))
+            });
+            self.lines = kept.cloned().collect();
         }
         if is_witness && reading.facts.is_shoal {
             let reply = self.client.call(&["CLUSTER", "EVENTS", "COUNT", EVENTS_ASKED])?;
@@ -146,8 +156,8 @@ impl Probe {
         let mut epochs = 0_u64;
         for group in elements(&self.client.run(&["SENTINEL", "MASTERS"])?).iter().take(GROUPS_MAX) {
             let name = group.field("name").map(bytes_of).unwrap_or_default();
-            let replicas = self.client.call(&[b"SENTINEL".as_slice(), b"REPLICAS", name])?;
-            let sentinels = self.client.call(&[b"SENTINEL".as_slice(), b"SENTINELS", name])?;
+            let replicas = self.client.run(&[b"SENTINEL".as_slice(), b"REPLICAS", name])?;
+            let sentinels = self.client.run(&[b"SENTINEL".as_slice(), b"SENTINELS", name])?;
             view.add_group(group, elements(&replicas), elements(&sentinels));
             epochs = epochs.saturating_add(count(group.field("config-epoch")));
         }
@@ -155,11 +165,13 @@ impl Probe {
         Ok(Reading { view: Some(view), ..reading })
     }
 
-    /// Returns an empty text if the node refuses the command.
-    fn optional_text(&mut self, words: &[&str]) -> Result<String, ClientError> {
+    /// Asks a question whose refusal leaves only a part of the facts unknown.
+    fn probe(&mut self, words: &[&str]) -> Result<Probed<String>, ClientError> {
         match self.client.text(words) {
-            Err(ClientError::Refused(_)) => Ok(String::new()),
-            outcome => outcome,
+            Err(error) if error.code().is_some_and(|code| code != ErrorCode::TooManyClients) => {
+                Ok(Probed::Failed(silence(error)))
+            }
+            outcome => outcome.map(Probed::Seen),
         }
     }
 }

@@ -290,7 +290,8 @@ fn a_cut_link_gives_one_verdict_whichever_node_leads() {
         let mut survey = cluster();
         give(&mut survey, "h:1", Ok(of_cluster("", WELL, &suspected)), 0);
         let mut reading = of_cluster("", WELL, NODES);
-        reading.facts.suspects = vec!["a".to_owned()];
+        let view = shoal_planner::facts::View { suspects: vec!["a".to_owned()], ..Default::default() };
+        reading.facts.view = shoal_planner::Probed::Seen(view);
         give(&mut survey, "h:2", Ok(reading), 0);
         assert_eq!(column(&survey, "findings", "text"), ["h:2 cannot reach h:1 on the bus."]);
     }
@@ -343,4 +344,28 @@ fn a_proxy_leads_to_its_cluster() {
     give(&mut survey, "h:1", Ok(of_cluster("", WELL, NODES)), 0);
     give(&mut survey, "p:1", Ok(of_proxy(&[("h:1", false)])), 0);
     assert_eq!(column(&survey, "nodes", "address"), ["h:1", "h:3", "h:2", "h:4"]);
+}
+
+#[test]
+fn a_chain_of_replicas_is_found_from_each_of_its_servers() {
+    let info = |place: u32| {
+        let above = format!("role:slave\nmaster_host:h\nmaster_port:{}\nmaster_link_status:up\n", place - 1);
+        let below = format!("slave0:ip=h,port={},state=online,offset=0\n", place + 1);
+        format!(
+            "run_id:{place}\nuptime_in_seconds:99\n{}{}",
+            if place > 1 { &above } else { "" },
+            if place < 4 { &below } else { "" }
+        )
+    };
+    for seed in 1..=4 {
+        let mut survey = Survey::new(format!("h:{seed}"));
+        for _ in 0..8 {
+            for address in Vec::from_iter(survey.wanted().cloned()) {
+                give(&mut survey, &address, Ok(of_server(&address, &info(address[2..].parse().unwrap()))), 0);
+            }
+        }
+        assert_eq!(column(&survey, "nodes", "replica_of"), ["null", "h:1", "h:2", "h:3"], "{seed}");
+        assert_eq!(column(&survey, "nodes", "shard"), ["h:1"; 4]);
+        assert_eq!(column(&survey, "findings", "text"), [""; 0]);
+    }
 }

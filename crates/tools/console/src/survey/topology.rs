@@ -3,7 +3,7 @@
 use crate::text::{count, field_text};
 use shoal_manager::entrance::PoolServer;
 use shoal_manager::layout::listed;
-use shoal_planner::facts::{Facts, Form};
+use shoal_planner::facts::{Facts, Follower, Form};
 use shoal_planner::{Node, Standing};
 use shoal_protocol::cluster_nodes;
 use shoal_protocol::value::Value;
@@ -122,6 +122,36 @@ impl Topology {
         self.add(primary);
         replicas.iter().for_each(|entry| self.add(member(entry, Role::Replica, Some(&id))));
         sentinels.iter().for_each(|entry| self.add(member(entry, Role::Sentinel, None)));
+    }
+
+    /// Adds the replicas of replicas. Only the replica that feeds them lists them.
+    pub fn add_chained<'a>(
+        &mut self,
+        facts_of: impl Fn(&str) -> Option<&'a Facts>,
+        is_alias: impl Fn(&str, &str) -> bool,
+    ) {
+        let mut next = 0;
+        while let Some(KnownServer { node, role }) =
+            self.members.get(next).filter(|_| next < super::MEMBERS_MAX)
+        {
+            let feeder = node.address.clone();
+            let facts = facts_of(&feeder).filter(|facts| *role == Role::Replica && facts.link.is_some());
+            for Follower { address, .. } in facts.into_iter().flat_map(|facts| &facts.followers) {
+                if !self.members.iter().any(|known| is_alias(&known.node.address, address)) {
+                    self.add(KnownServer::at(address, Role::Replica, Some(&feeder)));
+                }
+            }
+            next += 1;
+        }
+    }
+
+    /// The primary at the top of a chain of replicas. `None` for a primary, and if the view lacks it.
+    pub fn head_of(&self, member: &Node) -> Option<&KnownServer> {
+        let above = |member: &Node| self.find(member.primary()?);
+        let chain = std::iter::successors(above(member), |server| above(&server.node));
+        // In a cluster, a replica of a replica exists only in an outdated view.
+        let length = if self.form == Form::Cluster { 1 } else { self.members.len() };
+        chain.take(length).find(|server| server.role == Role::Primary)
     }
 
     /// Adds a member unless it is known.

@@ -28,6 +28,7 @@ fn has_missed_question(silence: &Silence) -> bool {
 /// Returns the last report.
 pub(super) fn wait(directory: &DataDirectory) -> Report {
     let waiting = Waiting::begin();
+    let mut calm_until = Duration::ZERO;
     loop {
         let report = Status::of_cluster(directory).into_report();
         let Some(fault) = report.verdict.fault() else { return report };
@@ -37,7 +38,11 @@ pub(super) fn wait(directory: &DataDirectory) -> Report {
             .iter()
             .any(|node| node.process.is_some() && node.answer.as_ref().is_err_and(has_missed_question));
         let needs_only_time = is_silent || report.verdict.is_starting() && !lacks_other_machines(&report);
-        if waiting.elapsed() > if needs_only_time { START_TIME } else { CONTACT_TIME } {
+        if needs_only_time {
+            calm_until = waiting.elapsed();
+        }
+        // While roles change, one report can show a fault that the next one lacks. So a fault must last.
+        if waiting.elapsed() > START_TIME.min(calm_until + CONTACT_TIME) {
             return report;
         }
         let goal =

@@ -9,12 +9,14 @@ use shoal_protocol::secret_text::SecretText;
 
 use super::machine;
 use crate::connection::{connect_own, directive_at};
+use crate::directives::Directives;
 use crate::directory::DataDirectory;
 use crate::error::Outcome;
 use crate::progress::say;
 
 const SECRETS: [&str; 2] = ["cluster-secret", "cluster-secret-previous"];
 const PASSWORD: &str = "requirepass";
+const SHARED_SETTINGS_FILE: &str = "nodes.conf.shared";
 
 /// Saves the values on which all running nodes agree.
 /// Only its file can tell a new password, because the nodes ask for it.
@@ -47,6 +49,15 @@ pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) ->
         }
     }
     Ok(())
+}
+
+/// Whether the cluster shares another password than the one that the nodes were started with.
+pub(super) fn is_password_overridden(directory: &DataDirectory, ports: &[u16]) -> bool {
+    let Some(given) = directory.common().value(PASSWORD) else { return false };
+    ports.iter().any(|port| {
+        let shared = Directives::read(&directory.work_path(*port).join(SHARED_SETTINGS_FILE));
+        shared.shared_value(PASSWORD).is_some_and(|password| *password != given)
+    })
 }
 
 /// A pipe can be read only once.

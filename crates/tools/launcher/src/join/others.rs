@@ -61,11 +61,14 @@ pub(super) fn ask(lines: &[&Node], common: &Directives) -> Others {
 
 impl From<ClientError> for NoAnswer {
     fn from(error: ClientError) -> Self {
-        if error.is_timeout() {
-            return Self::Absent(Silence::timeout(TIMEOUT.as_secs()));
-        }
-        let silence = silence_of(&error);
+        silence_of(&error).into()
+    }
+}
+
+impl From<Silence> for NoAnswer {
+    fn from(silence: Silence) -> Self {
         match silence.kind {
+            SilenceKind::Timeout => Self::Absent(Silence::timeout(TIMEOUT.as_secs())),
             SilenceKind::ConnectionRefused
             | SilenceKind::NoRoute
             | SilenceKind::Reply(ErrorCode::Busy | ErrorCode::TooManyClients) => Self::Absent(silence),
@@ -82,7 +85,7 @@ fn examine(line: &Node, common: &Directives) -> Result<Facts, NoAnswer> {
     let address = Address::Tcp { host: line.host.clone(), port: line.port };
     let mut client = Client::connect(&address, Timeouts::all(TIMEOUT)).map_err(ClientError::from)?;
     log_in(&mut client, common)?;
-    let (facts, _) = shoal_manager::examine(|words| client.text(words))?;
+    let (facts, _) = shoal_manager::examine(|words| client.text(words).map_err(|error| silence_of(&error)))?;
     match &facts.id {
         Some(id) if *id != line.id => Err(NoAnswer::Absent(Silence::other_id())),
         _ => Ok(facts),

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
 use shoal_planner::verdict::{Remark, outlook};
-use shoal_planner::{Layout, Verdict, Versions};
+use shoal_planner::{Layout, Silence, SilenceKind, Verdict, Versions};
 use shoal_protocol::cluster_nodes::Node;
 
 use super::others::{self, Others};
 use super::share::Held;
-use super::{home, machine};
+use super::{credentials, home, machine};
 use crate::console;
 use crate::directory::DataDirectory;
 use crate::layout::{self, Source};
@@ -28,6 +28,8 @@ pub(super) struct Status {
     outdated: BTreeSet<String>,
     /// The nodes that do not answer because the supervisor is starting them, with their saved IDs, by port.
     starting: BTreeMap<u16, Option<String>>,
+    /// The cluster shares another password than that of `--password-file`.
+    is_password_overridden: bool,
 }
 
 impl Status {
@@ -49,6 +51,7 @@ impl Status {
             held: Held::of(&directory.common(), ports.len()),
             outdated: ports.iter().flat_map(|port| machine::outdated(directory, *port)).collect(),
             starting: nodes.iter().filter(is_starting).map(|node| (node.port, saved_id(node.port))).collect(),
+            is_password_overridden: credentials::is_password_overridden(directory, &ports),
             nodes,
             supervisor,
             others: Others::default(),
@@ -75,7 +78,7 @@ impl Status {
 
     /// The number of nodes of this machine that belong to a shard.
     pub(super) fn in_use(&self) -> usize {
-        self.nodes.iter().filter(|node| matches!(role(node), Some("primary" | "replica"))).count()
+        self.nodes.iter().filter(|node| matches!(role(node), Some("primary" | "replica" | "unknown"))).count()
     }
 
     /// The ports of all nodes, with those of the primaries last.
@@ -116,6 +119,7 @@ impl Status {
             let advice = "Run `shoal down`, and then `shoal up` again, to apply the new options.";
             verdict.add(Remark::new(Level::Warning, &text, advice));
         }
+        self.overridden_password().into_iter().for_each(|remark| verdict.add(remark));
         if self.nodes.is_empty() && self.supervisor.is_some() {
             let text = "`shoal up` has not started a node yet.";
             verdict.add(Remark::new(Level::Warning, text, "If this lasts, its output names the reason."));
@@ -125,7 +129,11 @@ impl Status {
                 && !self.starting.contains_key(port)
             {
                 let text = format!("The node on port {port} {reason}.");
-                verdict.add(Remark::new(Level::Warning, &text, "If this lasts, its log names the reason."));
+                // The text of a refused login has its own advice, and `shoal up` starts a node that has ended.
+                let has_advice =
+                    reason.shows_life() && !reason.is_login_error() || reason.kind == SilenceKind::Timeout;
+                let advice = if has_advice { reason.advice() } else { "If this lasts, read its log." };
+                verdict.add(Remark::new(Level::Warning, &text, advice));
             }
         }
         if self.facts().next().is_some() {
@@ -153,20 +161,33 @@ impl Status {
             ));
         }
         self.held.into_iter().for_each(|held| verdict.add(held.remark()));
-        let refusal = |line: &&Node| {
-            self.others.refusals.get(&line.id).is_some_and(shoal_planner::Silence::is_login_error)
-        };
+        self.refusal_of_others().into_iter().for_each(|remark| verdict.add(remark));
+        verdict
+    }
+
+    fn overridden_password(&self) -> Option<Remark> {
+        let refuses = |node: &NodeReport| node.answer.as_ref().is_err_and(Silence::is_login_error);
+        let level = if self.nodes.iter().any(refuses) { Level::Warning } else { Level::Note };
+        let text =
+            "The cluster shares another requirepass, which overrides the password that `shoal up` was given.";
+        let advice = "Write the shared password into the password file. To change it, log in with it, and send CLUSTER \
+                      CONFIG SET requirepass.";
+        self.is_password_overridden.then(|| Remark::new(level, text, advice))
+    }
+
+    /// The remark about the nodes of other machines that do not talk to this program.
+    fn refusal_of_others(&self) -> Option<Remark> {
+        let refusal = |line: &&Node| self.others.refusals.get(&line.id).is_some_and(Silence::is_login_error);
         if let Some(line) = layout::gossip(&self.nodes).iter().find(refusal) {
             let text =
                 format!("{} refuses the password that the nodes of this machine accept.", line.address());
             let advice =
                 "Give all machines the same password and users. Clients need one login for all nodes.";
-            verdict.add(Remark::new(Level::Warning, &text, advice));
-        } else if let Some(reason) = self.others.refusals.values().next() {
-            let text = format!("Only gossip describes some nodes of other machines. {reason}.");
-            verdict.add(Remark::new(Level::Note, &text, "`shoal status ADDRESS` takes other credentials."));
+            return Some(Remark::new(Level::Warning, &text, advice));
         }
-        verdict
+        let reason = self.others.refusals.values().next()?;
+        let text = format!("Only gossip describes some nodes of other machines. {reason}.");
+        Some(Remark::new(Level::Note, &text, "`shoal status ADDRESS` takes other credentials."))
     }
 
     fn layout(&self) -> Layout {
@@ -222,6 +243,7 @@ mod tests {
             held: None,
             outdated: BTreeSet::new(),
             starting: BTreeMap::new(),
+            is_password_overridden: false,
         };
         assert_eq!(status.into_report().reason.as_deref(), Some("`shoal up` has not started a node yet."));
     }

@@ -129,7 +129,7 @@ fn unfinished<'a>(plan: &'a Plan, reports: &'a [NodeReport]) -> impl Iterator<It
     let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
     let cluster_reports = if plan.is_cluster() { reports } else { &[] };
     let of_cluster = cluster_reports.iter().enumerate().filter_map(|(index, report)| {
-        let known = report.answer.as_ref().ok()?.facts.known_nodes;
+        let known = report.answer.as_ref().ok()?.facts.known_nodes()?;
         let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
         (known < reports.len()).then_some((Stage::Node(index, 0), text))
     });

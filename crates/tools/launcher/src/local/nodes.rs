@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use shoal_client::{ClientError, Waiting};
+use shoal_client::Waiting;
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::info::info_field;
@@ -264,8 +264,9 @@ fn answers(port: u16) -> bool {
 /// The subject of the wait for a node that has been started.
 fn describe_silence(directory: &DataDirectory, port: u16) -> String {
     let cause = match call(port, &["PING"]) {
-        Err(ClientError::Refused(_)) => "It is loading its data",
-        _ => "It does not answer yet, perhaps because the machine is busy",
+        Err(error) if error.code() == Some(ErrorCode::Loading) => "It is loading its data".to_owned(),
+        Err(error) => format!("It does not answer yet ({})", shoal_manager::layout::silence_of(&error)),
+        Ok(_) => "It has just begun to answer".to_owned(),
     };
     format!("127.0.0.1:{port}. {cause}. Its log is {}.", directory.log_path(port).display())
 }

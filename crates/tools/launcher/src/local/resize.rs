@@ -159,7 +159,7 @@ fn settle(launch: &mut Launch<'_>) -> Outcome<Vec<Answer>> {
         all.len() == usize::from(plan.nodes) && agree(&all)
     };
     wait(launch, have_agreed, "the nodes do not agree about their members, roles and slots")?;
-    if all.iter().any(|answer| answer.facts.open_slots > 0) {
+    if all.iter().any(|answer| answer.facts.reports_open_slots()) {
         manager::close_slots(launch.directory, &plan)?;
         fail!(Cluster, "a slot is open");
     }

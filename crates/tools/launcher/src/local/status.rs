@@ -74,7 +74,9 @@ pub(super) fn summary(directory: &DataDirectory, plan: &Plan, report: &Report) -
     if report.is_stopped {
         return format!("No node is running. `shoal up{option}` starts them.\n");
     }
-    let is_apart = |answer: &Answer| plan.is_cluster() && answer.facts.known_nodes < running;
+    let is_apart = |answer: &Answer| {
+        plan.is_cluster() && answer.facts.known_nodes().is_some_and(|known| known < running)
+    };
     let last = match &report.reason {
         None if !verdict.is_all_well() => verdict.headline().to_owned(),
         None if plan.is_cluster() => {
