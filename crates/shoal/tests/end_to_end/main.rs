@@ -15,6 +15,8 @@ mod support;
 #[cfg(feature = "long-tests")]
 mod backup;
 #[cfg(feature = "long-tests")]
+mod causes;
+#[cfg(feature = "long-tests")]
 mod clients;
 mod cluster;
 #[cfg(feature = "long-tests")]
