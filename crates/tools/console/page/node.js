@@ -57,6 +57,7 @@ export function nodeCard({ nodes, history }) {
     ['Problem', node.problem],
     ['Program', node.software],
     ['Up for', node.software && seconds(node.uptime_s)],
+    ['Clients', typeof node.applications === 'number' ? count(node.applications) : undefined],
     ['Connections', node.software && count(node.clients)],
     ['Memory limit', node.durability && (node.memory_max_bytes ? bytes(node.memory_max_bytes) : 'none')],
     ['Saved by compression', node.compression_saved_bytes ? bytes(node.compression_saved_bytes) : undefined],

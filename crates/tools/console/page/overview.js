@@ -66,7 +66,7 @@ export function health({ state, headline: verdict, findings, nodes, totals, form
           'dl.figures',
           figure('Nodes up', `${nodes.filter((node) => node.state === 'up').length} of ${nodes.length}`),
           figure('Keys', count(totals.keys)),
-          figure('Connections', count(totals.clients)),
+          figure('Clients', count(totals.applications)),
         ),
     ),
     findings.length > 0 &&

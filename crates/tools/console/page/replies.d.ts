@@ -98,7 +98,7 @@ interface Overview {
   domains: Domain[];
   losses: string[];
   goal: Goal | null;
-  totals: { keys: number; clients: number };
+  totals: { keys: number; clients: number; applications: number };
   nodes: Member[];
   history: Sample[];
   events: Happening[];
@@ -158,6 +158,8 @@ interface Member extends Figures {
   software?: string;
   uptime_s?: number;
   clients?: number;
+  /** The connections without the links of other nodes. Only Shoal reports them. */
+  applications?: number | null;
   keys?: number;
   /** The number of each database, and the number of its keys. */
   databases?: [number, number][];
