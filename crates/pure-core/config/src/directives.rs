@@ -536,9 +536,7 @@ directives! {
     /// Whether a node opens a second port, on which it [serves all keys](forwarding.md) to clients without
     /// cluster support. Only Shoal has this directive.
     cluster_forwarding: bool = false, "cluster-forwarding", Kind::Bool, [IMMUTABLE NEWER];
-    /// Whether the forwarding port reports a failed or unreachable shard with [detailed errors](retries.md).
-    /// With `no`, it closes the connection as a single server would, unless the client has sent
-    /// `CLIENT CAPA errors`. Only Shoal has this directive.
+    /// Whether the forwarding port reports a failed shard with [errors](retries.md), instead of closing.
     cluster_forwarding_errors: bool = false, "cluster-forwarding-errors", Kind::Bool, [NEWER];
     /// The port for `cluster-forwarding`. It uses TLS if `tls-port` is set.
     /// 0 means `port` plus 1000, and `tls-port` plus 1000.

@@ -8,7 +8,7 @@
 //!
 //! Libraries are written for a server whose failure closes their connection. They then connect again, whereas
 //! an error reply can end a whole worker. So the connection also ends if the request has certainly not run.
-//! No error would do for that case: redis-py retries `LOADING`, but ioredis and node-redis pass each error on.
+//! No error would do for that case: redis-py retries `LOADING`, but ioredis and node-redis retry none.
 
 use crate::event::Event;
 use crate::expected::Expected;
@@ -20,7 +20,8 @@ use shoal_server_core::ClientCore;
 
 /// Ends a request or a part because of an outage. `error` is the answer for a client that takes errors.
 pub(crate) fn fail(state: &mut State, core: &mut ClientCore, expected: &Expected, error: Answer<'_>) {
-    let Some(to) = expected.recipient(core).filter(|_| closes(core, expected)) else {
+    let closed = if closes(core, expected) { expected.to } else { None };
+    let Some(to) = closed else {
         return state.answer(core, expected, error);
     };
     let (Answer::Reply(text) | Answer::Error(text)) = error;

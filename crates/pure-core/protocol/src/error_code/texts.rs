@@ -80,7 +80,7 @@ const SCRIPT_REFUSALS: [&str; 8] = [
 /// The beginnings of the outages that have no code of their own.
 const OUTAGES: [&str; 3] =
     ["ERR The outcome is unknown", "ERR The transaction was applied", "NOREPLICAS No majority"];
-/// The beginnings of the temporary errors that are no outages, because a single server sends them too.
+/// The beginnings of the temporary errors that a single server sends too.
 const OF_ONE_SERVER: [&str; 2] =
     ["TRYAGAIN The index is still being built", "TRYAGAIN The database was flushed"];
 

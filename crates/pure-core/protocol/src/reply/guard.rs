@@ -22,7 +22,7 @@ const SHORT_BYTES: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyRoom {
     pub bytes: usize,
-    /// Somebody will copy the reply, so the values that it shares with keys count too.
+    /// A script or another node will copy the reply, so the values that it shares with keys count too.
     pub is_copied: bool,
 }
 
@@ -187,7 +187,10 @@ mod tests {
     fn a_full_group_keeps_only_short_replies() {
         let output = &mut OutputBuffer::new();
         output.begin_group(ROOM);
-        let kept = (0..1000).filter(|_| fits(output, ROOM, |reply| reply.bulk(&[b'x'; 10_000]))).count();
+        let mut kept = 0;
+        for _ in 0..1000 {
+            kept += usize::from(fits(output, ROOM, |reply| reply.bulk(&[b'x'; 10_000])));
+        }
         assert!((100..120).contains(&kept), "{kept}");
         assert!(fits(output, ROOM, |reply| reply.integer(1)));
         output.end_group();

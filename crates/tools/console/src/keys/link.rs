@@ -99,7 +99,7 @@ impl<'a> Servers<'a> {
             client.set_reply_bytes_max(REPLY_BYTES_MAX);
             client.set_reply_timeout(Some(REPLY_TIMEOUT)).map_err(|error| failed(error.to_string()))?;
             if self.is_forwarding_port() {
-                // The user should read why a shard has failed. The port may refuse this, and then only closes.
+                // The user should read why a shard has failed. After a refusal, the port only closes.
                 client.call(&["CLIENT", "CAPA", "errors"]).map_err(|error| failed(explain(&error)))?;
             }
             match work(&mut Link { peer, client, is_asking }) {
