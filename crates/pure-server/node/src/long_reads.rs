@@ -100,6 +100,8 @@ impl Running {
         if let (_, Some(code)) = reply.errors() {
             below.core_mut().stats.count_error(code);
             below.core_mut().stats.command(self.command.id).failed_calls += 1;
+            // The error may replace a reply that had no room.
+            below.return_pages_of_reply();
         }
         self.reply_bytes += output.len() - before_bytes;
         self.later_us += below.host.stopwatch_us().saturating_sub(began_us);

@@ -3,15 +3,16 @@
 //! The limits of clients and the budget act only between commands, but a short request can ask for the same
 //! value a million times. So one reply gets the smallest of these limits for itself.
 
-use super::Base;
+use super::{Base, Below};
 use crate::clients::is_obeyed;
 use shoal_protocol::ReplyRoom;
 use shoal_server_core::{Admission, Session};
 
 /// A reply of this size is always allowed, because it leaves before a small limit would act.
 const LEAST_BYTES: u64 = 16 << 20;
-/// A reply may take this part of the address space that `ulimit` leaves (1/3). The data need some too.
-const ADDRESS_SPACE_SHARE: u64 = 3;
+/// A reply may take this part of the address space that `ulimit` leaves (1/8). The allocator keeps
+/// about one and a half times its size for each thread that has built such a reply.
+const ADDRESS_SPACE_SHARE: u64 = 8;
 /// A reply that is copied exists at least this often.
 const COPIES: u64 = 2;
 
@@ -40,5 +41,16 @@ impl Base {
             self.budget.limit_bytes().into_iter().chain(mappable_bytes).map(|bytes| bytes / copies);
         let bytes = of_copies.chain(self.core.client_limit_bytes()).min();
         bytes.and_then(|bytes| usize::try_from(bytes.max(LEAST_BYTES)).ok()).unwrap_or(usize::MAX)
+    }
+}
+
+impl Below<'_> {
+    /// Gives the pages of a dropped reply back to the system. The allocator would keep them for its thread,
+    /// while another thread could build the next long reply.
+    pub fn return_pages_of_reply(&mut self) {
+        let empty_bytes = self.host.process().pages().empty_bytes;
+        if empty_bytes >= LEAST_BYTES {
+            self.host.process().return_empty_pages(empty_bytes);
+        }
     }
 }

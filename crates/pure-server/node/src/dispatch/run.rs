@@ -158,7 +158,7 @@ impl Node {
             handler(context, Arguments::of(command, request))
         });
         if !reply.output().end_guard(guarded) {
-            outcome = Err(self.give_up_reply(command));
+            outcome = Err(self.give_up_reply(now, host, command));
         }
         let (error_count, code) = reply.errors();
         if outcome.is_ok() && error_count == 0 {
@@ -174,8 +174,9 @@ impl Node {
 
     /// Returns the error for a reply that had no room.
     #[cold]
-    fn give_up_reply(&mut self, command: &Command) -> ErrorReply {
+    fn give_up_reply(&mut self, now: Now, host: &mut dyn Host, command: &Command) -> ErrorReply {
         drop(self.base.effects_mut().long_read.take().map(|read| read.end()));
+        self.base.below(now, host).return_pages_of_reply();
         errors::long_reply(command)
     }
 
@@ -243,7 +244,7 @@ impl Node {
             call_handler(&mut context, Arguments::of(command, request))
         };
         if guarded.is_some_and(|guarded| !session.output.end_guard(guarded)) {
-            outcome = Err(self.give_up_reply(command));
+            outcome = Err(self.give_up_reply(now, host, command));
         }
         if command.flags.contains(Flags::PUBSUB) {
             self.base.expect_subscribers();
