@@ -159,7 +159,9 @@ impl Uplink {
         } else if line != "+OK" {
             let refusal: String = line.escape_debug().take(200).collect();
             if refusal != self.refusal {
-                below.warn(&format!("The primary refuses this replica as a member: {refusal}. Check masterauth and masteruser."));
+                let is_login = ErrorCode::of_reply(line.as_bytes()).is_some_and(ErrorCode::is_about_access);
+                let advice = if is_login { " Check masterauth and masteruser." } else { "" };
+                below.warn(&format!("The primary refuses this replica as a member: {refusal}.{advice}"));
                 self.refusal = refusal;
             }
             self.close(below);
