@@ -2,8 +2,8 @@
 
 use crate::silence::Silence;
 
-/// A value that only an answer can give. It has no default, so a failed question cannot pass for "no slots" or
-/// "no replicas".
+/// A value that only an answer can give. The value has no default, so a failed question cannot pass for
+/// "no slots" or "no replicas".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Probed<T> {
     /// The observer does not need the value, or the node is of a kind that lacks it.

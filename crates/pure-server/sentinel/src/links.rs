@@ -202,7 +202,9 @@ impl Links {
         {
             link.attempted_at = None;
         }
-        if let Some(link) = self.links.get_mut(&key).filter(|_| kind == Kind::Commands) {
+        if kind == Kind::Commands
+            && let Some(link) = self.links.get_mut(&key)
+        {
             link.troubles.record_closed();
         }
         self.ended(connection);

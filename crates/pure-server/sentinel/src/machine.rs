@@ -417,7 +417,7 @@ impl Sentinel {
     fn take_hello(&mut self, text: &[u8]) {
         let Some(hello) = Hello::read(text) else { return };
         let is_own = hello.id == self.common.settings.id;
-        if let Some(group) = self.groups.get_mut(&hello.group).filter(|_| is_own) {
+        if is_own && let Some(group) = self.groups.get_mut(&hello.group) {
             group.note_own_id(&mut self.common, &hello.sender);
         }
         if is_own || !self.groups.contains_key(&hello.group) {

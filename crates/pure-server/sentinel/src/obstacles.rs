@@ -2,7 +2,8 @@
 //!
 //! A failover changes the role of a server with one transaction. If the server refuses one of its commands,
 //! no failover succeeds, and nothing else would show that before the primary fails. So the Sentinel finds out
-//! beforehand, without running these commands. Shoal names them in INFO, and other servers get `COMMAND INFO`.
+//! beforehand, without running these commands. Shoal names them in INFO, and other servers get
+//! `COMMAND INFO`.
 
 use crate::common::Common;
 use crate::group::{Group, Instance, Server};
@@ -254,7 +255,9 @@ impl Group {
     }
 
     fn reason_against_failover(&self, common: &Common) -> Option<Trouble> {
-        self.master.down_since.filter(|_| self.failover.chosen.is_none())?;
+        if self.master.down_since.is_none() || self.failover.chosen.is_some() {
+            return None;
+        }
         if common.tilt.is_on() {
             return Some(Trouble::new(TroubleKind::Tilt, "it is in TILT mode"));
         }
@@ -266,8 +269,8 @@ impl Group {
     }
 }
 
-/// The reason why the server with this INFO would refuse one of [`ROLE_COMMANDS`]. `has_new_name` says that the
-/// Sentinel uses another name for it, and `is_missing` that `COMMAND INFO` has not found the name in use.
+/// The reason why the server with this INFO would refuse one of [`ROLE_COMMANDS`]. `has_new_name` says that
+/// the Sentinel uses another name for it, and `is_missing` that `COMMAND INFO` has not found the name in use.
 pub fn refusal_of_command(info: &str, name: &str, has_new_name: bool, is_missing: bool) -> Option<Trouble> {
     let list = info_field(info, "sentinel_commands_refused").unwrap_or_default();
     let (kind, text) = match property(list, ',', &name.to_ascii_lowercase()).map(TroubleKind::of_word) {

@@ -177,7 +177,7 @@ pub(crate) fn ask(mut client: Client, port: u16, form: Form) -> Result<Answer, C
                         .is_some_and(|code| code != ErrorCode::Loading && !ends_connection(code)) => {}
                 other => drop(other?),
             }
-            // The plans for a local cluster need all facts of each node, so any error counts for the whole node.
+            // The plans for a local cluster need all facts of each node, so any error counts for the node.
             let asked_ms = shoal_manager::now_ms();
             let info = client.text(&["INFO"])?;
             let answered_ms = shoal_manager::now_ms();

@@ -210,7 +210,7 @@ pub(super) fn is_unlinked(node: &Node) -> bool {
 /// One sentence about the zones and one about the machines, if the cluster has several.
 pub fn answers(layout: &Layout) -> Vec<String> {
     // The last copy of a stopped shard can be anywhere.
-    // A durable shard replaces a primary that cannot write. Another shard refuses writes until the disk works.
+    // A durable shard replaces a primary that cannot write. Another shard keeps refusing writes.
     let refuses =
         |facts: &Facts| facts.says_cluster_is_down() || facts.durability.is_none() && cannot_write(facts);
     let is_down = layout.owners().any(|owner| owner.is_lost() || owner.facts().is_some_and(refuses));

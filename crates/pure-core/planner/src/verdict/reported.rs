@@ -1,7 +1,7 @@
 //! The words for the problems whose reason a node reports itself.
 //!
-//! The text quotes that reason, and the advice follows from its kind. If a node gives no reason, the words say
-//! that the reason is unknown.
+//! The text quotes that reason, and the advice follows from its kind. If a node gives no reason, the words
+//! say that the reason is unknown.
 
 use super::absence;
 use super::remedies::{self, Caller, FREE_SPACE};

@@ -14,8 +14,9 @@ impl ConfigFile {
     }
 
     /// Writes the active configuration to its file.
-    /// With `all`, the file also contains the directives that have their default values. The directives in `shared`
-    /// keep their lines, because the values of the cluster would otherwise outlive `CLUSTER CONFIG UNSET`.
+    /// With `all`, the file also contains the directives that have their default values.
+    /// The directives in `shared` keep their lines, because the values of the cluster would otherwise outlive
+    /// `CLUSTER CONFIG UNSET`.
     ///
     /// # Errors
     /// A description of the failure. The file is unchanged.

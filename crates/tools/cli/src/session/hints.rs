@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The time for the connection that shows whether a server still answers.
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
 const STILL_ANSWERS: &str = "The server still answers, and has closed only this connection.";
-/// The fields of INFO that count the clients that a limit has disconnected, and the directives of these limits.
+/// The fields of INFO that count the clients that a limit has disconnected, and the directives.
 const LIMITS: [(&str, &str); 3] = [
     ("client_query_buffer_limit_disconnections", "client-query-buffer-limit"),
     ("client_output_buffer_limit_disconnections", "client-output-buffer-limit or maxmemory"),

@@ -130,10 +130,8 @@ impl Topology {
         facts_of: impl Fn(&str) -> Option<&'a Facts>,
         is_alias: impl Fn(&str, &str) -> bool,
     ) {
-        let mut next = 0;
-        while let Some(KnownServer { node, role }) =
-            self.members.get(next).filter(|_| next < super::MEMBERS_MAX)
-        {
+        for next in 0..super::MEMBERS_MAX {
+            let Some(KnownServer { node, role }) = self.members.get(next) else { return };
             let feeder = node.address.clone();
             let facts = facts_of(&feeder).filter(|facts| *role == Role::Replica && facts.link.is_some());
             for Follower { address, .. } in facts.into_iter().flat_map(|facts| &facts.followers) {
@@ -141,7 +139,6 @@ impl Topology {
                     self.add(KnownServer::at(address, Role::Replica, Some(&feeder)));
                 }
             }
-            next += 1;
         }
     }
 

@@ -129,7 +129,7 @@ impl Status {
                 && !self.starting.contains_key(port)
             {
                 let text = format!("The node on port {port} {reason}.");
-                // The text of a refused login has its own advice, and `shoal up` starts a node that has ended.
+                // The text of a refused login has its own advice, and `shoal up` restarts an ended node.
                 let has_advice =
                     reason.shows_life() && !reason.is_login_error() || reason.kind == SilenceKind::Timeout;
                 let advice = if has_advice { reason.advice() } else { "If this lasts, read its log." };
