@@ -109,6 +109,59 @@ fn iterate(scanned: &Scanned, layout: Layout, seed: u64) {
     panic!("the iteration does not end: {context}");
 }
 
+/// The sets and hashes that are packed, although their encoding is `hashtable`.
+fn packed(scanned: &Scanned) -> (Fixture, Vec<String>) {
+    let mut fixture = Fixture::default();
+    let lasting =
+        if scanned.scan == SET.scan { names("lasting", 0..300) } else { names(&"x".repeat(70), 0..28) };
+    for name in lasting.chunks(7) {
+        scanned.add(&mut fixture, name);
+    }
+    fixture.check("OBJECT ENCODING c", "\"hashtable\"");
+    (fixture, lasting)
+}
+
+#[test]
+fn a_packed_collection_honours_count() {
+    for scanned in [SET, HASH] {
+        let (mut fixture, lasting) = packed(&scanned);
+        let mut seen = Vec::new();
+        let mut cursor = 0;
+        for _ in 0..lasting.len() / 4 {
+            let (next, elements) = scanned.page(&mut fixture, cursor, 4);
+            assert_eq!(elements.len(), 4, "{scanned:?}");
+            seen.extend(elements);
+            cursor = next;
+        }
+        assert_eq!(cursor, 0);
+        assert_eq!(BTreeSet::from_iter(seen), BTreeSet::from_iter(lasting));
+    }
+}
+
+#[test]
+fn a_packed_collection_can_change_and_become_a_table_during_a_scan() {
+    for (scanned, calls_before_growth) in
+        [SET, HASH].into_iter().flat_map(|own| [1, 3, 6].map(|calls| (own, calls)))
+    {
+        let (mut fixture, lasting) = packed(&scanned);
+        let mut missing = BTreeSet::from_iter(lasting);
+        let mut cursor = 0;
+        for call in 1..CALLS_MAX {
+            let (next, elements) = scanned.page(&mut fixture, cursor, if call > 6 { 100 } else { 3 });
+            let returned = Vec::from_iter(elements.into_iter().filter(|element| missing.remove(element)));
+            scanned.remove(&mut fixture, &returned[..returned.len() / 2]);
+            if call == calls_before_growth {
+                scanned.add(&mut fixture, &names("passing", 0..600));
+            }
+            cursor = next;
+            if cursor == 0 {
+                break;
+            }
+        }
+        assert!(cursor == 0 && missing.is_empty(), "{scanned:?} after {calls_before_growth}: {missing:?}");
+    }
+}
+
 #[test]
 #[ignore = "long"]
 fn lasting_elements_are_returned_while_tables_grow_and_shrink() {

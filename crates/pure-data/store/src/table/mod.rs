@@ -39,12 +39,14 @@ mod sample;
 mod segment;
 mod statistics;
 mod steps;
+mod unordered;
 mod visit;
 
 pub use bucket::{Item, ItemMut, ItemRef};
 pub use sample::{Hand, Spot};
 pub use segment::{CACHE_LINE_BYTES, prefetch, prefetch_item};
 pub use statistics::Statistics;
+pub use unordered::scan_unordered;
 
 use crate::hasher::{Hasher, share_below, spread};
 use crate::mover::Mover;

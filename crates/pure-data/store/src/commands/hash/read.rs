@@ -114,7 +114,7 @@ pub(crate) fn hscan(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
         }
         let hash = context.keyspace.collection::<Hash>(context.database_index, found);
         let hash = hash.live(now_ms);
-        next = hash.scan(cursor, options.count, |field, value| {
+        next = hash.scan(cursor, options.count, context.keyspace.hasher(), |field, value| {
             page.push_match(&options, field, |page| value.with_text(|value| page.push(value)));
         });
     }

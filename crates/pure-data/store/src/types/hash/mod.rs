@@ -17,7 +17,7 @@ use crate::digest::Digest;
 use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
 use crate::sample;
-use crate::table::Statistics;
+use crate::table::{Statistics, scan_unordered};
 use shoal_formats::listpack::{At, Element, Listpack};
 use shoal_state_machine::Rng;
 pub(crate) use table::Fields;
@@ -279,16 +279,32 @@ impl Hash {
         }
     }
 
-    /// Visits about `count` fields from `cursor` on. A listpack is visited completely in one call. Returns
-    /// the cursor for the next call, or 0 at the end. A complete scan visits every field that exists during
-    /// the whole scan.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
-        if let Self::Table(fields) = self.fields() {
-            return fields
-                .scan(cursor, count, |name, value| visit(Element::Bytes(name), Element::Bytes(value)));
+    /// Visits about `count` fields from `cursor` on. A hash with the encoding of a listpack is visited
+    /// completely in one call. Returns the cursor for the next call, or 0 at the end. A complete scan visits
+    /// every field that exists during the whole scan. `hasher` must be that of the hash's later table.
+    pub fn scan(
+        &self,
+        cursor: u64,
+        count: usize,
+        hasher: Hasher,
+        mut visit: impl FnMut(Element<'_>, Element<'_>),
+    ) -> u64 {
+        match self.fields() {
+            Self::Table(fields) => {
+                fields.scan(cursor, count, |name, value| visit(Element::Bytes(name), Element::Bytes(value)))
+            }
+            Self::Wide(_) if cursor != 0 || count < self.len() => scan_unordered(
+                self.iter(),
+                |(name, _)| name.with_text(|name| hasher.hash(name)),
+                cursor,
+                count,
+                |(name, value)| visit(name, value),
+            ),
+            _ => {
+                self.iter().for_each(|(name, value)| visit(name, value));
+                0
+            }
         }
-        self.iter().for_each(|(name, value)| visit(name, value));
-        0
     }
 
     /// A random field with its value, or `None` if the hash is empty.

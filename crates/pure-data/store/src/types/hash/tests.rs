@@ -110,7 +110,9 @@ fn random_fields_and_scans() {
         let mut seen = BTreeSet::new();
         let mut cursor = 0;
         loop {
-            cursor = hash.scan(cursor, 10, |name, value| assert!(seen.insert(check_pair(name, value))));
+            cursor = hash.scan(cursor, 10, Hasher::new(1, 2), |name, value| {
+                assert!(seen.insert(check_pair(name, value)))
+            });
             if cursor == 0 {
                 break;
             }

@@ -11,6 +11,7 @@
 //! without expiries have no extra cost.
 
 use super::Hash;
+use crate::hasher::Hasher;
 use crate::mover::{Mover, Next};
 use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
 use crate::types::{Collection, Settings, SortedSet};
@@ -189,8 +190,14 @@ impl<'a> Live<'a> {
     }
 
     /// Visits fields from `cursor` on, see [`Hash::scan`].
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
-        self.hash.scan(cursor, count, |name, value| {
+    pub fn scan(
+        &self,
+        cursor: u64,
+        count: usize,
+        hasher: Hasher,
+        mut visit: impl FnMut(Element<'_>, Element<'_>),
+    ) -> u64 {
+        self.hash.scan(cursor, count, hasher, |name, value| {
             if self.shows_element(name) {
                 visit(name, value);
             }

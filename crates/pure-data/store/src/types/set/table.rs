@@ -5,7 +5,7 @@ use super::dense::{self, Dense};
 use crate::hasher::Hasher;
 use crate::mover::Mover;
 use crate::sample;
-use crate::table::{Statistics, Table};
+use crate::table::{Statistics, Table, scan_unordered};
 use crate::types::block::ElementBlock;
 use crate::types::draft::{self, Drafted};
 use crate::types::{scaled, visit_from};
@@ -119,12 +119,14 @@ impl Members {
         }
     }
 
-    /// The dense form is visited completely in one call, as an intset of that size is.
     pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match &self.form {
-            Form::Dense(dense) => {
+            Form::Dense(dense) if cursor == 0 && count >= dense.len() => {
                 dense.iter().for_each(visit);
                 0
+            }
+            Form::Dense(dense) => {
+                scan_unordered(dense.iter(), |member| self.hasher.hash(member), cursor, count, visit)
             }
             Form::Table(table) => {
                 table.scan(cursor, count, false, |item| visit(ElementBlock::bytes_in(&item)))
