@@ -1,11 +1,11 @@
 //! The script cache, with the hash of a script as the key. Scripts from SCRIPT LOAD stay.
-//! Scripts that only EVAL has sent are evicted when there are too many.
+//! Scripts that only EVAL has sent are evicted when there are too many, the least recently used first.
 
 use super::flags::{ScriptFlags, Shebang};
 use super::{names_all_keys, new_interpreter};
 use shoal_protocol::ErrorReply;
 use shoal_script::{Compiled, Environment, Interpreter, Invocation, MemoryLimit};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// The maximum number of scripts that only EVAL has sent.
 const SENT_SCRIPTS_MAX: usize = 500;
@@ -60,9 +60,10 @@ struct Script {
     compiled: Compiled,
     flags: ScriptFlags,
     text: Box<[u8]>,
-    is_loaded: bool,
-    /// The script was used since it was last considered for eviction.
-    is_recent: bool,
+    /// Its key in [`ScriptCache::sent`]. `None` after SCRIPT LOAD.
+    listed_at: Option<u64>,
+    /// The value of [`ScriptCache::uses`] at its last use.
+    used_at: u64,
 }
 
 /// All scripts, and the interpreter that has compiled them.
@@ -72,8 +73,11 @@ pub struct ScriptCache {
     redis_version: String,
     interpreter: Option<Box<Interpreter>>,
     scripts: BTreeMap<Digest, Script>,
-    /// Scripts that only EVAL has sent, the oldest first. SCRIPT LOAD may have sent some of them since.
-    sent: VecDeque<Digest>,
+    /// Scripts that only EVAL has sent, by one of their uses. A later use moves a script only when it is the
+    /// next one to evict, which keeps calls quick.
+    sent: BTreeMap<u64, Digest>,
+    /// The number of uses of all scripts.
+    uses: u64,
     sent_bytes: usize,
     bytes: usize,
     /// The number of evicted scripts, for INFO.
@@ -118,7 +122,8 @@ impl ScriptCache {
         A: ExactSizeIterator<Item = &'w [u8]>,
     {
         let script = self.scripts.get_mut(digest)?;
-        script.is_recent = true;
+        self.uses += 1;
+        script.used_at = self.uses;
         let mut interpreter = self.interpreter.take()?;
         interpreter.limit_memory(limit);
         interpreter.begin(&script.compiled, invocation);
@@ -142,7 +147,8 @@ impl ScriptCache {
     /// Like [`ScriptCache::text`], and marks the script as used.
     pub fn use_text(&mut self, digest: &Digest) -> Option<&[u8]> {
         let script = self.scripts.get_mut(digest)?;
-        script.is_recent = true;
+        self.uses += 1;
+        script.used_at = self.uses;
         Some(&script.text)
     }
 
@@ -152,8 +158,8 @@ impl ScriptCache {
     /// Returns the first error in the script, for the client.
     pub fn add(&mut self, digest: Digest, text: &[u8], is_loaded: bool) -> Result<(), ErrorReply> {
         if let Some(script) = self.scripts.get_mut(&digest) {
-            if is_loaded && !script.is_loaded {
-                script.is_loaded = true;
+            if let Some(listed_at) = script.listed_at.take_if(|_| is_loaded) {
+                self.sent.remove(&listed_at);
                 self.sent_bytes -= script.text.len();
             }
             return Ok(());
@@ -167,30 +173,29 @@ impl ScriptCache {
             ErrorReply::with_words("ERR Error compiling script (new function): {}", &[&message])
         })?;
         let flags = if names_all_keys(text) { flags.with(ScriptFlags::NAMES_ALL_KEYS) } else { flags };
-        let script = Script { compiled, flags, text: text.into(), is_loaded, is_recent: false };
+        self.uses += 1;
+        let listed_at = (!is_loaded).then_some(self.uses);
+        let script = Script { compiled, flags, text: text.into(), listed_at, used_at: self.uses };
         self.bytes += text.len();
         self.scripts.insert(digest, script);
         if !is_loaded {
             self.sent_bytes += text.len();
-            self.sent.push_back(digest);
+            self.sent.insert(self.uses, digest);
             self.make_room();
         }
         Ok(())
     }
 
-    /// Evicts the oldest scripts that only EVAL has sent, but not the newest one.
-    /// A script that was used meanwhile counts as new.
+    /// Evicts the least recently used scripts that only EVAL has sent, but not the last one.
     fn make_room(&mut self) {
-        let newest = self.sent.back().copied();
         while self.sent.len() > SENT_SCRIPTS_MAX
             || self.sent_bytes > SENT_SCRIPTS_MAX_BYTES && self.sent.len() > 1
         {
-            let Some(digest) = self.sent.pop_front() else { return };
+            let Some((listed_at, digest)) = self.sent.pop_first() else { return };
             match self.scripts.get_mut(&digest) {
-                Some(script) if script.is_loaded => {}
-                Some(script) if script.is_recent || Some(digest) == newest => {
-                    script.is_recent = false;
-                    self.sent.push_back(digest);
+                Some(script) if script.used_at > listed_at => {
+                    script.listed_at = Some(script.used_at);
+                    self.sent.insert(script.used_at, digest);
                 }
                 _ => self.drop_script(&digest),
             }
@@ -247,7 +252,7 @@ mod tests {
         let has = |cache: &ScriptCache, number| cache.flags(&digest_of(&text(number))).is_some();
         add(&mut cache, 0, true);
         (1..=SENT_SCRIPTS_MAX).for_each(|number| add(&mut cache, number, false));
-        cache.scripts.get_mut(&digest_of(&text(1))).unwrap().is_recent = true;
+        cache.use_text(&digest_of(&text(1)));
         add(&mut cache, 2, true);
         add(&mut cache, 9999, false);
         // The first script was used, and the second one was loaded.
@@ -277,10 +282,27 @@ mod tests {
             let text = format!("return {number}").into_bytes();
             let digest = digest_of(&text);
             cache.add(digest, &text, false).unwrap();
-            cache.scripts.get_mut(&digest).unwrap().is_recent = true;
+            cache.use_text(&digest);
         }
         assert_eq!(cache.len(), SENT_SCRIPTS_MAX);
         assert!(cache.flags(&digest_of(format!("return {}", 3 * SENT_SCRIPTS_MAX - 1).as_bytes())).is_some());
+    }
+
+    #[test]
+    fn a_script_stays_until_the_limit_of_others_has_run_after_it() {
+        let run = |cache: &mut ScriptCache, number: usize| {
+            let text = format!("return {number}").into_bytes();
+            cache.add(digest_of(&text), &text, false).unwrap();
+            cache.use_text(&digest_of(&text));
+        };
+        let busy = digest_of(b"return 0");
+        let mut cache = ScriptCache::default();
+        let mut numbers = 0..;
+        numbers.by_ref().take(1).for_each(|number| run(&mut cache, number));
+        for others in [20, 400, 100, SENT_SCRIPTS_MAX - 1, SENT_SCRIPTS_MAX] {
+            numbers.by_ref().take(others).for_each(|number| run(&mut cache, number));
+            assert_eq!(cache.use_text(&busy).is_some(), others < SENT_SCRIPTS_MAX, "{others}");
+        }
     }
 
     #[test]

@@ -188,6 +188,7 @@ fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
 pub(super) fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.core_mut().stats = Stats::default();
     *context.node.base.stats_mut() = NodeStats::default();
+    context.node.base.dataset_mut().scripts.evicted = 0;
     if let Some(stats) = context.node.cluster.slot_stats_mut() {
         stats.reset(|_| true);
     }
@@ -328,7 +329,9 @@ mod tests {
         let mut fixture = Fixture::new();
         fixture.run("NOSUCH");
         assert_eq!(fixture.node.base.core().stats.total_errors, 1);
+        fixture.node.base.dataset_mut().scripts.evicted = 1;
         fixture.check("CONFIG RESETSTAT", "+OK");
+        assert!(fixture.text("INFO stats").contains("evicted_scripts:0"));
         assert_eq!(fixture.node.base.core().stats.total_errors, 0);
     }
 }
