@@ -27,7 +27,11 @@ const NON_SCALING: u32 = 8;
 
 const FULL: ErrorReply = ErrorReply::new("ERR non scaling filter is full");
 const CANNOT_GROW: ErrorReply = ErrorReply::new("ERR problem inserting into filter");
-const TOO_LARGE: ErrorReply = ErrorReply::new("ERR could not create filter");
+const TOO_LARGE: ErrorReply = ErrorReply::new(
+    "ERR could not create filter: a layer can have at most 4 GiB. Lower the capacity, or raise the error rate",
+);
+const TOO_EXACT: ErrorReply =
+    ErrorReply::new("ERR could not create filter: the error rate must be at least 1e-323");
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
@@ -80,8 +84,10 @@ impl Bloom {
             0 => (NON_SCALING, UNUSED_EXPANSION, settings.error_rate),
             expansion => (0, expansion, settings.error_rate / 2.0),
         };
-        let shape = Shape::largest(settings.capacity, error_rate, false);
-        let shape = shape.filter(|shape| shape.capacity == settings.capacity).ok_or(TOO_LARGE)?;
+        let shape = Shape::largest(settings.capacity, error_rate, false).ok_or(TOO_EXACT)?;
+        if shape.capacity != settings.capacity {
+            return Err(TOO_LARGE);
+        }
         room(shape.bytes, shape.bytes)?;
         let options = EXACT_SIZE | WIDE_HASH | option;
         Ok(Self { layers: vec![Layer::new(shape, 0)], items: 0, options, expansion })

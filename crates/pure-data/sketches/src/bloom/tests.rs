@@ -131,7 +131,7 @@ fn replies_have_the_forms_of_redis() {
         ("BF.RESERVE k 0.1 1", "-ERR item exists"),
         ("BF.RESERVE new 0.1 0", "-ERR capacity must be in the range [1, 1073741824]"),
         ("BF.RESERVE new 0.1 1 NONSCALING EXPANSION 2", "-Nonscaling filters cannot expand"),
-        ("BF.RESERVE new 1e-9 1073741824", "-ERR could not create filter"),
+        ("BF.RESERVE new 1e-9 1073741824", "-ERR could not create filter: a layer can have at most 4 GiB. Lower the capacity, or raise the error rate"),
         ("BF.INSERT new NOCREATE ITEMS a", "-ERR not found"),
         ("BF.INSERT new NOCREATE ITEMS", "-ERR wrong number of arguments for 'bf.insert' command"),
         ("BF.INSERT new ERROR 1 ITEMS a", "-Bad error rate"),

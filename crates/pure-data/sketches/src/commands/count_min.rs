@@ -10,6 +10,9 @@ use shoal_store::{Change, KeyContext};
 
 const MISSING: ErrorReply = ErrorReply::new("CMS: key does not exist");
 const OVERFLOW: ErrorReply = ErrorReply::new("CMS: INCRBY overflow");
+const TOO_LARGE: ErrorReply = ErrorReply::new(
+    "CMS: invalid init arguments: width times depth can be at most 1073741824, which is 4 GiB",
+);
 const INCREMENT_ERRORS: [&str; 2] = ["CMS: Cannot parse number", "CMS: Number cannot be negative"];
 const KEY_COUNT_ERRORS: [&str; 2] = ["CMS: invalid numkeys", "CMS: Number of keys must be positive"];
 
@@ -102,7 +105,7 @@ fn take_new_key<'q>(
 }
 
 fn create(context: &mut KeyContext<'_, '_>, key: &[u8], width: u64, depth: u64) -> Outcome {
-    let bytes = table_bytes(width, depth, COUNTER_BYTES).ok_or("CMS: invalid init arguments")?;
+    let bytes = table_bytes(width, depth, COUNTER_BYTES).ok_or(TOO_LARGE)?;
     context.room()(bytes, bytes)?;
     store(context, None, key, CountMin::new(width as u32, depth as u32));
     context.reply.ok();

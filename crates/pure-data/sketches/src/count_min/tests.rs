@@ -7,6 +7,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use shoal_state_machine::Rng;
 
+const TOO_LARGE: &str =
+    "-CMS: invalid init arguments: width times depth can be at most 1073741824, which is 4 GiB";
+
 fn counters(sketch: &CountMin) -> Vec<i64> {
     let cells = 0..sketch.counters.len() / COUNTER_BYTES;
     cells.map(|index| u32::from_le_bytes(sketch.counters.cell(index)).into()).collect()
@@ -85,8 +88,8 @@ fn replies_have_the_forms_of_redis() {
         ("CMS.QUERY a x", "[:4294967295]"),
         ("CMS.INITBYDIM a 1 1", "-CMS: key already exists"),
         ("CMS.INITBYDIM new 1 65537", "-CMS: invalid depth"),
-        ("CMS.INITBYDIM new 1073741825 1", "-CMS: invalid init arguments"),
-        ("CMS.INITBYPROB new 1e-300 0.5", "-CMS: invalid init arguments"),
+        ("CMS.INITBYDIM new 1073741825 1", TOO_LARGE),
+        ("CMS.INITBYPROB new 1e-300 0.5", TOO_LARGE),
         ("CMS.INITBYDIM new 1073741824 1", NO_ROOM),
     ]);
 }

@@ -15,6 +15,10 @@ use std::ops::RangeInclusive;
 pub(crate) const HANDLERS: [Option<Handler>; CommandId::COUNT] = shoal_protocol::handlers!(vectors);
 
 const BAD_VECTOR: &str = "ERR invalid vector specification";
+const BAD_DIMENSION: &str = "ERR invalid vector specification: the dimension must be between 1 and 65536";
+const NOT_FINITE: &str =
+    "ERR invalid vector specification: each number and the vector's length must be finite, and below 3.4e38";
+const _: () = assert!(DIMENSION_MAX == 65_536, "an error names this limit");
 const EF_RANGE: RangeInclusive<usize> = 1..=1_000_000;
 
 /// Passes the set of a key to `read`. Returns `None` if the key does not exist.
@@ -31,16 +35,27 @@ fn take_in(arguments: &mut Arguments<'_>, range: RangeInclusive<usize>) -> Optio
 }
 
 /// Reads `FP32 blob` or `VALUES count number…`.
-fn take_numbers(arguments: &mut Arguments<'_>) -> Option<Vec<f32>> {
+fn take_numbers(arguments: &mut Arguments<'_>) -> Result<Vec<f32>, &'static str> {
     if arguments.take_keyword("FP32") {
-        let (chunks, rest) = arguments.take_optional()?.as_chunks();
-        let is_valid = rest.is_empty() && (1..=DIMENSION_MAX).contains(&chunks.len());
-        is_valid.then(|| chunks.iter().map(|chunk| f32::from_le_bytes(*chunk)).collect())
+        let (chunks, []) = arguments.take_optional().ok_or(BAD_VECTOR)?.as_chunks() else {
+            return Err(BAD_VECTOR);
+        };
+        if !(1..=DIMENSION_MAX).contains(&chunks.len()) {
+            return Err(BAD_DIMENSION);
+        }
+        Ok(chunks.iter().map(|chunk| f32::from_le_bytes(*chunk)).collect())
     } else if arguments.take_keyword("VALUES") {
-        (0..take_in(arguments, 1..=DIMENSION_MAX)?).map(|_| Some(arguments.take_f64().ok()? as f32)).collect()
+        (0..take_dimension(arguments)?)
+            .map(|_| Ok(arguments.take_f64().or(Err(BAD_VECTOR))? as f32))
+            .collect()
     } else {
-        None
+        Err(BAD_VECTOR)
     }
+}
+
+fn take_dimension(arguments: &mut Arguments<'_>) -> Result<usize, &'static str> {
+    let dimension = usize::try_from(arguments.take_i64().or(Err(BAD_VECTOR))?).ok();
+    dimension.filter(|dimension| (1..=DIMENSION_MAX).contains(dimension)).ok_or(BAD_DIMENSION)
 }
 
 fn project(projection: &Projection, numbers: &[f32]) -> Result<Vec<f32>, ErrorReply> {

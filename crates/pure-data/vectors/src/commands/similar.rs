@@ -1,7 +1,7 @@
 //! VSIM.
 
 use super::{
-    BAD_VECTOR, EF_RANGE, project, read_set, score, take_in, take_numbers, write_attributes, wrong_dimension,
+    EF_RANGE, NOT_FINITE, project, read_set, score, take_in, take_numbers, write_attributes, wrong_dimension,
 };
 use crate::filter::Filter;
 use crate::search::{Budget, Query};
@@ -41,7 +41,7 @@ fn take_query(
     let numbers = if arguments.take_keyword("ELE") {
         set.numbers(set.find(arguments.take()?).ok_or("ERR element not found in set")?)
     } else {
-        let numbers = take_numbers(arguments).ok_or(BAD_VECTOR)?;
+        let numbers = take_numbers(arguments)?;
         let fits = numbers.len() == set.space().dimension();
         match set.projection() {
             Some(projection) if !fits || numbers.len() == projection.inputs() => {
@@ -54,7 +54,7 @@ fn take_query(
             _ => return Err(wrong_dimension(set, numbers.len())),
         }
     };
-    Ok(Some(Normalised::new(set.space(), &numbers).ok_or(BAD_VECTOR)?.vector))
+    Ok(Some(Normalised::new(set.space(), &numbers).ok_or(NOT_FINITE)?.vector))
 }
 
 struct Request<'a> {

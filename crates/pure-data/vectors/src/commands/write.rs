@@ -1,8 +1,10 @@
 //! VADD, VREM and VSETATTR.
 
-use super::{BAD_VECTOR, EF_RANGE, project, take_in, take_numbers, wrong_dimension};
+use super::{
+    BAD_DIMENSION, EF_RANGE, NOT_FINITE, project, take_dimension, take_in, take_numbers, wrong_dimension,
+};
 use crate::set::{DEFAULT_EF_CONSTRUCTION, M_RANGE, Normalised, Projection, VectorSet};
-use shoal_hnsw::{DIMENSION_MAX, Element, Metric, NODES_MAX, NodeId, Space};
+use shoal_hnsw::{Element, Metric, NODES_MAX, NodeId, Space};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_store::module::Module;
 use shoal_store::{Change, Found, KeyContext};
@@ -78,13 +80,13 @@ struct Addition<'a> {
 
 impl<'a> Addition<'a> {
     fn parse(mut arguments: Arguments<'a>) -> Result<Self, ErrorReply> {
-        let reduced = arguments
-            .take_keyword("REDUCE")
-            .then(|| take_in(&mut arguments, 1..=DIMENSION_MAX).ok_or(BAD_VECTOR))
-            .transpose()?;
-        let numbers = take_numbers(&mut arguments)
-            .filter(|numbers| reduced <= Some(numbers.len()))
-            .ok_or(BAD_VECTOR)?;
+        let reduced = arguments.take_keyword("REDUCE").then(|| take_dimension(&mut arguments)).transpose()?;
+        let numbers = take_numbers(&mut arguments)?;
+        if reduced > Some(numbers.len()) {
+            return Err(
+                "ERR invalid vector specification: REDUCE cannot exceed the vector's dimension".into()
+            );
+        }
         let name = arguments.take_optional().ok_or_else(|| errors::wrong_arity("vadd"))?;
         let mut element = Element::Q8;
         let mut m = DEFAULT_M;
@@ -109,7 +111,7 @@ impl<'a> Addition<'a> {
     fn empty_set(&self, context: &KeyContext<'_, '_>) -> Result<VectorSet, ErrorReply> {
         let inputs = self.numbers.len();
         let space = Space::new(self.element, Metric::InnerProduct, self.reduced.unwrap_or(inputs))
-            .ok_or(BAD_VECTOR)?;
+            .ok_or(BAD_DIMENSION)?;
         let weights = inputs * self.reduced.unwrap_or(0);
         if weights > WEIGHTS_MAX && !context.access.from_primary {
             return Err(format!(
@@ -145,6 +147,6 @@ impl<'a> Addition<'a> {
         };
         let normalised =
             Normalised::new(&space, &numbers).or_else(|| from_primary.then(|| Normalised::zero(&space)));
-        Ok(set.put(self.name, &normalised.ok_or(BAD_VECTOR)?, self.attributes, self.ef))
+        Ok(set.put(self.name, &normalised.ok_or(NOT_FINITE)?, self.attributes, self.ef))
     }
 }

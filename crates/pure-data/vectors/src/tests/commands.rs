@@ -5,6 +5,9 @@ use shoal_store::data_digest::keyspace_digest;
 use shoal_store::testing::WRONG_TYPE;
 
 const BAD_VECTOR: &str = "-ERR invalid vector specification";
+const BAD_DIMENSION: &str = "-ERR invalid vector specification: the dimension must be between 1 and 65536";
+const NOT_FINITE: &str =
+    "-ERR invalid vector specification: each number and the vector's length must be finite, and below 3.4e38";
 
 fn compass() -> Fixture {
     let mut fixture = fixture();
@@ -78,10 +81,15 @@ fn errors_change_nothing() {
     let mut fixture = compass();
     fixture.options.value_max_bytes = 30;
     fixture.check_all(&[
-        ("VADD new VALUES 2 inf 1 a", BAD_VECTOR),
-        ("VADD new VALUES 2 3e38 3e38 a", BAD_VECTOR),
+        ("VADD new VALUES 2 inf 1 a", NOT_FINITE),
+        ("VADD new VALUES 2 3e38 3e38 a", NOT_FINITE),
+        ("VADD new VALUES 65537 1 a", BAD_DIMENSION),
+        ("VADD new REDUCE 0 VALUES 1 1 a", BAD_DIMENSION),
         ("VADD new FP32 abc a", BAD_VECTOR),
-        ("VADD new REDUCE 2 VALUES 1 1 a", BAD_VECTOR),
+        (
+            "VADD new REDUCE 2 VALUES 1 1 a",
+            "-ERR invalid vector specification: REDUCE cannot exceed the vector's dimension",
+        ),
         ("VADD new REDUCE 3 VALUES 3 1 2 3 a", "-OOM The value would be larger than the memory limit"),
         ("VADD k VALUES 1 1 a", "-ERR Vector dimension mismatch - got 1 but set has 2"),
         ("VADD k VALUES 2 1 1 a BIN", "-ERR asked quantization mismatch with existing vector set"),
