@@ -131,7 +131,7 @@ impl<'a> Parser<'a> {
         } else if let Some(value) = self.input.text_parameter()? {
             self.tag_of_parameters(value)?
         } else {
-            vec![self.plain_tag()?]
+            self.tag_of_words()?
         };
         forms.dedup();
         let is_open = [is_open_before, self.input.accept_adjacent("*")];
@@ -163,17 +163,25 @@ impl<'a> Parser<'a> {
         Ok(vec![raw.join(&b' '), unescaped.join(&b' ')])
     }
 
-    fn plain_tag(&mut self) -> Parsed<Vec<u8>> {
-        // Dialect 1 has no parameters. A search for the name of one would silently find nothing.
-        if self.input.has_parameters() && self.input.rest().starts_with(b"$") {
-            return Err(self.input.syntax_error());
-        }
-        let mut words = Vec::new();
-        while let word @ [_, ..] = self.input.take_while(is_in_tag) {
-            words.push(unescape_tag(word));
+    /// Joins the words of a tag that begins without a parameter. Returns both forms if one follows.
+    fn tag_of_words(&mut self) -> Parsed<Vec<Vec<u8>>> {
+        let mut start = Vec::new();
+        loop {
+            if self.input.has_parameters() && self.input.rest().starts_with(b"$") {
+                // Dialect 1 has no parameters. A search for the name of one would silently find nothing.
+                let Some(value) = self.input.text_parameter()? else { return Err(self.input.syntax_error()) };
+                let ends = self.tag_of_parameters(value)?;
+                return Ok(ends.iter().map(|end| [&start[..], end].concat()).collect());
+            }
+            let word = self.input.take_while(is_in_tag);
+            if word.is_empty() {
+                // This removes the space after the last word.
+                return if start.pop().is_some() { Ok(vec![start]) } else { Err(self.input.syntax_error()) };
+            }
+            start.extend(unescape_tag(word));
+            start.push(b' ');
             self.input.peek();
         }
-        if words.is_empty() { Err(self.input.syntax_error()) } else { Ok(words.join(&b' ')) }
     }
 
     fn word(&mut self) -> Parsed<Vec<u8>> {

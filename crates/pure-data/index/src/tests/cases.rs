@@ -96,6 +96,10 @@ fn options_of_other_servers_become_stored_options() {
 fn parameters_can_be_empty_tags_or_parts_of_one() {
     check(&shop(), &options(""), "<- @a:{$p}\n1 <- @a:{$p | 1}\nINDEXEMPTY <- @a:{$p | \"\"}");
     check(&shop(), &options("new"), "1 <- @a:{ $p york }\n<- @a:{$p $p}");
+    let later =
+        "1 <- @a:{new $p}\n1 <- @a:{none | new $p }\n<- @a:{new $p city}\nNo such parameter <- @a:{new $q}";
+    check(&shop(), &options("york"), later);
+    check(&shop(), &options("yo"), "1 <- @a:{new $p*}");
     check(
         &index("SCHEMA a TAG", &["a=bora bora", "a=bora"]),
         &options("Bora"),
