@@ -252,14 +252,7 @@ impl Space {
             (Element::Bin, _) => 2.0 * sum() as f32 / self.dimension as f32,
             (_, Metric::L2) => sum() as f32,
             (_, Metric::InnerProduct) => (1.0 - sum()) as f32,
-            // The scales have single precision, which cannot tell near vectors apart.
-            (Element::F64, Metric::Cosine) if scale != 0.0 => {
-                let own = self.kernel.run(left, left);
-                let other = self.kernel.run(right, right);
-                // The product of two roots is not exact for equal rows, but it cannot overflow.
-                let lengths = if own == other { own } else { own.sqrt() * other.sqrt() };
-                (1.0 - sum() / lengths).clamp(0.0, 2.0) as f32
-            }
+            (Element::F64, Metric::Cosine) if scale != 0.0 => self.double_cosine_distance(left, right) as f32,
             (_, Metric::Cosine) => {
                 let sum = if ORDINARY_SCALES.contains(&scale) {
                     sum()
@@ -270,6 +263,30 @@ impl Space {
             }
         };
         if distance < f32::INFINITY { distance } else { f32::INFINITY }
+    }
+
+    /// Like [`Space::between`], with double precision for [`Element::F64`]. It rounds to that distance.
+    pub(crate) fn precisely_between(&self, left_row: &[u8], right_row: &[u8]) -> f64 {
+        let (left, left_scale) = split(left_row);
+        let (right, right_scale) = split(right_row);
+        let distance = match (self.element, self.metric) {
+            (Element::F64, Metric::L2) => self.kernel.run(left, right),
+            (Element::F64, Metric::InnerProduct) => 1.0 - self.kernel.run(left, right),
+            (Element::F64, Metric::Cosine) if left_scale != 0.0 && right_scale != 0.0 => {
+                self.double_cosine_distance(left, right)
+            }
+            _ => self.between(left_row, right_row).into(),
+        };
+        if distance < f64::INFINITY { distance } else { f64::INFINITY }
+    }
+
+    /// It does not use the scales, whose single precision cannot tell near vectors apart.
+    fn double_cosine_distance(&self, left: &[u8], right: &[u8]) -> f64 {
+        let own = self.kernel.run(left, left);
+        let other = self.kernel.run(right, right);
+        // The product of two roots is not exact for equal rows, but it cannot overflow.
+        let lengths = if own == other { own } else { own.sqrt() * other.sqrt() };
+        (1.0 - self.kernel.run(left, right) / lengths).clamp(0.0, 2.0)
     }
 
     /// The gap of two rows. It is never negative or NaN. For vectors of length 1, it equals the distance.

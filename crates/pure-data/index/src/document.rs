@@ -7,7 +7,7 @@ use crate::fields::text::TextRules;
 use crate::fields::{number_key, parse_number, vector};
 use crate::language::{Language, StopWords, fold_bytes, lower_case};
 use crate::storage::varint;
-use shoal_hnsw::{BadVector, Space, Vector};
+use shoal_hnsw::{BadVector, Element, Space, Vector};
 use shoal_json::{Content, Node, Path};
 use shoal_store::geohash::{LATITUDES, LONGITUDES, Point};
 use shoal_store::{Entry, Value};
@@ -236,7 +236,12 @@ impl Values {
                 let numbers = node
                     .children()
                     .map(|child| child.node.number().map_or(f64::NAN, |number| number.to_f64()));
-                self.add_vector(space, space.from_numbers(&numbers.collect::<Vec<_>>()))?;
+                let numbers = Vec::from_iter(numbers);
+                let needs_integers = matches!(space.element(), Element::I8 | Element::U8);
+                if needs_integers && numbers.iter().any(|number| number.fract().abs() > 0.0) {
+                    return Err(format!("Invalid vector element: {} needs whole numbers", options.element));
+                }
+                self.add_vector(space, space.from_numbers(&numbers))?;
             }
             (_, kind) => {
                 return Err(format!(

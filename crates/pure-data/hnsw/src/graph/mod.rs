@@ -160,6 +160,12 @@ impl Graph {
         self.row(node).map(|row| self.space.between(&query.0, row))
     }
 
+    /// Like [`Graph::distance`], with double precision if the elements have it. Searches rank by single
+    /// precision, so only this tells apart the nodes to which they give the same distance.
+    pub fn precise_distance(&self, query: &Vector, node: NodeId) -> Option<f64> {
+        self.row(node).map(|row| self.space.precisely_between(&query.0, row))
+    }
+
     /// The neighbours of a node on each of its levels, from level 0.
     /// An unlinked or missing node has no levels.
     pub fn links(&self, node: NodeId) -> impl ExactSizeIterator<Item = &[NodeId]> + DoubleEndedIterator {

@@ -5,7 +5,7 @@
 
 use crate::definition::Vectors;
 use crate::storage::{Blobs, END, Paged, Tree};
-use shoal_hnsw::{Element, Graph, Metric, NodeId, Space, Vector};
+use shoal_hnsw::{Element, Graph, Metric, Neighbour, NodeId, Space, Vector};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -19,6 +19,8 @@ const REPAIRS_MAX: usize = 4;
 const REMOVAL_NS: usize = 10_000;
 /// The error of a few operations with single precision on numbers near 1.
 const ROUNDING: f32 = 1e-6;
+/// The same for the sums of a vector with double precision.
+const DOUBLE_ROUNDING: f32 = 1e-13;
 
 #[derive(Clone, Debug)]
 pub struct VectorField {
@@ -76,15 +78,31 @@ impl VectorField {
         self.nodes.at(id).as_chunks().0.get(position).copied().map(NodeId::from_le_bytes)
     }
 
-    pub fn distance(&self, query: &Vector, id: u32) -> Option<f32> {
-        let distance = |node| Some(self.corrected(query, node, self.graph.distance(query, node)?));
-        self.nodes(id).filter_map(distance).reduce(f32::min)
+    /// Whether distances have double precision. Those of the graph's searches never have it.
+    pub fn is_double(&self) -> bool {
+        self.graph.space().element() == Element::F64
+    }
+
+    pub fn distance(&self, query: &Vector, id: u32) -> Option<f64> {
+        let distance = |node| Some(self.corrected(query, node, self.graph.precise_distance(query, node)?));
+        self.nodes(id).filter_map(distance).reduce(f64::min)
+    }
+
+    /// The distance that a client gets for a result of the graph.
+    pub fn reported_distance(&self, query: &Vector, near: Neighbour) -> f64 {
+        let precise = if self.is_double() { self.graph.precise_distance(query, near.node) } else { None };
+        self.corrected(query, near.node, precise.unwrap_or(near.distance.into()))
+    }
+
+    /// Compares in the precision of the distance.
+    pub fn is_within(&self, distance: f64, radius: f64) -> bool {
+        if self.is_double() { distance <= radius } else { distance as f32 <= radius as f32 }
     }
 
     /// Returns 0 if only rounding makes a distance negative, or separates identical vectors.
-    pub fn corrected(&self, query: &Vector, node: NodeId, distance: f32) -> f32 {
+    fn corrected(&self, query: &Vector, node: NodeId, distance: f64) -> f64 {
         let is_zero =
-            distance.abs() <= self.rounding_max() && (distance < 0.0 || self.graph.holds(node, query));
+            distance.abs() <= self.rounding_max().into() && (distance < 0.0 || self.graph.holds(node, query));
         if is_zero { 0.0 } else { distance }
     }
 
@@ -93,6 +111,7 @@ impl VectorField {
         let space = self.graph.space();
         match space.metric() {
             Metric::L2 => 0.0,
+            _ if self.is_double() => DOUBLE_ROUNDING,
             // Larger differences can be real, because the length of a vector counts.
             Metric::InnerProduct => ROUNDING,
             Metric::Cosine => ROUNDING + space.dimension() as f32 * f32::EPSILON,

@@ -30,7 +30,7 @@ pub struct Filter<'a> {
     pub estimate: usize,
     /// The position among the distances of a hit, and the distance of the present match.
     pub yields: Option<usize>,
-    pub distance: f32,
+    pub distance: f64,
 }
 
 impl<'a> Filter<'a> {
@@ -65,7 +65,7 @@ impl<'a> Filter<'a> {
             Structure::Vectors(field) => field.graph.len().min(WALK_DISTANCES + field.graph.unlinked_len()),
             Structure::Text | Structure::Tags(..) => 0,
         };
-        Ok(Self { test, structure, ranges, candidates: None, estimate, yields, distance: f32::NAN })
+        Ok(Self { test, structure, ranges, candidates: None, estimate, yields, distance: f64::NAN })
     }
 
     /// Collects the candidates, unless it is quicker to test this number of ids.
@@ -122,8 +122,8 @@ impl<'a> Filter<'a> {
                 .map_or(Ok(false), |shape| shape.relates(*relation, other, budget)),
             (Structure::Vectors(field), Test::Radius(radius, probe)) => {
                 budget.spend(field.nodes(id).count() * field.graph.space().distance_ns())?;
-                self.distance = field.distance(&probe.vector, id).unwrap_or(f32::NAN);
-                Ok(self.distance <= *radius as f32)
+                self.distance = field.distance(&probe.vector, id).unwrap_or(f64::NAN);
+                Ok(field.is_within(self.distance, *radius))
             }
             _ => Ok(false),
         }

@@ -161,7 +161,7 @@ impl<'a> Matcher<'a> {
 
     pub fn write_distances(&self, distances: &mut [f64]) {
         if let Operator::Filter(Filter { yields: Some(at), distance, .. }) = self.operator {
-            distances[at] = distance.into();
+            distances[at] = distance;
         }
         self.matching().for_each(|child| child.write_distances(distances));
     }

@@ -166,10 +166,10 @@ impl Reader<'_> {
         let mut builder = Builder::new(self, query, scores);
         let mut root = builder.build(&query.root, budget)?;
         let mut distances = vec![f64::NAN; query.distance_names().len()];
-        let mut report = |root: &Matcher, id, nearest: f32, budget: &mut Budget| {
+        let mut report = |root: &Matcher, id, nearest: f64, budget: &mut Budget| {
             if !distances.is_empty() {
                 distances.fill(f64::NAN);
-                distances[0] = nearest.into();
+                distances[0] = nearest;
                 root.write_distances(&mut distances);
             }
             let score =
@@ -195,7 +195,7 @@ impl Reader<'_> {
         {
             sweep.run(self, scoring, budget, visit)?;
         } else {
-            self.for_each_match(&mut root, budget, |root, id, budget| report(root, id, f32::NAN, budget))?;
+            self.for_each_match(&mut root, budget, |root, id, budget| report(root, id, f64::NAN, budget))?;
         }
         Ok(Searched { has_cut_expansion: builder.has_cut_expansion })
     }

@@ -31,7 +31,7 @@ impl Reader<'_> {
         probe: &Probe,
         filter: &mut Matcher,
         budget: &mut Budget,
-    ) -> Work<BTreeMap<DocumentId, f32>> {
+    ) -> Work<BTreeMap<DocumentId, f64>> {
         let field = self.index.fields.get(probe.field).and_then(FieldIndex::vectors);
         let Some(field) = field.filter(|field| count > 0 && field.len() > 0) else {
             return Ok(BTreeMap::new());
@@ -57,7 +57,7 @@ impl Reader<'_> {
             }
         }
         loop {
-            let mut found = if let Some(nodes) = &passing {
+            let found = if let Some(nodes) = &passing {
                 let spend = &mut |work_ns| budget.spend(work_ns).is_ok();
                 field
                     .graph
@@ -70,17 +70,18 @@ impl Reader<'_> {
                 continue;
             };
             let mut documents = BTreeMap::new();
-            for near in &mut found {
+            let mut farthest = f64::NEG_INFINITY;
+            for near in &found {
                 budget.spend(ITEM_NS)?;
-                near.distance = field.corrected(&probe.vector, near.node, near.distance);
-                let least = documents.entry(field.owners.at(near.node)).or_insert(near.distance);
-                *least = near.distance.min(*least);
+                farthest = field.reported_distance(&probe.vector, *near);
+                let least = documents.entry(field.owners.at(near.node)).or_insert(farthest);
+                *least = farthest.min(*least);
             }
             let mut ranked = Vec::from_iter(documents);
             ranked.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| self.index.break_tie(a.0, b.0)));
-            let last = ranked.get(count - 1).zip(found.last());
-            let is_clear = last.is_some_and(|(last, farthest)| {
-                last.1 < farthest.distance || ranked.len() - count >= TIES_MAX
+            // The graph ranks by single precision. So with doubles, any number of its ties can hide a nearer one.
+            let is_clear = ranked.get(count - 1).is_some_and(|last| {
+                (last.1 as f32) < farthest as f32 || !field.is_double() && ranked.len() - count >= TIES_MAX
             });
             if is_clear || found.len() < wanted || wanted >= field.len() {
                 return Ok(ranked.into_iter().take(count).collect());

@@ -303,3 +303,32 @@ fn rounding_does_not_hide_an_identical_vector() {
         }
     }
 }
+
+#[test]
+fn doubles_that_differ_in_late_digits_keep_their_order() {
+    let query = options([1.0_f64, 0.0].map(f64::to_le_bytes).concat());
+    for (metric, place) in
+        [("L2", "[5001.0000#,0]"), ("IP", "[-5000.0000#,0]"), ("COSINE", "[1,1.00000000#]")]
+    {
+        for algorithm in ["FLAT", "HNSW"] {
+            let field = format!("VECTOR {algorithm} 6 TYPE FLOAT64 DIM 2 DISTANCE_METRIC {metric}");
+            let documents =
+                ["3", "1", "4", "2"].map(|digit| format!(r#"{{"v":{}}}"#, place.replace('#', digit)));
+            let index =
+                index(&format!("ON JSON SCHEMA $.v AS v {field}"), &documents.each_ref().map(String::as_str));
+            check(&index, &query, "2 <- *=>[KNN 1 @v $p]\n24 <- *=>[KNN 2 @v $p]");
+            let all = search(&index, "*=>[KNN 4 @v $p]", &query);
+            let radius = f64::midpoint(all["4"].1.unwrap(), all["1"].1.unwrap());
+            check(&index, &query, &format!("24 <- @v:[VECTOR_RANGE {radius} $p]"));
+        }
+    }
+}
+
+#[test]
+fn a_vector_of_integers_has_no_fractions() {
+    for element in ["INT8", "UINT8"] {
+        let schema = format!("ON JSON SCHEMA $.v AS v VECTOR FLAT 6 TYPE {element} DIM 2 DISTANCE_METRIC L2");
+        let index = index(&schema, &[r#"{"v":[1,2.0]}"#, r#"{"v":[0,0.9]}"#, r#"{"v":[[0,0],[1.5,0]]}"#]);
+        check(&index, &options([0, 0]), "1 <- *=>[KNN 3 @v $p]");
+    }
+}
