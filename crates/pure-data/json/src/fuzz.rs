@@ -2,7 +2,7 @@
 
 use crate::limits::Budget;
 use crate::path::{Path, PlainKeys, Selection, are_equal};
-use crate::precision::Precision;
+use crate::precision::{Digits, Precision, Rounding};
 use crate::stored::read_cbor;
 use crate::targets::Targets;
 use crate::text::{Parser, Style, Writer};
@@ -15,7 +15,8 @@ const DOCUMENT: &[u8] = br#"{"a":[1,2.5,{"a":"text","b":null},[true]],"b":{"a":{
 /// Reads the data as a JSON text and as CBOR. Each value must survive its own text.
 pub fn fuzz_json_text(data: &[u8]) {
     let precision = Precision::KEYWORDS[data.len() % Precision::KEYWORDS.len()].1;
-    let rounded = Parser::new(data, Limits::STORED, Some(precision)).parse().ok().map(|parsed| parsed.value);
+    let rounding = Rounding { precision, digits: Digits::Shown };
+    let rounded = Parser::new(data, Limits::STORED, Some(rounding)).parse().ok().map(|parsed| parsed.value);
     for value in [parse(data), rounded, read_cbor(data).ok()].into_iter().flatten() {
         check_text(value.node());
     }

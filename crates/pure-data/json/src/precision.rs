@@ -1,8 +1,36 @@
 //! The types of floats that FPHA names, and that typed arrays in files have.
 //!
-//! A number of such a type becomes the double with exactly its value. Fewer digits would change data, because
-//! Redis 8.8 also chooses a small type without FPHA, if the type loses nothing. A file does not say which
-//! case it is. So FPHA keeps the exact value too, and a command gives the same document as its `DUMP`.
+//! A number of such a type becomes a double. In a file, that double has exactly its value. Fewer digits would
+//! change data, because Redis 8.8 also chooses a small type without FPHA, if the type loses nothing.
+
+use crate::number::parse_float;
+use arrayvec::ArrayString;
+use shoal_store::Access;
+use std::fmt::Write;
+
+/// This many digits tell all numbers of 16 bits apart.
+const HALF_DIGITS_MAX: usize = 5;
+/// From here on, the text of a double has an exponent.
+const EXPONENT_FROM: f64 = 1e16;
+
+/// The effect of FPHA on a number.
+#[derive(Clone, Copy, Debug)]
+pub struct Rounding {
+    pub precision: Precision,
+    pub digits: Digits,
+}
+
+/// The double that stands for a rounded number. Replicas and files get that double instead of FPHA, so a
+/// command of Shoal with this option is one of an earlier release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Digits {
+    /// As Redis shows it: the fewest digits that give the same number again, but all digits of a whole number.
+    Shown,
+    /// The fewest digits, as in Shoal 0.3.0.
+    Fewest,
+    /// The exact value, as in Shoal 0.4.0. A command of Redis then gives the same document as its `DUMP`.
+    Exact,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {
@@ -10,6 +38,28 @@ pub enum Precision {
     Brain,
     Single,
     Double,
+}
+
+impl Rounding {
+    pub fn new(precision: Precision, access: &Access) -> Self {
+        let digits = match access {
+            Access { from_release_0_3: true, .. } => Digits::Fewest,
+            Access { from_primary: true, .. } => Digits::Exact,
+            _ => Digits::Shown,
+        };
+        Self { precision, digits }
+    }
+
+    /// Returns `None` if the number is out of range.
+    pub fn apply(self, number: f64) -> Option<f64> {
+        let rounded = Some(self.precision.round(number)).filter(|rounded| rounded.is_finite())?;
+        let is_whole = rounded.fract() == 0.0 && rounded.abs() < EXPONENT_FROM;
+        Some(match self.digits {
+            Digits::Exact => rounded,
+            Digits::Shown if is_whole => rounded,
+            Digits::Shown | Digits::Fewest => self.precision.shorten(rounded),
+        })
+    }
 }
 
 impl Precision {
@@ -24,11 +74,6 @@ impl Precision {
             Self::Single => "value out of range for F32",
             Self::Double => "value out of range for F64",
         }
-    }
-
-    /// The nearest number of this type. Returns `None` if the number is out of range.
-    pub fn nearest(self, number: f64) -> Option<f64> {
-        Some(self.round(number)).filter(|rounded| rounded.is_finite())
     }
 
     /// The number that has these bits.
@@ -50,6 +95,18 @@ impl Precision {
         }
     }
 
+    /// The double with the fewest digits that rounds to this number of the type.
+    fn shorten(self, rounded: f64) -> f64 {
+        match self {
+            Self::Double => rounded,
+            Self::Single => parse_float(ryu::Buffer::new().format_finite(rounded as f32).as_bytes()),
+            Self::Half | Self::Brain => {
+                let mut candidates = (0..HALF_DIGITS_MAX).map(|decimals| with_decimals(rounded, decimals));
+                candidates.find(|candidate| self.round(*candidate) == rounded).unwrap_or(rounded)
+            }
+        }
+    }
+
     /// The nearest number of this type, or infinity.
     fn round(self, number: f64) -> f64 {
         let (fraction_bits, exponent_max) = match self {
@@ -67,4 +124,10 @@ impl Precision {
 
 fn power_of_two(exponent: i32) -> f64 {
     f64::from_bits(((exponent + 1023) as u64) << 52)
+}
+
+/// Rounds a number to this many decimals after its first digit.
+fn with_decimals(number: f64, decimals: usize) -> f64 {
+    let mut text = ArrayString::<24>::new();
+    write!(text, "{number:.decimals$e}").map_or(number, |()| parse_float(text.as_bytes()))
 }

@@ -13,6 +13,8 @@ pub struct Targets {
     pub growth_bytes: usize,
     /// Another program can find other targets, see [`crate::path::Meaning`].
     pub is_ambiguous: bool,
+    /// Another program finds the same targets, but cannot compute their new values.
+    pub needs_values: bool,
     /// The positions from the root to each target, one route after the other.
     routes: Vec<u32>,
     /// The range of each route, and the number of its match.
@@ -31,6 +33,11 @@ impl Targets {
 
     pub fn routes(&self) -> impl Iterator<Item = &[u32]> {
         self.list.iter().map(|(range, _)| &self.routes[range.clone()])
+    }
+
+    /// The route of the target, if there is exactly one.
+    pub fn only_route(&self) -> Option<&[u32]> {
+        self.routes().next().filter(|_| self.list.len() == 1)
     }
 
     /// The route to the innermost container that has all targets. No change of a target moves it.

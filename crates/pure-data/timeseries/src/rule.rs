@@ -151,7 +151,7 @@ impl Rule {
     }
 
     /// The aggregate for a bucket that has closed, if the destination already has the value `known`.
-    /// `None` keeps that value. It can cover samples that the source lacks after a restore.
+    /// `None` if that value is neither older than the rule nor the aggregate of the bucket's first samples.
     pub fn replacement(&self, samples: &Samples, closed: Sample, known: f64) -> Option<Sample> {
         let span = self.grid.span(closed.time_ms);
         let evidence = (span.time_ms() >= samples.floor_ms())

@@ -41,6 +41,11 @@ impl Settings {
         if self.is_compressed { "compressed" } else { "uncompressed" }
     }
 
+    /// Whether IGNORE can drop other samples than a repetition of the last one.
+    pub fn has_ignore(&self) -> bool {
+        self.ignored_time_ms > 0 || self.ignored_difference > 0.0
+    }
+
     /// Whether a new sample is within the limits of IGNORE.
     #[inline]
     pub fn is_close(&self, last: Sample, new: Sample) -> bool {
@@ -75,16 +80,22 @@ impl Policy {
         ["block", "last", "first", "min", "max", "sum"][self as usize - 1]
     }
 
-    /// The value that stays. As in Redis, LAST and FIRST prefer a number to `nan`.
+    /// The value that stays.
     pub fn resolve(self, old: f64, new: f64) -> Result<f64, ErrorReply> {
         match self {
             Self::Block => Err(errors::DUPLICATE),
-            Self::Last => Ok(if new.is_nan() { old } else { new }),
-            Self::First => Ok(if old.is_nan() { new } else { old }),
+            Self::Last => Ok(new),
+            Self::First => Ok(old),
             _ if old.is_nan() != new.is_nan() => Err(errors::DUPLICATE),
             Self::Min => Ok(if new < old { new } else { old }),
             Self::Max => Ok(if new > old { new } else { old }),
             Self::Sum => Ok(old + new),
         }
+    }
+
+    /// The policy that keeps the number, if this one is LAST or FIRST and one of the values is `nan`.
+    pub fn preferring_number(self, old: f64, new: f64) -> Option<Self> {
+        let keeps_number = if old.is_nan() { Self::Last } else { Self::First };
+        (matches!(self, Self::Last | Self::First) && old.is_nan() != new.is_nan()).then_some(keeps_number)
     }
 }

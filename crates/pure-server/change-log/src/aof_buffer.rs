@@ -14,7 +14,7 @@ const BUFFER_KEPT_BYTES: usize = 1024 * 1024;
 pub struct AofBuffer {
     /// A loaded command had the result that only Redis gives. Once Shoal has continued these files, a load
     /// would give another one, so they need a new base first.
-    pub has_result_of_redis: bool,
+    pub has_result_of_sender: bool,
     /// A file is open and receives the effects.
     is_open: bool,
     buffer: Vec<u8>,

@@ -40,7 +40,7 @@ pub struct StreamLog {
     pub lineage: Lineage,
     /// A command of a module was added since the replicas were last marked as having output.
     pub has_new_module_command: bool,
-    /// A command of a Redis primary was applied that would have another result in a replica of this node.
+    /// A command of the primary was applied that would have another result in a replica of this node.
     pub misleads_replicas: bool,
     bytes: Stream,
     id: ReplicationId,

@@ -5,7 +5,7 @@ use shoal_formats::rdb::RdbEvent;
 use shoal_manager::definitions::Definitions;
 use shoal_manager::restore::read_events;
 use shoal_spanning::{Ledger, Record};
-use shoal_store::snapshot::{LINEAGE_AUX, SPANS_AUX};
+use shoal_store::snapshot::{Author, LINEAGE_AUX, SPANS_AUX};
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -13,6 +13,7 @@ use std::path::Path;
 #[derive(Default)]
 pub struct Head {
     pub version: u16,
+    pub author: Author,
     /// The open transactions across shards.
     pub records: Vec<Record>,
     pub libraries: Vec<Vec<u8>>,
@@ -49,7 +50,13 @@ fn read_events_of(path: &Path, mut reads_on: bool) -> Outcome<Head> {
                 })?;
             }
             RdbEvent::Aux { name: b"aof-base", value } => head.is_append_only_base = value == b"1",
-            RdbEvent::Aux { name, .. } if name == LINEAGE_AUX.as_bytes() => reads_on = false,
+            RdbEvent::Aux { name: b"redis-ver", value } => {
+                head.author = Author::of_snapshot(Some(value), false)
+            }
+            RdbEvent::Aux { name, .. } if name == LINEAGE_AUX.as_bytes() => {
+                head.author = Author::Shoal;
+                reads_on = false;
+            }
             RdbEvent::Function(code) => head.libraries.push(code.to_vec()),
             RdbEvent::SelectDatabase(_) if !reads_on => return Ok(ControlFlow::Break(())),
             _ => head.definitions.see(&event),

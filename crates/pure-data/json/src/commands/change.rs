@@ -35,6 +35,8 @@ pub struct Cost {
     pub depth: usize,
     /// The size of a long result.
     pub reply_bytes: usize,
+    /// A replica with Redis or Shoal 0.3.0 would refuse the command for this match.
+    pub is_refused_by_others: bool,
 }
 
 /// The result for each match. A skipped match has none.
@@ -77,6 +79,7 @@ pub fn plan<R>(
             Ok(Verdict::Change(cost)) => {
                 room_bytes = room_bytes.checked_sub(cost.reply_bytes).ok_or(Stop::LongReply)?;
                 targets.growth_bytes = targets.growth_bytes.saturating_add(cost.growth_bytes);
+                targets.needs_values |= cost.is_refused_by_others;
                 targets.add(route, results.len());
                 results.push(None);
             }
@@ -89,7 +92,7 @@ pub fn plan<R>(
         if error.is_some() { Err(Stop::Enough) } else { Ok(()) }
     })?;
     error.map_or(Ok(()), Err)?;
-    targets.is_ambiguous = budget.is_ambiguous;
+    targets.is_ambiguous = budget.is_ambiguous || !context.access.from_primary && path.has_later_syntax();
     if targets.growth_bytes > 0 {
         check_size(context, root.size_bytes().saturating_add(targets.growth_bytes))?;
     }
@@ -125,7 +128,9 @@ pub fn commit(
 /// Must follow each change of targets. If they are ambiguous, it propagates their common parent.
 pub fn propagate_if_ambiguous(context: &mut KeyContext<'_, '_>, key: &[u8], targets: &Targets) {
     if targets.is_ambiguous {
-        context.note_result_of_redis();
+        if context.access.from_redis {
+            context.note_result_of_sender();
+        }
         propagate_value(context, key, targets.common_parent());
     }
 }
@@ -164,6 +169,9 @@ pub fn change_each<R: Clone>(
                 value.settle();
             });
         })?;
+        if targets.needs_values && !targets.is_ambiguous {
+            propagate_value(context, key, targets.only_route().unwrap_or_else(|| targets.common_parent()));
+        }
         propagate_if_ambiguous(context, key, &targets);
         repeated.into_iter().for_each(|(number, same)| results[number] = results[same].clone());
     }

@@ -15,7 +15,7 @@ use crate::document::Document;
 use crate::limits::{Budget, DEPTH_MAX, DOCUMENT_MAX_BYTES, Stop};
 use crate::number::Number;
 use crate::path::Path;
-use crate::precision::Precision;
+use crate::precision::Rounding;
 use crate::text::{Parsed, Parser};
 use crate::value::{Kind, Limits, Node};
 use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, Reply, errors};
@@ -63,9 +63,9 @@ fn limits(context: &KeyContext<'_, '_>) -> Limits {
 fn parse_value(
     context: &KeyContext<'_, '_>,
     text: &[u8],
-    precision: Option<Precision>,
+    rounding: Option<Rounding>,
 ) -> Result<Parsed, ErrorReply> {
-    let parser = Parser::new(text, limits(context), precision);
+    let parser = Parser::new(text, limits(context), rounding);
     if context.access.from_primary { parser.parse_bytes() } else { parser.parse() }
 }
 

@@ -148,7 +148,13 @@ fn calculate_each(
             None => Verdict::Skip,
             Some(Number::Big(digits)) => {
                 let growth_bytes = digits.len().saturating_sub(node.size_bytes());
-                Verdict::Change(Cost { growth_bytes, reply_bytes: digits.len(), depth: 0 })
+                let is_refused_by_others = matches!(node.number(), Some(Number::Integer(_)));
+                Verdict::Change(Cost {
+                    growth_bytes,
+                    reply_bytes: digits.len(),
+                    depth: 0,
+                    is_refused_by_others,
+                })
             }
             Some(_) => Verdict::Change(Cost::default()),
         })

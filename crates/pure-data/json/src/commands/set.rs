@@ -7,11 +7,12 @@ use super::{NO_PATH, find_for_write, parse_value};
 use crate::document::Document;
 use crate::limits::{Budget, PATH_MAX_BYTES};
 use crate::path::{Meaning, Path, member_path};
-use crate::precision::Precision;
+use crate::precision::{Digits, Precision, Rounding};
 use crate::targets::Targets;
 use crate::text::Parsed;
 use crate::value::{Key, Kind, Node, Trash, Value};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, block_bytes, errors};
+use shoal_store::context::Propagation;
 use shoal_store::{Change, Found, KeyContext};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +61,8 @@ enum Action {
 
 pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
-    let path = Path::parse(arguments.take()?)?;
+    let path_text = arguments.take()?;
+    let path = Path::parse(path_text)?;
     let text = arguments.take()?;
     let mut mode = Mode::Always;
     let mut precision = None;
@@ -78,8 +80,22 @@ pub(super) fn set(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
             mode = choice.ok_or(errors::SYNTAX)?;
         }
     }
-    let parsed = parse_value(context, text, precision)?;
-    set_one(context, key, &path, parsed, mode, event("json.set"))
+    let rounding = precision.map(|precision| Rounding::new(precision, &context.access));
+    let parsed = parse_value(context, text, rounding)?;
+    let needs_text = rounding.is_some() && !context.effects.skip_propagation;
+    let rounded_text = needs_text.then(|| parsed.value.node().to_text());
+    set_one(context, key, &path, parsed, mode, event("json.set"))?;
+    if rounding.is_some_and(|rounding| rounding.digits == Digits::Fewest) {
+        context.note_result_of_sender();
+    }
+    if let Some(text) = rounded_text
+        && context.effects.dirty > 0
+        && matches!(context.effects.propagation, Propagation::Verbatim)
+    {
+        // The write has happened, so NX and XX no longer matter.
+        context.propagate_instead([b"JSON.SET", key, path_text, &text]);
+    }
+    Ok(())
 }
 
 pub(super) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -107,8 +123,9 @@ pub(super) fn mset(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     let overlapping = keys_with_overlaps(&triples);
     let updates = plan_all(context, &triples, &overlapping)?;
     let is_ambiguous = updates.iter().any(|(_, update)| update.ambiguous_targets().is_some());
-    if is_ambiguous || !overlapping.is_empty() && updates.len() < triples.len() {
-        context.note_result_of_redis();
+    let has_skipped_path = !overlapping.is_empty() && updates.len() < triples.len();
+    if context.access.from_redis && (is_ambiguous || has_skipped_path) {
+        context.note_result_of_sender();
     }
     let mut whole_documents = BTreeSet::new();
     if is_ambiguous {
@@ -290,7 +307,7 @@ impl Update {
         mode: Mode,
     ) -> Result<Option<Self>, ErrorReply> {
         let size_bytes = parsed.value.size_bytes();
-        let cost = Cost { growth_bytes: size_bytes, depth: parsed.depth, reply_bytes: 0 };
+        let cost = Cost { growth_bytes: size_bytes, depth: parsed.depth, ..Cost::default() };
         let action = match (root, mode) {
             (None, Mode::IfPresent) => None,
             (None, _) if !path.is_root() => return Err(NOT_AT_ROOT),

@@ -189,7 +189,7 @@ fn set_creates_only_the_last_member() {
             ("JSON.SET k b.v [[1,0.123456789],[1,\"x\"]] FPHA bf16", "+OK"),
             ("JSON.SET k b.v [1.5,70000.0] FPHA FP16", "-value out of range for F16 at line 1 column 13"),
             ("JSON.MERGE k $ {\"a\":null,\"b\":{\"w\":{\"x\":null,\"y\":2}}}", "+OK"),
-            ("JSON.GET k", r#"{"b":{"v":[[1.0,0.12353515625],[1,"x"]],"w":{"y":2}}}"#),
+            ("JSON.GET k", r#"{"b":{"v":[[1.0,0.1235],[1,"x"]],"w":{"y":2}}}"#),
             ("EXPIRE k 100", ":1"),
             ("JSON.SET k . 1", "+OK"),
             ("TTL k", ":100"),
@@ -704,4 +704,47 @@ fn dependent_paths_reach_replicas_one_by_one() {
     let line = "JSON.MSET k $.a {} k $.a.b 1";
     fixture.check(line, "+OK");
     assert_eq!(fixture.propagated(line), ["JSON.MSET k $.a {}", "JSON.MSET k $.a.b 1"]);
+}
+
+#[test]
+fn an_integer_that_grows_beyond_64_bits_reaches_replicas_as_its_result() {
+    for (line, expected) in [
+        ("JSON.NUMINCRBY k $.a[0] 10", r#"JSON.SET k $["a"][0] 9223372036854775810"#),
+        ("JSON.NUMMULTBY k .a[0] -2", r#"JSON.SET k $["a"][0] -18446744073709551600"#),
+        ("JSON.NUMPOWBY k $.a[1] 64", r#"JSON.SET k $["a"][1] 18446744073709551616"#),
+        ("JSON.NUMINCRBY k $.a[*] 10", r#"JSON.SET k $["a"] [9223372036854775810,12]"#),
+        ("JSON.NUMINCRBY k $.a[*] 7", "JSON.NUMINCRBY k $.a[*] 7"),
+    ] {
+        let mut fixture = with_document(r#"{"a":[9223372036854775800,2],"b":0}"#);
+        run(&mut fixture, &Vec::from_iter(line.split(' ')));
+        assert_eq!(fixture.propagated(line), [expected]);
+    }
+}
+
+#[test]
+fn a_path_that_older_replicas_cannot_read_reaches_them_as_its_result() {
+    for path in ["[?!(@>1)]", "[?(@in[1])]", "[?(abs(@)==1)]", "[?(@+1==2||@>9)]", "[0::-1]"] {
+        let mut fixture = with_document(r#"{"a":[1,2],"b":0}"#);
+        let line = format!("JSON.DEL k $.a{}", path.replace("@in", "(@)in"));
+        assert_eq!(run(&mut fixture, &Vec::from_iter(line.split(' '))), ":1", "{line}");
+        assert_eq!(fixture.propagated(&line), [r#"JSON.SET k $["a"] [2]"#], "{line}");
+    }
+}
+
+#[test]
+fn rounded_floats_have_the_digits_of_their_sender() {
+    let line = "JSON.SET k $ [0.35,8192,-0.6] FPHA FP16";
+    assert_eq!(document_after("0", line, false, false), "[0.35,8192.0,-0.6]");
+    for from_redis in [false, true] {
+        assert_eq!(document_after("0", line, true, from_redis), "[0.35009765625,8192.0,-0.60009765625]");
+    }
+    let mut fixture = with_document("0");
+    fixture.access.from_primary = true;
+    fixture.access.from_release_0_3 = true;
+    fixture.run(line);
+    assert_eq!(fixture.propagated(line), ["JSON.SET k $ [0.35,8190.0,-0.6]"]);
+    for precision in ["BF16", "FP32", "FP64"] {
+        let line = format!("JSON.SET k $ [0.35,-0.6,0.9] XX FPHA {precision}");
+        assert_eq!(document_after("0", &line, false, false), "[0.35,-0.6,0.9]");
+    }
 }

@@ -6,7 +6,8 @@
 //! | an index before the start of an array matches | nothing | the first element | nothing |
 //!
 //! A write that meets such a case is *ambiguous*. Replicas and files get its result instead of its path. So
-//! an ambiguous write in a stream of Shoal is always that of an earlier release.
+//! an ambiguous write in a stream of Shoal is always that of an earlier release. A client's write is also
+//! ambiguous if an older replica could not read its path.
 
 use shoal_store::Access;
 

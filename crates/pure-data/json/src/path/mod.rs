@@ -82,6 +82,11 @@ impl Path {
         self.steps.iter().all(|step| step.key().is_some())
     }
 
+    /// Whether the path has a part that Shoal 0.3.0 and Redis 8.8 cannot read.
+    pub(crate) fn has_later_syntax(&self) -> bool {
+        self.steps.iter().any(|step| step.selector.has_later_syntax())
+    }
+
     /// Visits all matches, also those of an old path. A value can match several times.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 //! methods is a list, so a long one needs no more stack than a short one.
 
 use super::slice::Slice;
-use crate::value::{Key, Value};
+use crate::value::{Key, Kind, Value};
 
 #[derive(Clone, Debug)]
 pub struct PathSegment {
@@ -147,7 +147,39 @@ impl PathSegment {
     }
 }
 
+impl Selector {
+    pub(super) fn has_later_syntax(&self) -> bool {
+        match self {
+            Self::Name(_) | Self::Index(_) | Self::All => false,
+            Self::Slice(slice) => slice.step <= 0,
+            Self::Filter(condition) => condition.has_later_syntax(),
+            Self::Union(selectors) => selectors.iter().any(Self::has_later_syntax),
+        }
+    }
+}
+
 impl Expression {
+    fn has_later_syntax(&self) -> bool {
+        use Operator::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual, Matches, NotEqual};
+        let is_later_operand = |operand: &Self| {
+            !matches!(operand, Self::Literal(_) | Self::Query(_)) || operand.has_later_syntax()
+        };
+        match self {
+            Self::Literal(value) => matches!(value.node().kind(), Kind::Array | Kind::Object),
+            Self::Query(query) => query.steps.iter().any(|step| step.selector.has_later_syntax()),
+            Self::Tilde(_) | Self::Calls(..) | Self::Not(_) => true,
+            Self::Comparison(comparison) => {
+                let Comparison { left, operator, right } = &**comparison;
+                !matches!(
+                    operator,
+                    Equal | NotEqual | Less | LessOrEqual | Greater | GreaterOrEqual | Matches
+                ) || is_later_operand(left)
+                    || is_later_operand(right)
+            }
+            Self::Any(parts) | Self::All(parts) => parts.iter().any(Self::has_later_syntax),
+        }
+    }
+
     pub fn with_calls(self, calls: Vec<Call>) -> Self {
         if calls.is_empty() { self } else { Self::Calls(Box::new(self), calls) }
     }

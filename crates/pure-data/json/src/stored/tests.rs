@@ -81,6 +81,8 @@ fn typed_arrays_of_floats_equal_the_commands_that_wrote_them() {
         assert_eq!(of_cbor(hex).as_deref(), Some(text));
         for arguments in [&[text][..], &[rounded, "FPHA", precision]] {
             let mut fixture = empty();
+            fixture.access.from_primary = true;
+            fixture.access.from_redis = true;
             run(&mut fixture, &[&["JSON.SET", "k", "$"], arguments].concat());
             assert_eq!(run(&mut fixture, &["JSON.GET", "k"]), text);
         }

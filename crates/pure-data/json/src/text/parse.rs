@@ -1,7 +1,7 @@
 //! Reads a JSON text. The errors have the words and the positions of Redis.
 
 use crate::number::{Number, parse_float};
-use crate::precision::Precision;
+use crate::precision::Rounding;
 use crate::value::{Builder, Limits, Refusal, Value, packed};
 use shoal_protocol::ErrorReply;
 use std::borrow::Cow;
@@ -22,13 +22,13 @@ pub struct Parser<'a> {
     text: &'a [u8],
     at: usize,
     builder: Builder,
-    /// The type for arrays that have only numbers.
-    precision: Option<Precision>,
+    /// The effect of FPHA on arrays that have only numbers.
+    rounding: Option<Rounding>,
 }
 
 impl<'a> Parser<'a> {
-    pub fn new(text: &'a [u8], limits: Limits, precision: Option<Precision>) -> Self {
-        Self { text, at: 0, builder: Builder::new(limits, text.len()), precision }
+    pub fn new(text: &'a [u8], limits: Limits, rounding: Option<Rounding>) -> Self {
+        Self { text, at: 0, builder: Builder::new(limits, text.len()), rounding }
     }
 
     /// Reads the whole text, which must be UTF-8.
@@ -72,13 +72,13 @@ impl<'a> Parser<'a> {
         self.peek().inspect(|_| self.at += 1)
     }
 
-    /// Reads a value. A number gets this precision.
-    fn value(&mut self, precision: Option<Precision>) -> ParseResult {
+    /// Reads a value. A number gets this rounding.
+    fn value(&mut self, rounding: Option<Rounding>) -> ParseResult {
         match self.next().ok_or("EOF while parsing a value")? {
             b'{' => self.object(),
             b'[' => self.array(),
             b'"' => self.string().map(|text| self.builder.string(&text, matches!(text, Cow::Borrowed(_)))),
-            b'-' | b'0'..=b'9' => self.number(precision),
+            b'-' | b'0'..=b'9' => self.number(rounding),
             b'n' => self.word(b"ull", packed::NULL),
             b't' => self.word(b"rue", packed::TRUE),
             b'f' => self.word(b"alse", packed::FALSE),
@@ -101,11 +101,10 @@ impl<'a> Parser<'a> {
     fn array(&mut self) -> ParseResult {
         const EOF: &str = "EOF while parsing a list";
         let mut open = self.builder.open(packed::ARRAY).map_err(reason)?;
-        let precision =
-            if self.precision.is_some() && self.has_only_numbers() { self.precision } else { None };
+        let rounding = if self.rounding.is_some() && self.has_only_numbers() { self.rounding } else { None };
         let mut has_more = self.has_first(b']', EOF)?;
         while has_more {
-            self.value(precision)?;
+            self.value(rounding)?;
             self.builder.end_entry(&mut open).map_err(reason)?;
             has_more = self.has_next(b']', EOF, "expected `,` or `]`")?;
         }
@@ -181,7 +180,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a number whose first byte is before the offset.
-    fn number(&mut self, precision: Option<Precision>) -> ParseResult {
+    fn number(&mut self, rounding: Option<Rounding>) -> ParseResult {
         let start = self.at - 1;
         self.at = start + usize::from(self.text[start] == b'-');
         let whole = self.digits()?;
@@ -196,7 +195,7 @@ impl<'a> Parser<'a> {
             self.digits()?;
         }
         let text = &self.text[start..self.at];
-        if precision.is_none() && !has_exponent {
+        if rounding.is_none() && !has_exponent {
             if fraction.is_empty() && text != b"-0" {
                 self.builder.number(&Number::of_digits(text.into()).ok_or("number out of range")?);
                 return Ok(());
@@ -208,8 +207,11 @@ impl<'a> Parser<'a> {
         }
         let mut float =
             Some(parse_float(text)).filter(|float| float.is_finite()).ok_or("number out of range")?;
-        if let Some(precision) = precision {
-            float = precision.nearest(float).ok_or(precision.range_error()).inspect_err(|_| self.at += 1)?;
+        if let Some(rounding) = rounding {
+            float = rounding
+                .apply(float)
+                .ok_or(rounding.precision.range_error())
+                .inspect_err(|_| self.at += 1)?;
         }
         self.builder.number(&Number::Float(float));
         Ok(())

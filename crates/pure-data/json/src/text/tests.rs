@@ -1,12 +1,13 @@
 //! Reading and writing of JSON texts.
 
 use super::Parser;
-use crate::precision::Precision;
+use crate::precision::{Digits, Precision, Rounding};
 use crate::value::Limits;
 use proptest::prelude::*;
 
 fn rewritten(text: &str, precision: Option<Precision>) -> String {
-    match Parser::new(text.as_bytes(), Limits::STORED, precision).parse() {
+    let rounding = precision.map(|precision| Rounding { precision, digits: Digits::Shown });
+    match Parser::new(text.as_bytes(), Limits::STORED, rounding).parse() {
         Ok(parsed) => String::from_utf8(parsed.value.node().to_text()).unwrap(),
         Err(error) => error.to_string(),
     }
@@ -67,9 +68,9 @@ fn errors_have_the_positions_of_serde() {
 #[test]
 fn precisions_round_to_their_nearest_number() {
     let text = "[0.1,65519,8192,-3]";
-    assert_eq!(rewritten(text, Some(Precision::Half)), "[0.0999755859375,65504.0,8192.0,-3.0]");
-    assert_eq!(rewritten(text, Some(Precision::Brain)), "[0.10009765625,65536.0,8192.0,-3.0]");
-    assert_eq!(rewritten(text, Some(Precision::Single)), "[0.10000000149011612,65519.0,8192.0,-3.0]");
+    assert_eq!(rewritten(text, Some(Precision::Half)), "[0.1,65504.0,8192.0,-3.0]");
+    assert_eq!(rewritten(text, Some(Precision::Brain)), "[0.1,65536.0,8192.0,-3.0]");
+    assert_eq!(rewritten(text, Some(Precision::Single)), "[0.1,65519.0,8192.0,-3.0]");
     assert_eq!(rewritten("[1e-8]", Some(Precision::Half)), "[0.0]");
     assert!(rewritten("[65520]", Some(Precision::Half)).starts_with("value out of range for F16"));
 }

@@ -13,6 +13,9 @@ pub struct Access {
     pub from_primary: bool,
     /// Redis is known to have written that command. Some rare commands have another result there.
     pub from_redis: bool,
+    /// Shoal 0.3.0 or older has probably written that command. This matters only for the few commands that
+    /// 0.4.0 has passed on unchanged, although it had changed their result.
+    pub from_release_0_3: bool,
     /// `CLIENT IMPORT-SOURCE`.
     pub is_import_source: bool,
     /// Reads do not change the access clock (`CLIENT NO-TOUCH`, or a snapshot shares the pages).
@@ -36,6 +39,12 @@ pub struct Access {
 }
 
 impl Access {
+    /// Whether a write has the meaning that Shoal first gave it. If a client's write now has another result,
+    /// its handler propagates that result. So the files and streams of all releases keep their data.
+    pub fn has_first_meaning(&self) -> bool {
+        self.from_primary && !self.from_redis
+    }
+
     /// Whether expired keys and fields are visible, because another server decides when they end.
     pub fn sees_expired(&self) -> bool {
         self.from_primary || self.is_import_source

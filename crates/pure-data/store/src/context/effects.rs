@@ -134,8 +134,8 @@ pub struct Effects {
     pub long_read: Option<Box<LongRead>>,
     /// The reason why a payload was refused, for the log. The client receives a shorter message.
     pub refusal: Option<BadValue>,
-    /// See [`super::KeyContext::note_result_of_redis`]. The caller takes it after each command.
-    pub has_result_of_redis: bool,
+    /// See [`super::KeyContext::note_result_of_sender`]. The caller takes it after each command.
+    pub has_result_of_sender: bool,
     /// Only a span changes it, for a command on its private copies.
     pub partners: Partners,
     /// The memory of an earlier changed key, for the next one.

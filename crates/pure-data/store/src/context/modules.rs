@@ -130,10 +130,11 @@ impl<'r> KeyContext<'_, 'r> {
         }
     }
 
-    /// Notes that the result of a command depends on `Access::from_redis`. The handler must propagate that
-    /// result. A replica passes on the bytes of its primary instead, so its own replicas need a snapshot.
-    pub fn note_result_of_redis(&mut self) {
-        self.effects.0.has_result_of_redis |= self.access.from_redis;
+    /// Notes that the result of a command depends on `Access::from_redis` or `Access::from_release_0_3`. The
+    /// handler must propagate that result. A replica passes on the bytes of its primary instead, so its own
+    /// replicas need a snapshot.
+    pub fn note_result_of_sender(&mut self) {
+        self.effects.0.has_result_of_sender |= self.access.from_redis || self.access.from_release_0_3;
     }
 }
 

@@ -200,6 +200,10 @@ impl Loaded {
         self.aux.iter().find(|(known, _)| known == name.as_bytes()).map(|(_, value)| &value[..])
     }
 
+    pub fn author(&self) -> super::Author {
+        super::Author::of_snapshot(self.aux_value("redis-ver"), self.aux_value(super::LINEAGE_AUX).is_some())
+    }
+
     /// The slot imports that were in progress when the file was written.
     pub fn imports(&self) -> Vec<(String, Vec<(u16, u16)>)> {
         let texts = self.aux.iter().filter(|(name, _)| name == super::IMPORT_AUX.as_bytes());

@@ -5,6 +5,7 @@
 //! stream and do other work in between.
 
 mod array;
+mod author;
 mod build;
 mod build_options;
 mod commands;
@@ -19,6 +20,7 @@ mod stream;
 
 pub use crate::bad_value::BadValue;
 pub use crate::value_sink::ValueSink;
+pub use author::Author;
 pub use build::{Builder, check_whole, read_value, whole_value};
 pub use build_options::BuildOptions;
 pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};

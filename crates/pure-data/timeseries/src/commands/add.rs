@@ -1,4 +1,13 @@
 //! The commands that add, change and delete samples.
+//!
+//! Three cases had another result in earlier releases. The commands in their files and streams keep that result,
+//! see [`shoal_store::Access::has_first_meaning`].
+//!
+//! | case | first meaning | for clients and Redis | replicas get |
+//! |---|---|---|---|
+//! | `nan` meets a number, with FIRST or LAST | the policy decides | the number stays | the policy that keeps it |
+//! | IGNORE, if only the command has LAST | the sample is stored | it is ignored | nothing |
+//! | a bucket closes, and its destination has a sample | the sample stays | it is replaced | its deletion |
 
 use super::create::create_for_sample;
 use super::numbers::{NOW, parse_sample, parse_time, respelled};
@@ -14,8 +23,19 @@ use shoal_protocol::errors::wrong_arity;
 use shoal_protocol::join::series::parse_bounds;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply};
-use shoal_store::context::EventClass;
+use shoal_store::context::{EventClass, Propagation};
 use shoal_store::{Change, Found, KeyContext};
+
+/// A new sample, with the facts of its command.
+struct Addition<'a> {
+    sample: Sample,
+    /// Replaces the policy of the series.
+    chosen: Option<Policy>,
+    is_increment: bool,
+    event: &'static str,
+    /// The earlier samples of TS.MADD, which are not propagated yet.
+    pending: &'a mut Option<OwnedRequest>,
+}
 
 /// The result of a new sample.
 #[derive(Clone, Copy)]
@@ -87,7 +107,8 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         None => create_for_sample(context, key, arguments)?,
     };
     prepare(context, found, key, sample)?;
-    let written = write(context, found, key, sample, chosen, "ts.add")?;
+    let addition = Addition { sample, chosen, is_increment: false, event: "ts.add", pending: &mut None };
+    let written = write(context, found, key, addition)?;
     let text = if context.effects.skip_propagation { None } else { respelled(value) };
     if let Written::Stored(policy) = written
         && (existing.is_none()
@@ -95,7 +116,8 @@ pub(crate) fn add(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
             || policy != chosen
             || may_have_labels
             || text.is_some()
-            || context.access.from_redis)
+            || context.access.from_redis
+            || !matches!(context.effects.propagation, Propagation::Verbatim))
     {
         propagate_add(context, key, sample.time_ms, text.as_ref().map_or(value, String::as_bytes), policy);
     }
@@ -117,15 +139,11 @@ pub(crate) fn madd(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
     while let Some(key) = arguments.take_optional() {
         let time = arguments.take()?;
         let value = arguments.take()?;
-        // The deletion of `as_in_redis` must follow the earlier samples.
-        if context.access.from_redis
-            && Lookup::new(context).series(key).is_some_and(|own| !own.rules.is_empty())
-        {
-            stored.take().into_iter().for_each(|request| context.propagate_request_instead(request));
-        }
         let result = parse_sample(context, time, value).and_then(|sample| {
             let found = context.find_for_write(key).ok_or(errors::NOT_A_SERIES)?;
-            Ok((sample, write(context, found, key, sample, None, "ts.add")?))
+            let addition =
+                Addition { sample, chosen: None, is_increment: false, event: "ts.add", pending: &mut stored };
+            Ok((sample, write(context, found, key, addition)?))
         });
         match &result {
             Ok((sample, written)) => written.reply(context.reply, *sample, time),
@@ -187,8 +205,15 @@ fn increment(
     }
     let sample = Sample { time_ms, value: last.value + step };
     prepare(context, found, key, sample)?;
-    let written = write(context, found, key, sample, Some(Policy::Last), command)?;
-    if !context.effects.skip_propagation {
+    let chosen = Some(Policy::Last);
+    let addition = Addition { sample, chosen, is_increment: true, event: command, pending: &mut None };
+    let written = write(context, found, key, addition)?;
+    // The sum of opposite infinities is `nan`, and releases disagree whether that replaces a sample.
+    if let Written::Stored(policy) = written
+        && sample.value.is_nan()
+    {
+        propagate_add(context, key, time_ms, b"nan", policy);
+    } else if matches!(written, Written::Stored(_)) && !context.effects.skip_propagation {
         let mut time = itoa::Buffer::new();
         let name = if sign > 0.0 { b"TS.INCRBY" } else { b"TS.DECRBY" };
         context.propagate_instead([name, key, amount, b"TIMESTAMP", time.format(time_ms).as_bytes()]);
@@ -224,7 +249,7 @@ pub(crate) fn del(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
         reopened.iter().for_each(|bucket| bucket.keep(series, &mut updates));
         change("ts.del").counted_as(count)
     });
-    update_destinations(context, key, updates);
+    update_destinations(context, key, updates, &mut None);
     if !reopened.is_empty() {
         propagate_series(context, key);
     }
@@ -243,40 +268,48 @@ fn prepare(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], sample: S
     Ok(())
 }
 
-/// Stores a sample under an existing key of any type. `chosen` replaces the policy of the series.
+/// Stores a sample under an existing key of any type.
 #[inline(always)]
 fn write(
     context: &mut KeyContext<'_, '_>,
     found: Found,
     key: &[u8],
-    mut sample: Sample,
-    chosen: Option<Policy>,
-    event: &'static str,
+    addition: Addition<'_>,
 ) -> Result<Written, ErrorReply> {
+    let Addition { mut sample, chosen, is_increment, event, pending } = addition;
     let entry = context.database().entry(found);
     let Some(series) = entry.value().module::<Series>() else { return Err(errors::NOT_A_SERIES) };
     let settings = series.samples.settings();
     let policy = chosen.or(settings.policy).unwrap_or_else(|| Policy::of_directive(&context.options.series));
     // A replica has other directives. So it gets the policy as ON_DUPLICATE, which must then disable IGNORE.
     let mut explicit = (chosen.is_some() || settings.policy.is_none()).then_some(policy);
+    let series_has_last = settings.policy.map_or(chosen.is_none(), |own| own == Policy::Last);
     if policy == Policy::Last
-        && settings.policy.map_or(chosen.is_none(), |own| own == Policy::Last)
+        && (series_has_last || settings.has_ignore() && !context.access.has_first_meaning())
         && let Some(last) = series.samples.last().filter(|last| settings.is_close(*last, sample))
         && !is_destination(context, key, series)
     {
+        if !series_has_last {
+            context.note_result_of_sender();
+        }
         return Ok(Written::Ignored(last.time_ms));
     }
     if sample.time_ms < series.samples.floor_ms() {
         return Err(errors::TOO_OLD);
     }
     let old = series.samples.value_at(sample.time_ms);
+    let mut depends_on_sender = false;
     if let Some(old) = old {
-        let new = sample.value;
-        sample.value = policy.resolve(old, new)?;
-        // Shoal 0.3.0 does not prefer a number to `nan`, so a replica gets the policy that keeps the number.
-        if old.is_nan() != new.is_nan() {
-            explicit = Some(if old.is_nan() { Policy::Last } else { Policy::First });
+        let preferred = policy.preferring_number(old, sample.value);
+        // Shoal 0.4.0 has passed on its increments unchanged.
+        let takes_policy =
+            context.access.has_first_meaning() && (!is_increment || context.access.from_release_0_3);
+        let decisive = if takes_policy { policy } else { preferred.unwrap_or(policy) };
+        depends_on_sender = if is_increment { preferred.is_some() } else { decisive != policy };
+        if preferred.is_some() {
+            explicit = Some(decisive);
         }
+        sample.value = decisive.resolve(old, sample.value)?;
     }
     if !series.rules.is_empty() && !context.access.from_primary {
         require_correctable(context, key, series, sample, old)?;
@@ -286,8 +319,11 @@ fn write(
         series.put(sample, old, &mut updates);
         Change::QUIET
     });
+    if depends_on_sender {
+        context.note_result_of_sender();
+    }
     if !updates.is_empty() {
-        update_destinations(context, key, updates);
+        update_destinations(context, key, updates, pending);
     }
     // As in Redis, the event of the source follows those of its destinations.
     context.event(EventClass::Module, event, key);
@@ -353,14 +389,21 @@ fn is_destination(context: &KeyContext<'_, '_>, key: &[u8], series: &Series) -> 
     })
 }
 
+/// If this propagates a request, `pending` goes first, and the caller must propagate its command explicitly.
 #[inline(never)]
-fn update_destinations(context: &mut KeyContext<'_, '_>, key: &[u8], updates: Updates) {
+fn update_destinations(
+    context: &mut KeyContext<'_, '_>,
+    key: &[u8],
+    updates: Updates,
+    pending: &mut Option<OwnedRequest>,
+) {
     for (name, update) in updates {
         let is_closing = matches!(update, Update::Closed(_));
-        let update =
-            if context.access.from_redis { as_in_redis(context, key, &name, update) } else { update };
+        let update = match update {
+            Update::Closed(closed) => close_bucket(context, key, &name, closed, pending),
+            other => other,
+        };
         let lookup = Lookup::new(context);
-        let update = replacement(lookup, key, &name, update).map_or(update, Update::Corrected);
         if !lookup.share_slot(key, &name) {
             if lookup.feeds(key, &name) {
                 partners::send(context, key, &name, update);
@@ -380,36 +423,40 @@ fn update_destinations(context: &mut KeyContext<'_, '_>, key: &[u8], updates: Up
     }
 }
 
-/// In Redis, a closing bucket replaces any sample of the destination. Replicas get the deletion of that
-/// sample, so the caller must propagate its command explicitly.
-fn as_in_redis(context: &mut KeyContext<'_, '_>, key: &[u8], destination: &[u8], update: Update) -> Update {
-    let Update::Closed(closed) = update else { return update };
+/// The change of a destination for a bucket that has closed. The aggregate replaces a sample that the
+/// destination already has. Replicas get the deletion of that sample, unless they replace it by themselves.
+fn close_bucket(
+    context: &mut KeyContext<'_, '_>,
+    key: &[u8],
+    destination: &[u8],
+    closed: Sample,
+    pending: &mut Option<OwnedRequest>,
+) -> Update {
     let lookup = Lookup::new(context);
-    // Otherwise the sample can be the aggregate that `Reopened` has kept.
-    let has_whole_bucket = |source: &Series| {
+    let Some(known) = lookup.aggregate(key, destination, closed.time_ms) else {
+        return Update::Closed(closed);
+    };
+    let Some(source) = lookup.series(key) else { return Update::Closed(closed) };
+    let completed =
+        source.rule_for(destination).and_then(|rule| rule.replacement(&source.samples, closed, known));
+    let is_other = known.to_bits() != closed.value.to_bits();
+    let replaces = if context.access.from_redis {
+        // Without older samples, the known one can be the aggregate that `Reopened` has kept.
         source.samples.settings().retention_ms == 0
             || source.samples.chunks(0, closed.time_ms).next().is_some()
+    } else {
+        !context.access.from_primary && completed.is_none()
     };
-    let known = lookup.aggregate(key, destination, closed.time_ms);
-    if known.is_none_or(|known| known.to_bits() == closed.value.to_bits())
-        || !lookup.series(key).is_some_and(|source| has_whole_bucket(&source))
-    {
-        return update;
+    if !is_other || !replaces {
+        return completed.map_or(Update::Closed(closed), Update::Corrected);
     }
     if lookup.share_slot(key, destination) {
+        pending.take().into_iter().for_each(|request| context.propagate_request_instead(request));
         let time = closed.time_ms.to_string();
         context.propagate_instead([b"TS.DEL", destination, time.as_bytes(), time.as_bytes()]);
     }
-    context.note_result_of_redis();
+    context.note_result_of_sender();
     Update::Corrected(closed)
-}
-
-/// See [`Rule::replacement`].
-fn replacement(lookup: Lookup<'_>, key: &[u8], destination: &[u8], update: Update) -> Option<Sample> {
-    let Update::Closed(closed) = update else { return None };
-    let known = lookup.aggregate(key, destination, closed.time_ms)?;
-    let source = lookup.series(key)?;
-    source.rule_for(destination)?.replacement(&source.samples, closed, known)
 }
 
 #[inline]

@@ -26,13 +26,16 @@ pub(super) fn parse_sample(
     Ok(Sample { time_ms: parse_time(context, time)?, value })
 }
 
-/// The text of a valid value for replicas, if Redis would refuse the client's text, such as `.5` or `+1`.
+/// The text of a valid value for replicas, if one could refuse the client's text. Redis refuses `.5` and `+1`,
+/// and Shoal 0.3.0 refuses `1e-999`.
 #[inline]
 pub(super) fn respelled(word: &[u8]) -> Option<String> {
     let unsigned = word.strip_prefix(b"-").unwrap_or(word);
     let has_odd_start = matches!(unsigned, [b'+' | b'.', ..] | [b'0', b'0'..=b'9' | b'x' | b'X', ..]);
     let has_bare_point = |at: usize| !unsigned.get(at + 1).is_some_and(u8::is_ascii_digit);
-    let is_odd = has_odd_start || unsigned.iter().position(|byte| *byte == b'.').is_some_and(has_bare_point);
+    let is_odd = has_odd_start
+        || unsigned.iter().position(|byte| *byte == b'.').is_some_and(has_bare_point)
+        || unsigned.contains(&b'-') && parse_f64(word).is_none();
     is_odd.then(|| parse_f64(word).or_else(|| parse_tiny(word)))?.map(|number| format!("{number:e}"))
 }
 

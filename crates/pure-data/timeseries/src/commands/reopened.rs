@@ -54,7 +54,7 @@ impl Reopened {
 /// Propagates a source and the destinations in its slot instead of the deletion. A replica can have dropped
 /// other expired samples, or can run a release that loses the aggregates.
 pub(super) fn propagate_series(context: &mut KeyContext<'_, '_>, key: &[u8]) {
-    context.note_result_of_redis();
+    context.note_result_of_sender();
     let lookup = Lookup::new(context);
     let Some(source) = lookup.series(key) else { return };
     let destinations = lookup.rules(key, &source).map(|rule| &*rule.destination);

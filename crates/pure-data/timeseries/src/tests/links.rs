@@ -250,19 +250,23 @@ fn the_policy_links_a_source_that_returns() {
 }
 
 #[test]
-fn a_source_from_an_older_backup_replaces_no_aggregate() {
-    let mut fixture = after(&[
-        "TS.CREATE raw",
-        "TS.CREATE sums",
-        "TS.CREATERULE raw sums AGGREGATION sum 100",
-        "TS.ADD raw 1 3",
-    ]);
-    let payload = dump(&fixture, "raw");
-    run_all(&mut fixture, &["TS.MADD raw 2 7 raw 100 1", "DEL raw"]);
-    restore(&mut fixture, "raw", &payload);
-    fixture.run("TS.ADD raw 360 1");
-    assert!(fixture.run("TS.ADD raw 5 1").contains("cannot correct the bucket"));
-    fixture.check("TS.RANGE sums - +", "[[:0 +10]]");
+fn a_source_from_an_older_backup_replaces_only_the_aggregate_of_its_open_bucket() {
+    for (from_primary, first) in [(false, 3), (true, 10)] {
+        let mut fixture = after(&[
+            "TS.CREATE raw",
+            "TS.CREATE sums",
+            "TS.CREATERULE raw sums AGGREGATION sum 100",
+            "TS.ADD raw 1 3",
+        ]);
+        let payload = dump(&fixture, "raw");
+        run_all(&mut fixture, &["TS.MADD raw 2 7 raw 100 6 raw 200 1", "DEL raw"]);
+        restore(&mut fixture, "raw", &payload);
+        fixture.access.from_primary = from_primary;
+        fixture.run("TS.ADD raw 360 1");
+        fixture.access.from_primary = false;
+        assert!(fixture.run("TS.ADD raw 105 1").contains("cannot correct the bucket"));
+        fixture.check("TS.RANGE sums - +", &format!("[[:0 +{first}] [:100 +6]]"));
+    }
 }
 
 #[test]

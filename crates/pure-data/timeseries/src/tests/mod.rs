@@ -4,6 +4,7 @@ mod batches;
 mod commands;
 mod join;
 mod links;
+mod meanings;
 mod models;
 mod redis;
 mod stored;

@@ -47,6 +47,7 @@ fn replicas_get_values_in_a_form_that_redis_accepts() {
     let mut fixture = after(&["TS.CREATE a"]);
     for (line, propagated) in [
         ("TS.ADD a 1 .5", "TS.ADD a 1 5e-1"),
+        ("TS.ADD a 0 -1e-999", "TS.ADD a 0 -0e0"),
         ("TS.ADD a 2 -0.5", "TS.ADD a 2 -0.5"),
         (
             "TS.MADD a 3 +1 a 4 5. a 5 0x10 a 6 -01 a 7 +nan",

@@ -50,10 +50,10 @@ impl Base {
                 if command.has(Properties::FLUSH) && self.effects.dirty > 0 {
                     self.changes.set_changed_keys(None);
                 }
-                if self.effects.has_result_of_redis {
-                    self.effects.has_result_of_redis = false;
+                if self.effects.has_result_of_sender {
+                    self.effects.has_result_of_sender = false;
                     self.changes.stream.misleads_replicas |= self.is_replica() && !session.is_internal;
-                    self.changes.aof.has_result_of_redis |= session.is_internal;
+                    self.changes.aof.has_result_of_sender |= session.is_internal;
                 }
                 if self.changes.has_consumers()
                     && !session.is_internal
@@ -139,6 +139,9 @@ impl Base {
             from_primary: is_fed_by_primary(session) || session.choices.copy_token != 0,
             from_redis: session.choices.is_redis
                 || session.choices.copy_token != 0 && self.dataset.destination.has_redis_source,
+            from_release_0_3: self.dataset.follows_release_0_3
+                && is_fed_by_primary(session)
+                && !session.choices.is_redis,
             is_import_source: session.choices.is_import_source && self.core.config.import_mode,
             no_touch: session.choices.no_touch && respects_no_touch,
             deny_blocking: self.changes.is_collecting() || is_fed_by_primary(session),

@@ -79,8 +79,9 @@ impl Node {
         let below = &mut self.base.below(now, host);
         if self.replication.primary.replicas.iter().next().is_some() {
             below.warn(
-                "A command of the Redis primary would give other data in the replicas of this replica, so they \
-                 need a full synchronisation. To avoid that, let them replicate Redis directly.",
+                "The primary runs Redis or an older Shoal. One of its commands would give other data in the \
+                 replicas of this replica, so they need a full synchronisation. To avoid that, let them \
+                 replicate the primary directly.",
             );
         }
         self.replication.primary.disconnect_replicas(below);

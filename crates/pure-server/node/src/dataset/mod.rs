@@ -24,7 +24,7 @@ use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::compression::Mode;
 use shoal_store::context::{Evicts, Keys};
-use shoal_store::snapshot::{BuildOptions, LoadOptions, Loaded, SPANS_AUX, StartDecoder};
+use shoal_store::snapshot::{Author, BuildOptions, LoadOptions, Loaded, SPANS_AUX, StartDecoder};
 use shoal_store::types::stream::Window;
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
 
@@ -52,6 +52,9 @@ pub(crate) struct Dataset {
     is_loading: bool,
     /// The data came from a snapshot of Redis 7.4 or later. New snapshots stay readable for it.
     is_from_redis: bool,
+    /// The data came from Shoal 0.3.0 or older, so the commands of the files and of the primary do too. After
+    /// an upgrade of that primary, its commands no longer depend on this.
+    pub follows_release_0_3: bool,
     /// The imports whose keys are incomplete. Each snapshot lists them.
     imports: Vec<ImportMark>,
     /// The imports of a snapshot that was just loaded, and whether they join the earlier ones.
@@ -81,6 +84,7 @@ impl Dataset {
             saved_changes: 0,
             is_loading: false,
             is_from_redis: false,
+            follows_release_0_3: false,
             imports: Vec::new(),
             loaded_imports: None,
             measured_tables: None,
@@ -206,6 +210,9 @@ impl Dataset {
         if loaded.version > VERSION {
             self.is_from_redis = loaded.version < VALKEY_VERSION_MIN;
             self.options.rdb_version = self.newest_rdb_version(config);
+        }
+        if !joins {
+            self.follows_release_0_3 = loaded.author() == Author::Release0_3;
         }
         self.imports.retain(|_| joins);
         self.imports.extend(loaded.imports());

@@ -21,7 +21,7 @@ use shoal_source::head::Head;
 use shoal_source::{Error, ErrorKind, Outcome};
 use shoal_spanning::{Ledger, Record, SpanId};
 use shoal_state_machine::{Monotonic, Now, Rng};
-use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
+use shoal_store::snapshot::{Author, BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
 use shoal_stream::{StreamEvent, command_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,8 @@ use std::path::Path;
 pub(super) struct Replay {
     /// The RDB version of the snapshot.
     version: u16,
+    /// The program that has written the snapshot and the stream.
+    author: Author,
     keys: Keyspace,
     options: StoreOptions,
     rng: Rng,
@@ -109,6 +111,7 @@ impl Replay {
         head.records.into_iter().for_each(|record| _ = ledger.apply(record));
         Ok(Self {
             version: head.version,
+            author: head.author,
             keys,
             options,
             rng: Rng::new(random(2)),
@@ -252,7 +255,13 @@ impl Replay {
             database_index: self.database,
             reply: &mut Reply::new(&mut self.reply, false),
             effects: (&mut self.effects).into(),
-            access: Access { from_primary: is_effect, deny_blocking: true, ..Access::default() },
+            access: Access {
+                from_primary: is_effect,
+                from_redis: is_effect && self.author == Author::Redis,
+                from_release_0_3: is_effect && self.author == Author::Release0_3,
+                deny_blocking: true,
+                ..Access::default()
+            },
             options: &self.options,
             rng: &mut self.rng,
         };

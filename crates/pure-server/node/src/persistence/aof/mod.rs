@@ -174,7 +174,7 @@ impl Aof {
         }
         let prefix = below.config().appendfilename.clone();
         let mut manifest = self.files.manifest().clone();
-        if std::mem::take(&mut below.changes_mut().aof.has_result_of_redis) || manifest.is_empty() {
+        if std::mem::take(&mut below.changes_mut().aof.has_result_of_sender) || manifest.is_empty() {
             let (context, form) = self.base_context(below);
             let name = manifest.next_base_name(&prefix, form);
             let size = below.host.aof_files().write_base(below.base.keys(), &context, &name)?;

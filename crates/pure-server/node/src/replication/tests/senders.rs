@@ -103,6 +103,16 @@ fn a_file_gives_the_result_of_its_author() {
 }
 
 #[test]
+fn the_snapshot_of_a_file_tells_which_release_has_rounded_its_floats() {
+    let with_lineage =
+        [b"REDIS0011\xfa\x09redis-ver\x057.2.4\xfa\x0dshoal-lineage\x00\xff".as_slice(), &[0; 8]].concat();
+    for (base, expected) in [(snapshot("7.2.4"), "[0.1]"), (with_lineage, "[0.0999755859375]")] {
+        let increment = block(encoded(&["JSON.SET", "k", "$", "[0.1]", "FPHA", "FP16"]));
+        assert_eq!(loaded(base, increment, "yes").text("JSON.GET k"), expected);
+    }
+}
+
+#[test]
 fn the_result_of_redis_outlasts_the_first_writes_of_shoal() {
     let mut fixture = loaded(snapshot("8.8.0"), commands(), "yes");
     fixture.check("SET a 1", "+OK");
