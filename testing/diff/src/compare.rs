@@ -4,7 +4,7 @@
 use super::data_versions::{self, FIELD_COMMANDS, same_but};
 use super::generate::Reference;
 use super::peer::Answer;
-use super::{users, vectors};
+use super::{releases, users, vectors};
 use shoal_protocol::command::Command;
 use shoal_protocol::value::Value;
 
@@ -127,6 +127,20 @@ pub const RULES: &[Rule] = &[
     Rule { name: "refusal-log", peers: ALL, commands: &["acl"], accepts: users::same_whole_log },
 ];
 
+/// The rules for replies that differ even between two runs of one program. Only these apply to a release of Shoal.
+const UNDETERMINED: &[&str] = &[
+    "order",
+    "cursor",
+    "random",
+    "equal-distance",
+    "payload",
+    "idle",
+    "clock",
+    "memory",
+    "identity",
+    "version",
+];
+
 /// Commands that order places by their distance.
 const GEOGRAPHIC: &[&str] =
     &["geosearch", "georadius", "georadius_ro", "georadiusbymember", "georadiusbymember_ro"];
@@ -190,11 +204,13 @@ fn compare_values(peer: Reference, words: &[Vec<u8>], ours: &Value, theirs: &Val
         return Verdict::Equal;
     }
     let applies = |rule: &&Rule| {
-        rule.peers.contains(&peer)
+        (rule.peers.contains(&peer) || peer == Reference::Previous && UNDETERMINED.contains(&rule.name))
             && (rule.commands.is_empty() || rule.commands.iter().any(|name| is_named(words, name)))
             && (rule.accepts)(words, ours, theirs)
     };
-    RULES.iter().find(applies).map_or(Verdict::Different, |rule| Verdict::Accepted(rule.name))
+    let intended = || (peer == Reference::Previous).then(|| releases::intended_reply(words, ours, theirs))?;
+    let name = RULES.iter().find(applies).map(|rule| rule.name).or_else(intended);
+    name.map_or(Verdict::Different, Verdict::Accepted)
 }
 
 /// Accepts the same elements in any order. This applies to commands whose order is undefined by the command table, to KEYS

@@ -53,6 +53,7 @@ pub fn has_other_effect(peer: Reference, words: &[Vec<u8>]) -> bool {
             .into_iter()
             .any(|(option, future)| after(option).any(|time| number(time).is_some_and(|time| time < future)));
     match peer {
+        Reference::Previous => false,
         _ if named(&["lset"]) => {
             words.get(2).and_then(|word| number(word)).is_some_and(|index| i32::try_from(index).is_err())
         }
@@ -120,7 +121,7 @@ pub fn has_other_events(peer: Reference, words: &[Vec<u8>]) -> bool {
         |word: &Vec<u8>| [&b"ex"[..], b"px", b"exat", b"pxat"].contains(&&*word.to_ascii_lowercase());
     let is_past = |word: &Vec<u8>| matches!(word.as_slice(), b"0" | b"1");
     match peer {
-        Reference::Redis70 | Reference::Redis72 => false,
+        Reference::Redis70 | Reference::Redis72 | Reference::Previous => false,
         Reference::Redis8 => is_named(words, "msetex") && words.iter().any(is_expiry),
         // Valkey reports a deletion by a time in the past as an expiry.
         Reference::Valkey => {

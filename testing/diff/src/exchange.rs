@@ -33,7 +33,7 @@ const INDEX_MAX: &str = "18446744073709551614";
 
 /// Returns a summary, or an error that names the first key that differs.
 pub fn exchange(seed: u64, operations: usize, binary: &Path, choice: &Choice) -> Outcome<String> {
-    let (binary, program) = (binary.to_string_lossy(), choice.peer.kind().peer_program()?);
+    let (binary, program) = (binary.to_string_lossy(), choice.peer_program()?);
     let shoal = [&[&binary, "server"], choice.peer.options_of_shoal()].concat();
     let program = program.to_string_lossy();
     let vocabulary = Peer::start("peer", &[&program])?.vocabulary(choice.peer)?;

@@ -1,5 +1,5 @@
 //! The command `cargo xtask diff`. It sends random commands to Shoal and to Redis or Valkey. The replies and the
-//! data must be equal.
+//! data must be equal. With `--peer previous`, the other server is the last release of Shoal, see `releases`.
 //!
 //! ```text
 //!   Generator --operation--> Pair { ours, theirs } --two answers--> compare (rules) --different--> shrink
@@ -19,6 +19,7 @@ mod modules;
 mod pair;
 mod peer;
 mod proxied;
+mod releases;
 mod shown;
 mod shrink;
 mod stream;
@@ -30,6 +31,7 @@ use generate::Generator;
 pub use generate::{Choice, Reference};
 use pair::{Pair, Problem};
 pub use proxied::{compare_forwarding, compare_proxy};
+pub use releases::can_build_last_release;
 use shoal_harness::{Outcome, workspace};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -41,15 +43,19 @@ const RELOAD_EVERY: usize = 5000;
 /// The accepted number of differences that a replay does not reproduce. Their cause is a key that expired between two
 /// replies.
 const RACES_MAX: usize = 3;
+const DEFAULT_OPERATIONS: usize = 100_000;
 
 #[derive(clap::Args)]
 pub struct Options {
     /// Selects the commands
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Number of commands
-    #[arg(long = "ops", value_name = "N", default_value_t = 100_000)]
-    operations: usize,
+    /// Number of commands. The default is 100000, and 3000 for each group of `--peer previous`
+    #[arg(long = "ops", value_name = "N")]
+    operations: Option<usize>,
+    /// With `--peer previous`, build this release or commit instead of the last release
+    #[arg(long, value_name = "VERSION", conflicts_with = "peer_binary")]
+    release: Option<String>,
     #[command(flatten)]
     choice: Choice,
     /// Compare the proxy in front of this number of servers with a direct connection to one server
@@ -76,8 +82,25 @@ pub struct Options {
 
 /// Compares the replies to random commands.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { seed, operations, choice, proxied_servers, exchange, modules, tls, keep_going, binary } =
-        options;
+    let Options {
+        seed,
+        operations,
+        release,
+        choice,
+        proxied_servers,
+        exchange,
+        modules,
+        tls,
+        keep_going,
+        binary,
+    } = options;
+    let is_release = choice.peer == Reference::Previous;
+    if release.is_some() && !is_release {
+        return Err("--release needs --peer previous".to_owned());
+    }
+    if is_release && (proxied_servers.is_some() || choice.is_forwarded || !modules.is_empty()) {
+        return Err("--peer previous works without --proxy, --forwarding and --module".to_owned());
+    }
     let certificates = tempfile::tempdir().map_err(|error| error.to_string())?;
     if tls {
         shoal_harness::trial::encrypt(certificates.path())?;
@@ -86,6 +109,11 @@ pub fn run(options: Options) -> Outcome<()> {
         Some(path) => path,
         None => workspace::program(false)?,
     };
+    if is_release {
+        let operations = operations.unwrap_or(releases::DEFAULT_OPERATIONS);
+        return releases::Plan { seed, operations, choice, keep_going }.run(&binary, release.as_deref());
+    }
+    let operations = operations.unwrap_or(DEFAULT_OPERATIONS);
     if modules.is_empty() {
         println!("skipped: the commands of JSON, sketches and time series, because they need --module");
     }

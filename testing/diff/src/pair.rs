@@ -94,7 +94,7 @@ impl Pair {
         let slices = ["--reply-slice-size", &choice.slice_size()];
         let ours =
             Peer::start("shoal", &[&ours[..], &threads, &slices, choice.compression(), cluster].concat())?;
-        let program = choice.peer.kind().peer_program()?;
+        let program = choice.peer_program()?;
         let mut theirs = Peer::start("peer", &[&[&*program.to_string_lossy()][..], cluster].concat())?;
         let vocabulary = theirs.vocabulary(choice.peer)?;
         let mut pair = Self {

@@ -209,10 +209,12 @@ impl Peer {
     }
 
     pub fn wait_for_zeros(&mut self, names: &[&str]) -> Outcome<()> {
-        let are_zero =
-            || names.iter().all(|name| self.info(name).is_some_and(|value| value == "0")).then_some(());
-        wait_for(&names.join(", "), LIMIT, are_zero)
-            .map_err(|error| format!("{}: {error}\n{}", self.name, self.log()))
+        let are_zero = || match names.iter().all(|name| self.info(name).is_some_and(|value| value == "0")) {
+            true => Some(Ok(())),
+            false => self.is_dead().then(|| Err("the server has ended".to_owned())),
+        };
+        let outcome = wait_for(&names.join(", "), LIMIT, are_zero).map_err(|error| error.to_string());
+        outcome.flatten().map_err(|error| format!("{}: {error}\n{}", self.name, self.log()))
     }
 
     pub fn wait_for_snapshots(&mut self) -> Outcome<()> {

@@ -54,7 +54,8 @@ pub fn compare_forwarding(
 ) -> Outcome<String> {
     let (nodes, first) = Nodes::start(&binary.to_string_lossy(), choice, seed)?;
     let peer = if choice.peer == Reference::Redis70 { Reference::Redis72 } else { choice.peer };
-    let direct = start(&[&peer.kind().peer_program()?.to_string_lossy()])?;
+    let program = Choice { peer, ..choice.clone() }.peer_program()?;
+    let direct = start(&[&program.to_string_lossy()])?;
     Sides::new(first, direct, Some(nodes)).compare(seed, operations, choice.clone(), keep_going)
 }
 

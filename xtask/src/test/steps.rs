@@ -80,6 +80,14 @@ pub const STEPS: &[Step] = &[
             ]),
         )
     },
+    Step {
+        can_run: shoal_diff::can_build_last_release,
+        ..step(
+            "releases",
+            "replies, files and replication, compared with the last release",
+            Work::Verbs(&["diff --peer previous"]),
+        )
+    },
     step(
         "clippy",
         "the linter; warnings are errors",

@@ -17,10 +17,11 @@ mod vocabulary;
 
 use families::{BLOCKING, Family};
 pub use newer::FUTURE_MS;
-use shoal_harness::Kind;
+use shoal_harness::{Kind, Outcome};
 use shoal_protocol::command::{Argument, ArgumentKind, Command};
 use shoal_state_machine::Rng;
 use std::collections::VecDeque;
+use std::path::PathBuf;
 pub use vocabulary::{Vocabulary, is_newer};
 
 /// A command on one of the connections.
@@ -64,6 +65,8 @@ pub enum Reference {
     Redis72,
     Redis8,
     Valkey,
+    /// The last release of Shoal
+    Previous,
 }
 
 impl Reference {
@@ -73,6 +76,7 @@ impl Reference {
             Self::Redis72 => Kind::Redis72,
             Self::Redis8 => Kind::Redis8,
             Self::Valkey => Kind::Valkey,
+            Self::Previous => Kind::Shoal,
         }
     }
 
@@ -80,7 +84,7 @@ impl Reference {
     pub fn options_of_shoal(self) -> &'static [&'static str] {
         match self {
             Self::Redis70 => &["--rdb-version-compat", "10", "--set-max-listpack-entries", "0"],
-            Self::Redis72 | Self::Valkey => &[],
+            Self::Redis72 | Self::Valkey | Self::Previous => &[],
             Self::Redis8 => &["--rdb-version-compat", "12"],
         }
     }
@@ -92,8 +96,12 @@ pub struct Choice {
     /// The other server. The commands have all its options.
     #[arg(long, value_enum, default_value_t)]
     pub peer: Reference,
+    /// The program of the other server, instead of the installed one or a build of the release
+    #[arg(long, value_name = "PATH")]
+    pub peer_binary: Option<PathBuf>,
     /// Draw only commands of these groups. The default is all groups, but `script` only with --forwarding.
-    /// The group `vectors` must be named, and needs `--peer redis8`.
+    /// The group `vectors` must be named, and needs `--peer redis8`. With `--peer previous`, the groups are `core`,
+    /// `script`, `json`, `sketches`, `timeseries`, `vectors`, `search` and `scans`.
     #[arg(long = "group", value_name = "G,G", value_delimiter = ',')]
     pub groups: Vec<String>,
     /// Do not draw these commands
@@ -120,6 +128,10 @@ pub struct Choice {
 }
 
 impl Choice {
+    pub fn peer_program(&self) -> Outcome<PathBuf> {
+        self.peer_binary.clone().map_or_else(|| self.peer.kind().peer_program(), Ok)
+    }
+
     /// The value of `reply-slice-size` for Shoal.
     pub fn slice_size(&self) -> String {
         self.reply_slice_size.map_or_else(|| "128kb".to_owned(), |bytes| bytes.to_string())

@@ -105,6 +105,6 @@ impl Generator {
     }
 
     fn is_newer_peer(&self) -> bool {
-        matches!(self.choice.peer, Reference::Redis8 | Reference::Valkey)
+        matches!(self.choice.peer, Reference::Redis8 | Reference::Valkey | Reference::Previous)
     }
 }

@@ -30,7 +30,7 @@ pub struct Family {
     pub name: &'static str,
     /// A server with this command has the module.
     pub command: &'static str,
-    grammar: &'static str,
+    pub grammar: &'static str,
 }
 
 pub const FAMILIES: &[Family] = &[
@@ -47,10 +47,10 @@ pub struct Grammar {
 }
 
 impl Grammar {
-    pub fn new(family: &Family, seed: u64) -> Self {
+    pub fn new(grammar: &'static str, seed: u64) -> Self {
         let mut symbols = BTreeMap::<_, Vec<_>>::new();
         let mut name = "";
-        for line in family.grammar.lines() {
+        for line in grammar.lines() {
             let Some(text) = line.strip_prefix("  ") else {
                 name = line.trim_end_matches(':');
                 continue;
@@ -206,7 +206,7 @@ mod tests {
     fn each_grammar_gives_known_commands_and_follows_its_seed() {
         for family in FAMILIES {
             let draw = || {
-                let mut grammar = Grammar::new(family, 1);
+                let mut grammar = Grammar::new(family.grammar, 1);
                 Vec::from_iter((0..5000).map(|_| grammar.next()))
             };
             let commands = draw();

@@ -10,13 +10,13 @@
 
 mod carriers;
 mod case;
-mod grammar;
+pub mod grammar;
 mod json;
 mod rules;
 mod series;
 mod servers;
 mod sketches;
-mod values;
+pub mod values;
 
 use crate::compare::is_named;
 use crate::generate::{Choice, Operation, Reference};
@@ -53,7 +53,10 @@ impl Plan<'_> {
         };
         let modules: Vec<String> = modules.iter().map(absolute).collect::<Outcome<_>>()?;
         let binary = binary.to_string_lossy();
-        let peer = Reference::Redis8.kind().peer_program()?.to_string_lossy().into_owned();
+        let peer = Choice { peer: Reference::Redis8, ..self.choice.clone() }
+            .peer_program()?
+            .to_string_lossy()
+            .into_owned();
         let slice_size = self.choice.slice_size();
         let programs = [
             vec![&binary, "server", "--replicas-have-modules", "yes", "--reply-slice-size", &slice_size],
@@ -86,7 +89,7 @@ impl Plan<'_> {
         }
         let mut carriers =
             self.exchange.then(|| Carriers::start(programs, &mut servers.peers)).transpose()?;
-        let mut grammar = Grammar::new(family, seed);
+        let mut grammar = Grammar::new(family.grammar, seed);
         let mut history = Vec::new();
         let mut failures = 0;
         for index in 1..=operations {
