@@ -166,9 +166,10 @@ fn keeps_samples(case: &Case<'_>) -> bool {
     all.all(|(request, (before, after))| is_named(request, "ts.info") || before == after)
 }
 
-/// Redis applies IGNORE if the policy of the command is LAST, whatever the policy of the series is.
+/// Redis also applies IGNORE to the destination of a rule.
 fn is_ignored_only_by_redis(case: &Case<'_>) -> bool {
     (case.is(INCREMENTS) || case.line.to_ascii_uppercase().contains("ON_DUPLICATE LAST"))
+        && source_of(case, &case.words[1]).is_some()
         && case.theirs.error().is_none()
         && keeps_samples(case)
 }
