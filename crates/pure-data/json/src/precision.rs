@@ -20,11 +20,11 @@ pub struct Rounding {
     pub digits: Digits,
 }
 
-/// The double that stands for a rounded number. Replicas and files get that double instead of FPHA, so a
+/// The double that represents a rounded number. Replicas and files get that double instead of FPHA, so a
 /// command of Shoal with this option is one of an earlier release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Digits {
-    /// As Redis shows it: the fewest digits that give the same number again, but all digits of a whole number.
+    /// As in Redis: the fewest digits that give the same number again, but all digits of a whole number.
     Shown,
     /// The fewest digits, as in Shoal 0.3.0.
     Fewest,

@@ -37,7 +37,7 @@ impl Targets {
 
     /// The route of the target, if there is exactly one.
     pub fn only_route(&self) -> Option<&[u32]> {
-        self.routes().next().filter(|_| self.list.len() == 1)
+        if self.list.len() == 1 { self.routes().next() } else { None }
     }
 
     /// The route to the innermost container that has all targets. No change of a target moves it.

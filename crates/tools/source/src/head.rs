@@ -51,7 +51,7 @@ fn read_events_of(path: &Path, mut reads_on: bool) -> Outcome<Head> {
             }
             RdbEvent::Aux { name: b"aof-base", value } => head.is_append_only_base = value == b"1",
             RdbEvent::Aux { name: b"redis-ver", value } => {
-                head.author = Author::of_snapshot(Some(value), false)
+                head.author = Author::of_snapshot(Some(value), false);
             }
             RdbEvent::Aux { name, .. } if name == LINEAGE_AUX.as_bytes() => {
                 head.author = Author::Shoal;

@@ -79,7 +79,7 @@ impl Reader<'_> {
             }
             let mut ranked = Vec::from_iter(documents);
             ranked.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| self.index.break_tie(a.0, b.0)));
-            // The graph ranks by single precision. So with doubles, any number of its ties can hide a nearer one.
+            // The graph ranks by single precision. With doubles, each of its ties can hide a nearer one.
             let is_clear = ranked.get(count - 1).is_some_and(|last| {
                 (last.1 as f32) < farthest as f32 || !field.is_double() && ranked.len() - count >= TIES_MAX
             });

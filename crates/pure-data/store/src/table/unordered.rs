@@ -1,5 +1,5 @@
-//! Scans items that are not in a table, with the cursors of a table. So a packed collection can become a table
-//! between two calls.
+//! Scans items that are not in a table, with the cursors of a table. So a packed collection can become a
+//! table between two calls.
 
 use super::CURSOR_MASK;
 

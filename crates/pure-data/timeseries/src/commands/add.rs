@@ -1,11 +1,11 @@
 //! The commands that add, change and delete samples.
 //!
-//! Three cases had another result in earlier releases. The commands in their files and streams keep that result,
-//! see [`shoal_store::Access::has_first_meaning`].
+//! Three cases had another result in earlier releases. The commands in their files and streams keep that
+//! result, see [`shoal_store::Access::has_first_meaning`].
 //!
 //! | case | first meaning | for clients and Redis | replicas get |
 //! |---|---|---|---|
-//! | `nan` meets a number, with FIRST or LAST | the policy decides | the number stays | the policy that keeps it |
+//! | `nan` and a number, with FIRST or LAST | the policy decides | the number stays | the fitting policy |
 //! | IGNORE, if only the command has LAST | the sample is stored | it is ignored | nothing |
 //! | a bucket closes, and its destination has a sample | the sample stays | it is replaced | its deletion |
 

@@ -26,8 +26,8 @@ pub(super) fn parse_sample(
     Ok(Sample { time_ms: parse_time(context, time)?, value })
 }
 
-/// The text of a valid value for replicas, if one could refuse the client's text. Redis refuses `.5` and `+1`,
-/// and Shoal 0.3.0 refuses `1e-999`.
+/// The text of a valid value for replicas, if one could refuse the client's text. Redis refuses `.5` and
+/// `+1`, and Shoal 0.3.0 refuses `1e-999`.
 #[inline]
 pub(super) fn respelled(word: &[u8]) -> Option<String> {
     let unsigned = word.strip_prefix(b"-").unwrap_or(word);
