@@ -111,7 +111,7 @@ fn random_fields_and_scans() {
         let mut cursor = 0;
         loop {
             cursor = hash.scan(cursor, 10, Hasher::new(1, 2), |name, value| {
-                assert!(seen.insert(check_pair(name, value)))
+                assert!(seen.insert(check_pair(name, value)));
             });
             if cursor == 0 {
                 break;
