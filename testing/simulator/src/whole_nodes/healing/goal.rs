@@ -102,11 +102,15 @@ impl Shards {
     }
 
     /// Checks that the members of each shard are equal, that spares are empty, and that there are `count` keys.
+    ///
+    /// A `damaged` spare can have lost the end of its file, and so have the keys of its former shard again. No
+    /// node may delete those without a proof.
     pub fn check_copies(
         &self,
         operator: &mut Operator,
         cluster: &mut Cluster,
         count: usize,
+        damaged: &[usize],
     ) -> Result<(), String> {
         for Shard { nodes, .. } in &self.shards {
             let digest = operator.ask(cluster, nodes[0], "DEBUG DIGEST")?;
@@ -116,7 +120,8 @@ impl Shards {
                 }
             }
         }
-        let primaries = self.shards.iter().map(|shard| &shard.nodes[0]).chain(&self.spares);
+        let spares = self.spares.iter().filter(|spare| !damaged.contains(spare));
+        let primaries = self.shards.iter().map(|shard| &shard.nodes[0]).chain(spares);
         let found: Option<usize> = primaries.map(|&node| cluster.key_count(node)).sum();
         if found == Some(count) {
             Ok(())

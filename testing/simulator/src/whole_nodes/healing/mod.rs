@@ -58,6 +58,8 @@ struct World {
     leaving: Vec<usize>,
     /// The running copies of nodes.
     copies: Vec<usize>,
+    /// The nodes that have restarted with damaged or old files.
+    damaged: Vec<usize>,
     clock_jump: Option<ClockJump>,
     settled_us: u64,
 }
@@ -76,6 +78,7 @@ pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report
         size: plan.size,
         leaving: Vec::new(),
         copies: Vec::new(),
+        damaged: Vec::new(),
         clock_jump: ClockJump::random(seed),
         settled_us: 0,
         plan,
@@ -224,6 +227,7 @@ impl World {
             Deed::Damage { fault, victims, for_us } => {
                 let nodes = fleet.choose(cluster, victims);
                 if fleet.survives(cluster, &nodes) {
+                    self.damaged.extend(&nodes);
                     cluster.schedule_fault(cluster.network.now_us(), fault, nodes, for_us);
                 }
             }
@@ -314,7 +318,7 @@ impl World {
     /// Checks the history of each key, and that all members of a shard have exactly its keys.
     fn check_keys(&mut self, shards: &Shards) -> Result<(), String> {
         let keys = self.keys();
-        let Self { cluster, operator, workloads, .. } = self;
+        let Self { cluster, operator, workloads, damaged, .. } = self;
         let mut count = workloads.conclude(operator, cluster, shards)?;
         for key in keys {
             operator.database = key.database(cluster.settings.databases());
@@ -324,7 +328,7 @@ impl World {
             let lost = cluster.clients.history.check(key, &numbers, self.plan.promise);
             cluster.journal.count("lost writes", lost.map_err(|text| format!("{key}: {text}"))?.len() as u64);
         }
-        operator.insist(cluster, |operator, cluster| shards.check_copies(operator, cluster, count))
+        operator.insist(cluster, |operator, cluster| shards.check_copies(operator, cluster, count, damaged))
     }
 }
 
