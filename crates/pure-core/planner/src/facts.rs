@@ -129,8 +129,7 @@ pub struct Facts {
     pub settings_digest: Option<String>,
     pub goal: Option<GoalReport>,
     pub copy: Option<CopyReport>,
-    /// The destination of a reverse copy from this node, if it has refused a write.
-    pub incomplete_destination: Option<String>,
+    pub rollback: Option<Rollback>,
     /// Whether the node has `cluster-join`, and has not got its role yet.
     pub awaits_role: bool,
     /// The reply to CLUSTER NODES.
@@ -227,6 +226,31 @@ pub enum CopyReport {
     Following(String, u64),
     /// A switch has moved the clients to this destination.
     Retired(String),
+}
+
+/// The way back to the former source, after a cutover. Each variant has its name. The greatest one is the most
+/// recent news, because only primaries get the reports of a reverse copy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rollback {
+    /// No reverse copy has reported recently.
+    Unreported(String),
+    /// The former source lacks at most the writes of this number of milliseconds.
+    Possible(String, u64),
+    /// The former source has refused a write of the reverse copy.
+    Incomplete(String),
+}
+
+impl Rollback {
+    fn read(info: &str) -> Option<Self> {
+        if let Some(peer) = info_field(info, "copy_incomplete_destination") {
+            return Some(Self::Incomplete(printable(peer)));
+        }
+        let peer = printable(info_field(info, "copy_rollback_peer")?);
+        Some(match info_field(info, "copy_rollback")? {
+            "possible" => Self::Possible(peer, info_count(info, "copy_rollback_lag_ms")),
+            _ => Self::Unreported(peer),
+        })
+    }
 }
 
 impl CopyReport {
@@ -392,7 +416,7 @@ impl Facts {
             cluster_state: ClusterState::read(cluster),
             goal: GoalReport::read(info),
             copy: CopyReport::read(info),
-            incomplete_destination: words("copy_incomplete_destination"),
+            rollback: Rollback::read(info),
             awaits_role: text("cluster_goal_placed") == "0",
             rank,
             ..Self::default()

@@ -95,8 +95,8 @@ pub enum Problem<'a> {
     Untagged(&'a str),
     /// The nodes refuse the writes of clients, because of `shoal copy`.
     Closed(&'a CopyReport),
-    /// The destination of a reverse copy, which has this name, has refused a write of these nodes.
-    IncompleteDestination(&'a str),
+    /// The data have come from a copy.
+    Rollback(&'a Rollback),
     /// The disk is full, but no write has failed yet.
     DiskFull(&'a Node),
     /// The disk has this number of free bytes, which is less than the node's data.
@@ -223,7 +223,7 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
         }
     }
     found.extend(closed(layout));
-    found.extend(incomplete_destination(layout));
+    found.extend(rollback(layout));
     found.extend(differences::clocks(layout));
     found.extend(promise::mixed_levels(layout));
     found.extend(differences::options(layout));
@@ -314,10 +314,13 @@ fn closed(layout: &Layout) -> Option<Finding<'_>> {
     }))
 }
 
-/// The copy tells each primary, so the first report is enough.
-fn incomplete_destination(layout: &Layout) -> Option<Finding<'_>> {
-    let name = layout.nodes.iter().find_map(|node| node.facts()?.incomplete_destination.as_deref())?;
-    Some(Problem::IncompleteDestination(name).at(Level::Warning))
+fn rollback(layout: &Layout) -> Option<Finding<'_>> {
+    let rollback = layout.nodes.iter().filter_map(|node| node.facts()?.rollback.as_ref()).max()?;
+    let level = match rollback {
+        Rollback::Unreported(_) | Rollback::Possible(_, ..=COPY_LAG_MAX_MS) => Level::Note,
+        Rollback::Possible(..) | Rollback::Incomplete(_) => Level::Warning,
+    };
+    Some(Problem::Rollback(rollback).at(level))
 }
 
 /// Several nodes can coordinate the work of one queue, so each prefix is named once.

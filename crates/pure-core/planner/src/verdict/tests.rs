@@ -256,6 +256,18 @@ fn a_write_that_the_reverse_copy_has_lost_is_named_once() {
 }
 
 #[test]
+fn only_a_lagging_reverse_copy_is_a_warning() {
+    for (fields, start) in [
+        ("unreported", "note: No reverse copy to old:1"),
+        ("possible\ncopy_rollback_lag_ms:10000", "note: A rollback to old:1 is possible"),
+        ("possible\ncopy_rollback_lag_ms:10001", "warning: The reverse copy to old:1 lags by 10 s"),
+    ] {
+        let texts = texts(&layout("aa", &format!("copy_rollback_peer:old:1\ncopy_rollback:{fields}\n")));
+        assert!(texts[0].starts_with(start), "{texts:?}");
+    }
+}
+
+#[test]
 fn a_destination_shows_its_lag() {
     let with = |state: &str| texts(&layout("aa", &format!("copy_peer:east:1\ncopy_state:{state}\n")));
     let has = |state, text: &str| assert!(with(state).contains(&text.to_owned()), "{:?}", with(state));

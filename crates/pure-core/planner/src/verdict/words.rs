@@ -3,7 +3,7 @@
 use super::absence::absence;
 use super::remedies::FREE_SPACE;
 use super::{healing, reported};
-use crate::facts::{CopyReport, Facts, Pause};
+use crate::facts::{CopyReport, Facts, Pause, Rollback};
 use crate::findings::COPY_LAG_MAX_MS;
 use crate::findings::{Problem, Weakness};
 use crate::layout::{Layout, Node};
@@ -33,11 +33,7 @@ fn of_state(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'static 
         ),
         Problem::WeakDomain(domain, harm) => (domain.risk(*harm), harm.advice()),
         Problem::Closed(report) => closed(report),
-        Problem::IncompleteDestination(name) => (
-            format!("{name} has refused a write of the reverse copy, so its data are incomplete"),
-            "The output of `shoal copy` names the key and the reason. Correct the cause before a rollback. \
-             `shoal copy switch` then copies that key again.",
-        ),
+        Problem::Rollback(state) => rollback(state),
         Problem::Untagged(prefix) => (
             format!(
                 "Many scripts or transactions write to keys with the prefix `{prefix}` on several shards"
@@ -296,6 +292,33 @@ pub(super) fn named(nodes: &[&Node]) -> String {
     match nodes {
         [one, _, _, ..] => format!("{} and {} other nodes", one.address, nodes.len() - 1),
         _ => nodes.iter().map(|node| &*node.address).collect::<Vec<_>>().join(" and "),
+    }
+}
+
+fn rollback(state: &Rollback) -> (String, &'static str) {
+    match state {
+        Rollback::Unreported(source) => (
+            format!(
+                "No reverse copy to {source} has reported, so that server can lack the writes since the data came from there"
+            ),
+            "If you have cut over with --reverse and still need a rollback, start the same `shoal copy` again. This note ends after a day.",
+        ),
+        Rollback::Possible(source, lag_ms) if *lag_ms > COPY_LAG_MAX_MS => (
+            format!(
+                "The reverse copy to {source} lags by {} s, so a rollback must wait for it",
+                lag_ms / 1000
+            ),
+            "The output of `shoal copy` names the reason.",
+        ),
+        Rollback::Possible(source, _) => (
+            format!("A rollback to {source} is possible, because the reverse copy keeps it up to date"),
+            "`shoal copy switch` with that address rolls back. End the copy when you no longer need that.",
+        ),
+        Rollback::Incomplete(source) => (
+            format!("{source} has refused a write of the reverse copy, so its data are incomplete"),
+            "The output of `shoal copy` names the key and the reason. Correct the cause before a rollback. \
+             `shoal copy switch` then copies that key again.",
+        ),
     }
 }
 
