@@ -228,8 +228,8 @@ pub enum CopyReport {
     Retired(String),
 }
 
-/// The way back to the former source, after a cutover. Each variant has its name. The greatest one is the most
-/// recent news, because only primaries get the reports of a reverse copy.
+/// The way back to the former source, after a cutover. Each variant has its name. The greatest one is the
+/// most recent news, because only primaries get the reports of a reverse copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rollback {
     /// No reverse copy has reported recently.

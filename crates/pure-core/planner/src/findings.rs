@@ -14,7 +14,7 @@ pub(crate) mod tests;
 pub use promise::{Weakness, level_name};
 
 use crate::facts::{
-    BrokenSync, CopyReport, Facts, Form, GoalReport, Link, Pause, Question, SentinelObstacle,
+    BrokenSync, CopyReport, Facts, Form, GoalReport, Link, Pause, Question, Rollback, SentinelObstacle,
 };
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;

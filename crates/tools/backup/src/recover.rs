@@ -172,8 +172,8 @@ impl<'a> BackupLosses<'a> {
         }
         let lineage = self.lineage_of(timeline)?;
         // Earlier data prove nothing, so each difference is a conflict.
-        let later = loss.later.iter().flatten().filter(|_| !lost.is_earlier);
-        let later = later.filter_map(|id| catalog.timelines.get(id));
+        let later = if lost.is_earlier { None } else { loss.later.as_ref() };
+        let later = later.into_iter().flatten().filter_map(|id| catalog.timelines.get(id));
         let mut files = Vec::new();
         for later in later {
             let Some(snapshot) = own_snapshot(later) else { continue };
@@ -219,14 +219,14 @@ impl<'a> BackupLosses<'a> {
         timeline: &'t Timeline,
     ) -> Outcome<LostData<'t>> {
         let Self { target, catalog, .. } = self;
-        // The changes during an outage of the backup have no time. If the slots have left during it, the stream
-        // can have the deletions of their keys too, so only the time before the outage counts.
+        // The changes during an outage of the backup have no time. If the slots have left during it, the
+        // stream can have the deletions of their keys too, so only the time before the outage counts.
         let has_left = !timeline.ends_with_any(&loss.record.slots);
         let outage = timeline
             .undated_ms
             .iter()
             .find(|(after, before)| *after < loss.time_ms && loss.time_ms < *before);
-        let earlier_ms = outage.filter(|_| has_left).map(|(after, _)| after / STEP_MS * STEP_MS);
+        let earlier_ms = if has_left { outage.map(|(after, _)| after / STEP_MS * STEP_MS) } else { None };
         let time_ms = earlier_ms.unwrap_or(loss.time_ms);
         let is_earlier = earlier_ms.is_some();
         if timeline.usable_ms().is_none_or(|(first_ms, _)| time_ms < first_ms)

@@ -110,8 +110,9 @@ impl Discovery {
             self.next_round_at = Some(turn.now.plus_ms(ANSWER_MS));
         } else if due_at <= turn.now {
             self.next_round_at = Some(turn.now.plus_ms(interval_ms));
-            // A known node may have forgotten this one. It then answers pings, but never connects. A link from
-            // it can be older than that, so only the status of a coordinator proves that this node is known.
+            // A known node may have forgotten this one. It then answers pings, but never connects. A link
+            // from it can be older than that, so only the status of a coordinator proves that this node is
+            // known.
             let trusts_links = need != Need::Coordinator || !is_founded;
             let knows_me = |id: NodeId| {
                 let has_called =

@@ -476,8 +476,8 @@ impl NodeTable {
     /// Whether these votes decide an election or a claim. `own_votes` are added to them.
     ///
     /// A node that has lost its slots since its vote was probably replaced before, so its successor may have
-    /// voted for another node. Such a successor still counts among the voters while its claim is unknown here.
-    /// Otherwise the majority would shrink with each replaced primary that this node meets.
+    /// voted for another node. Such a successor still counts among the voters while its claim is unknown
+    /// here. Otherwise the majority would shrink with each replaced primary that this node meets.
     pub fn is_majority(&self, votes: &BTreeSet<NodeKey>, own_votes: usize) -> bool {
         let valid = votes.iter().filter(|&&key| self.get(key).is_some_and(Node::votes)).count();
         2 * (valid + own_votes) > self.voter_count + self.unknown_successors()

@@ -182,9 +182,9 @@ impl Base {
         counts.into_iter().flatten().fold(0, u64::saturating_add)
     }
 
-    /// The part of the fixed memory that exceeds half of the budget. That memory is the replication backlog of
-    /// the chosen size, and the buffers of a snapshot and of compression. Nothing that the node gives up makes it
-    /// smaller, so clients, replicas and snapshots would pay for it without end if it counted.
+    /// The part of the fixed memory that exceeds half of the budget. That memory is the replication backlog
+    /// of the chosen size, and the buffers of a snapshot and of compression. Nothing that the node gives up
+    /// makes it smaller, so clients, replicas and snapshots would pay for it without end if it counted.
     fn fixed_beyond_budget_bytes(&self, snapshot_bytes: u64) -> u64 {
         let backlog_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
         let compression_bytes = self.dataset.keys().compression().map_or(0, Compression::size_bytes);

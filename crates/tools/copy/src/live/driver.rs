@@ -278,9 +278,9 @@ impl<'a> Driver<'a> {
             placement: source.topology.placement_digest(),
             may_save: options.save_to.is_some(),
         })?;
-        let mut settings = None;
         if !self.has_begun {
-            settings = Some(plan::show(source, writer, options, start)?);
+            let settings = plan::show(source, writer, options, start)?;
+            self.open_settings = options.copies_settings.then_some(settings);
             if options.is_dry_run {
                 writer.operator.print("Nothing was changed, because of --dry-run.");
                 return Ok(None);
@@ -292,7 +292,6 @@ impl<'a> Driver<'a> {
             writer.destination.has_redis_source = way_back::redis_version(source)?.is_some();
         }
         self.has_begun = true;
-        self.open_settings = self.open_settings.take().or(settings.filter(|_| options.copies_settings));
         writer.persist(|destination| destination.claim(false))?;
         if let Some(settings) = &self.open_settings {
             settings.copy(&mut writer.destination.side, &writer.operator)?;

@@ -27,7 +27,8 @@ pub(super) fn open(filter: &Filter, forward: &mut Writer) -> Outcome<(Writer, Op
     Ok((back, warning))
 }
 
-/// Returns sentences about the changes that a cutover with `--reverse` needs first. The source has one primary.
+/// Returns sentences about the changes that a cutover with `--reverse` needs first. The source has one
+/// primary.
 pub(super) fn needs(source: &mut Side, forward: &mut Writer) -> Outcome<Vec<String>> {
     let mut needs = match check_values(source, forward) {
         Err(error) if error.kind == ErrorKind::Refused => vec![format!("A cutover with {error}")],

@@ -37,7 +37,7 @@ fn a_majority_promotes_the_replica() {
     assert_eq!(state.me().config_epoch, 7);
 }
 
-/// Node 0 votes, and then says that it follows node 3. This node has not heard of that promotion.
+/// Node 0 votes, and then says that it follows node 3. This node does not know about that promotion.
 #[test]
 fn a_replaced_voter_neither_counts_nor_shrinks_the_majority() {
     let mut state = state(4);

@@ -495,8 +495,8 @@ impl Primary {
     }
 }
 
-/// Tells the replicas where the previous stream has ended, if one of them continues at `start` before that place.
-/// It takes the new ID at once, so its lineage would lack the rest of the previous stream.
+/// Tells the replicas where the previous stream has ended, if one of them continues at `start` before that
+/// place. It takes the new ID at once, so its lineage would lack the rest of the previous stream.
 fn announce_branch(below: &mut Below<'_>, start: u64) {
     let Some((previous, _)) = below.stream().second_id().filter(|(_, end)| start < *end) else { return };
     // A planned failover needs a stream that has ended.

@@ -74,8 +74,9 @@ impl Storage {
         Some(self.catalog.set_aside.first()?.reason())
     }
 
-    /// The times that `shoal backup list` marks with `LOSS`, the oldest first. With `awaits_counts`, it leaves
-    /// out a fall of the number of keys that no backup has examined yet. No warning or report names such a fall.
+    /// The times that `shoal backup list` marks with `LOSS`, the oldest first. With `awaits_counts`, it
+    /// leaves out a fall of the number of keys that no backup has examined yet. No warning or report names
+    /// such a fall.
     pub fn loss_times_ms(&self, awaits_counts: bool) -> Vec<u64> {
         let mut losses = losses::of(&self.catalog, &periods::of(&self.catalog));
         losses.retain(|loss| {

@@ -109,7 +109,8 @@ pub(super) fn read(side: &mut Side, includes_replicas: bool) -> Outcome<Vec<Valu
     for shard in side.serving() {
         all.push(Values { by_name: side.at(&shard, read_one)?, address: shard.address });
     }
-    for shard in side.reserves().to_vec().into_iter().filter(|_| includes_replicas) {
+    let replicas = if includes_replicas { side.reserves().to_vec() } else { Vec::new() };
+    for shard in replicas {
         if let Ok(by_name) = side.at(&shard, read_one) {
             all.push(Values { address: shard.address, by_name });
         }

@@ -65,7 +65,7 @@ impl Differences {
         for (text, obstacle) in directives.chain(users) {
             match obstacle {
                 Some(reason) => {
-                    operator.warn(&format!("{text} --settings does not copy that, because {reason}."))
+                    operator.warn(&format!("{text} --settings does not copy that, because {reason}."));
                 }
                 None if is_copying => operator.print(&format!("{text} --settings corrects that first.")),
                 None => operator.warn(&format!("{text} Add --settings to copy that.")),

@@ -27,7 +27,7 @@ pub(super) struct Difference {
 /// The users of one server.
 #[derive(Default)]
 pub(super) struct Accounts {
-    /// `None` stands for rules that Shoal cannot read.
+    /// `None` means that Shoal cannot read the rules.
     by_name: BTreeMap<Vec<u8>, Option<Rules>>,
     /// The users as which the copy and the replicas log in there.
     in_use: BTreeSet<Vec<u8>>,
@@ -45,7 +45,8 @@ pub(super) fn read(side: &mut Side, includes_replicas: bool) -> Outcome<Vec<Acco
     for shard in side.serving() {
         all.push(side.at(&shard, read_one)?);
     }
-    for shard in side.reserves().to_vec().into_iter().filter(|_| includes_replicas) {
+    let replicas = if includes_replicas { side.reserves().to_vec() } else { Vec::new() };
+    for shard in replicas {
         all.extend(side.at(&shard, read_one));
     }
     Ok(all)
