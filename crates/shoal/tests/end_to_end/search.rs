@@ -82,33 +82,35 @@ fn a_query_waits_for_the_first_scan_and_shows_one_moment() {
 
 #[test]
 fn each_node_answers_like_one_server_while_slots_move() {
-    let (expected, nodes) = (shop(&Server::shoal("")), shards(3, 1, ""));
+    search_while_slots_move(Driver::OURS);
+}
+
+#[test]
+#[ignore = "needs redis-cli"]
+fn each_node_answers_like_one_server_while_slots_move_key_by_key() {
+    search_while_slots_move(Driver::REDIS_CLI);
+}
+
+fn search_while_slots_move(driver: Driver) {
+    let expected = shop(&Server::shoal(""));
+    let nodes = shards(3, 1, "");
     let cluster = &nodes.cluster;
     assert_eq!(nodes.connect().pipeline(&requests(QUERIES)), expected);
-    for driver in [Driver::OURS, Driver::REDIS_CLI] {
-        let (address, from, to) = (nodes.address(), cluster.id(0), cluster.id(1));
-        let mover = thread::spawn(move || {
-            driver.manage(
-                "reshard",
-                &[
-                    &address,
-                    "--cluster-from",
-                    &from,
-                    "--cluster-to",
-                    &to,
-                    "--cluster-slots",
-                    "300",
-                    "--cluster-yes",
-                ],
-            );
-        });
-        wait_for("the end of the move", LATER * 4, || {
-            cluster.nodes.iter().for_each(|node| assert_eq!(answers(node), expected));
-            mover.is_finished()
-        });
-        mover.join().unwrap();
-        cluster.wait_until_settled();
-    }
+    let address = nodes.address();
+    let [from, to] = [0, 1].map(|index| cluster.id(index));
+    let mover = thread::spawn(move || {
+        let shards = ["--cluster-from", &from, "--cluster-to", &to];
+        driver.manage(
+            "reshard",
+            &[&[&*address], &shards[..], &["--cluster-slots", "300", "--cluster-yes"]].concat(),
+        );
+    });
+    wait_for("the end of the move", LATER * 4, || {
+        cluster.nodes.iter().for_each(|node| assert_eq!(answers(node), expected));
+        mover.is_finished()
+    });
+    mover.join().unwrap();
+    cluster.wait_until_settled();
     assert_eq!(nodes.call("SET other 1; FT.DROPINDEX shop DD; DBSIZE"), "1");
 }
 
