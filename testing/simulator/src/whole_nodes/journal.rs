@@ -57,6 +57,7 @@ const NUMBERS: &[&str] = &[
     "changes of users",
     "damaged directories",
     "full disks",
+    "wrong clocks",
     "longest outage in ms",
     "joined nodes",
     "removed nodes",
@@ -72,7 +73,6 @@ const NUMBERS_OF_HEALING: &[&str] = &[
     "lost zones",
     "copied nodes",
     "odd members",
-    "wrong clocks",
 ];
 
 const NUMBERS_OF_HISTORIES: &[&str] = &[
