@@ -24,8 +24,8 @@ const OF_ONE_SERVER: [&str; 2] = ["TRYAGAIN The index is still", "TRYAGAIN The d
 pub(super) fn check(core: &ClientCore, client: Handle, output: &[u8]) {
     let is_forwarding = core.clients.session(client).is_some_and(|session| session.identity.is_forwarding);
     if is_forwarding && !core.config.cluster_forwarding_errors {
-        let outage = output.split(|&byte| byte == b'\n').find(|line| is_outage(line));
-        assert!(outage.is_none(), "a forwarding port sends {:?}", outage.map(String::from_utf8_lossy));
+        let has_outage = output.split(|&byte| byte == b'\n').any(is_outage);
+        assert!(!has_outage, "a forwarding port sends {:?}", String::from_utf8_lossy(output));
     }
 }
 

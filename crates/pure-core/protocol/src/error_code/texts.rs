@@ -66,8 +66,9 @@ const MESSAGES: &[(Pattern, ErrorCode)] = &[
 ];
 
 /// Parts of the encoded replies with which servers refuse a script.
-const SCRIPT_REFUSALS: [&str; 8] = [
+const SCRIPT_REFUSALS: [&str; 9] = [
     "-TRYAGAIN Multiple keys request",
+    "-TRYAGAIN The move of this key was interrupted",
     " is loading the dataset in memory",
     "-CLUSTERDOWN The cluster is down",
     "-CLUSTERDOWN Hash slot not served",
