@@ -234,9 +234,10 @@ fn no_write_passes_a_select_that_the_owner_refuses() {
     let cluster = filled(vec![setup(Kind::Shoal).conf(&lines), setup(Kind::Shoal)]);
     let mut client = Connection::open("127.0.0.1", port.number()).unwrap();
     assert_eq!(client.text(&["WATCH", "a"]), "OK");
-    let replies =
-        client.pipeline(&[&["SELECT", "6"][..], &["MULTI"], &["SET", "a", "a6"], &["EXEC"]].map(words));
-    assert_ne!(replies[3], "OK");
+    client.send_raw(b"SELECT 6\r\nMULTI\r\nSET a a6\r\nEXEC\r\n");
+    // The link to the owner ends, so the port closes the connection in place of the last reply.
+    let replies = Vec::from_iter(std::iter::from_fn(|| client.try_read()).take(4));
+    assert!(replies.len() < 4, "{replies:?}");
     wait_for_keys(&cluster.nodes[1], &["a"]);
 }
 
