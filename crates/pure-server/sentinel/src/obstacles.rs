@@ -295,7 +295,7 @@ impl fmt::Display for Obstacle<'_> {
         let group = list_value(self.group);
         let address = self.address.to_string();
         let address = list_value(&address);
-        write!(formatter, "group={group},role={role},address={address},request={request},{trouble}")
+        write!(formatter, "group={group},role={role},member={address},request={request},{trouble}")
     }
 }
 

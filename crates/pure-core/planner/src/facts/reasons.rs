@@ -60,7 +60,7 @@ impl SentinelObstacle {
             Some(Self {
                 group: item("group")?,
                 role: item("role")?,
-                address: item("address")?,
+                address: item("member")?,
                 request: item("request")?,
                 trouble: Trouble::read(list)?,
             })

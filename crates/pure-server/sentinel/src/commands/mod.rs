@@ -389,10 +389,6 @@ impl Sentinel {
                 "sentinel_last_save_status:err\r\nsentinel_last_save_error:{trouble}\r\n"
             ));
         }
-        let obstacles = self.groups.values().flat_map(|group| group.obstacles(common));
-        for (index, obstacle) in obstacles.take(OBSTACLES_SHOWN).enumerate() {
-            text.push_str(&format!("sentinel_obstacle{index}:{obstacle}\r\n"));
-        }
         for (index, group) in self.groups.values().enumerate() {
             let status = match (group.agreed_down_since, group.master.down_since) {
                 (Some(_), _) => "odown",
@@ -409,6 +405,14 @@ impl Sentinel {
             ));
         }
         text
+    }
+
+    /// The fields of the section `Obstacles`. Scripts search the section `Sentinel` for the address of a
+    /// primary, so it must not name other members.
+    pub fn obstacle_info(&self) -> String {
+        let obstacles = self.groups.values().flat_map(|group| group.obstacles(&self.common));
+        let line = |(index, obstacle)| format!("sentinel_obstacle{index}:{obstacle}\r\n");
+        obstacles.take(OBSTACLES_SHOWN).enumerate().map(line).collect()
     }
 
     /// One line for each group, with the metrics that INFO lacks.

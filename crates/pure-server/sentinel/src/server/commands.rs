@@ -188,6 +188,11 @@ impl SentinelServer {
             lines.section("Sentinel");
             lines.0.push_str(&self.sentinel.info());
         }
+        let obstacles = self.sentinel.obstacle_info();
+        if is_wanted(wanted, "obstacles", true) && !obstacles.is_empty() {
+            lines.section("Obstacles");
+            lines.0.push_str(&obstacles);
+        }
         lines.0
     }
 }
