@@ -61,15 +61,19 @@ pub fn python_source(name: &str, requirements: &Path, packages: &Path) -> PathBu
 
 /// Installs a JavaScript program with the packages of its lock file. Returns the path of the program.
 pub fn node_program(project: &str, program: &str) -> PathBuf {
-    let files = files(&source(project));
-    let directory = installed(&project.replace('/', "-"), &files, |directory| {
+    node_project(&project.replace('/', "-"), &source(project)).join(program)
+}
+
+/// Installs the files of the directory `source` with the packages of its lock file. Returns the new directory.
+pub fn node_project(name: &str, source: &Path) -> PathBuf {
+    let files = files(source);
+    installed(name, &files, |directory| {
         for file in &files {
             fs::copy(file, directory.join(file.file_name().unwrap())).unwrap();
         }
         let line = ["npm", "ci", "--loglevel=error", "--ignore-scripts", "--no-audit", "--no-fund"];
         install(&line, directory, "apt-get install nodejs npm");
-    });
-    directory.join(program)
+    })
 }
 
 /// Builds a Go module. Returns the path of the program.
@@ -118,7 +122,7 @@ fn installed(name: &str, files: &[PathBuf], install: impl FnOnce(&Path)) -> Path
 }
 
 /// Returns all files below a directory, in alphabetical order.
-fn files(directory: &Path) -> Vec<PathBuf> {
+pub fn files(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> =
         fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
