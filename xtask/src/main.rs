@@ -22,7 +22,7 @@ mod test;
 mod tidy;
 
 use clap::Parser;
-use shoal_bench::{self as bench, hostile};
+use shoal_bench::{self as bench, compression, hostile};
 use shoal_conformance as conformance;
 use shoal_diff as diff;
 use std::process::ExitCode;
@@ -53,6 +53,8 @@ enum Verb {
     Hostile(hostile::Options),
     /// Measure speed, memory and latency beside an installed redis-server
     Bench(bench::Options),
+    /// Measure the memory and CPU of value-compression with the data of real libraries, beside Redis and Valkey
+    Compression(compression::Options),
     /// Make a Debian package, an archive and a container image
     Package(package::Options),
     /// Build for 64-bit Arm, and check the server under qemu-user with pages of 4, 16 and 64 KiB
@@ -86,6 +88,7 @@ fn main() -> ExitCode {
         Verb::Fuzz(options) => fuzz::run(options),
         Verb::Hostile(options) => hostile::run(options),
         Verb::Bench(options) => bench::run(options),
+        Verb::Compression(options) => compression::run(options),
         Verb::Package(options) => package::run(options),
         Verb::Arm(options) => arm::run(options),
         Verb::Sim(options) => sim::run(options),

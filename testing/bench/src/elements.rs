@@ -147,10 +147,10 @@ fn bytes_per_element(kind: Kind, binary: &str, case: &Case, count: u64) -> Outco
 }
 
 /// Waits until the allocators have returned unused pages to the system.
-pub fn wait_until_settled(servers: &[Server]) -> Outcome<()> {
+pub fn wait_until_settled<'a>(servers: impl IntoIterator<Item = &'a Server> + Clone) -> Outcome<()> {
     let (mut lowest, mut since) = (u64::MAX, Instant::now());
     wait_for("the memory has settled", SETTLING_LIMIT, || {
-        let bytes = servers.iter().map(Server::resident_bytes).sum();
+        let bytes = servers.clone().into_iter().map(Server::resident_bytes).sum();
         if bytes < lowest {
             (lowest, since) = (bytes, Instant::now());
         }

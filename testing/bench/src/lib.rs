@@ -12,6 +12,7 @@
 mod chart;
 mod cluster;
 mod commands;
+pub mod compression;
 mod costs;
 mod durability;
 mod elements;
