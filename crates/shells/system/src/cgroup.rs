@@ -48,8 +48,13 @@ fn limit_files(groups: &str, mounts: &str) -> Vec<PathBuf> {
         // A container mounts only a part of the hierarchy.
         let group = Path::new(group).strip_prefix(root).ok().filter(|group| !group.starts_with(".."))?;
         let mut files: Vec<_> = group.ancestors().map(|group| top.join(group).join(name)).collect();
-        // Version 1 also reports the limits of parents outside the mount.
-        files.extend((name != "memory.max").then(|| top.join("memory.stat")));
+        if name == "memory.max" {
+            // Above this limit, which is `MemoryHigh=` of systemd, the kernel slows the process severely.
+            files.extend(group.ancestors().map(|group| top.join(group).join("memory.high")));
+        } else {
+            // Version 1 also reports the limits of parents outside the mount.
+            files.push(top.join("memory.stat"));
+        }
         Some(files)
     };
     mounts.lines().filter_map(files_of).flatten().collect()
@@ -83,6 +88,7 @@ mod tests {
         let files = [("a/memory.max", "500\n"), ("a/b/memory.max", "max\n"), ("a/b/c/memory.max", "900\n")];
         assert_eq!(limit("0::/a/b/c\n", mount, &files), Some(500));
         assert_eq!(limit("0::/other\n", mount, &files), None);
+        assert_eq!(limit("0::/a\n", mount, &[files[0], ("a/memory.high", "400\n")]), Some(400));
         assert_eq!(limit("0::/\n", mount, &[("memory.max", "700\n")]), Some(700));
         assert_eq!(limit("0::/../outside\n", mount, &[("memory.max", "700\n")]), None);
     }
