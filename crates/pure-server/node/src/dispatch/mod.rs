@@ -268,6 +268,10 @@ fn ends_connection(core: &ClientCore, session: &Session, error: &ErrorReply) -> 
         && ErrorCode::of(error.as_bytes()) != ErrorCode::Loading
 }
 
+/// The queue of a transaction grows by this part of its length, and by at least this many commands.
+const QUEUE_GROWTH_SHARE: usize = 16;
+const QUEUE_GROWTH_MIN: usize = 8;
+
 fn queue(
     session: &mut Session,
     command: &'static Command,
@@ -289,6 +293,13 @@ fn queue(
         transaction.has_write |= may_write(command, flags);
         transaction.any_flags.0 |= flags.0;
         transaction.common_flags.0 &= flags.0;
+        // Free places are not in the size of the client, so they would count as data and could cause
+        // evictions.
+        if transaction.queue.len() == transaction.queue.capacity() {
+            transaction
+                .queue
+                .reserve_exact((transaction.queue.len() / QUEUE_GROWTH_SHARE).max(QUEUE_GROWTH_MIN));
+        }
         transaction.queue.push((command, owned));
     }
     session.reply().simple("QUEUED");
