@@ -438,7 +438,7 @@ directives! {
     /// modified keys. Only Shoal has [`allkeys-adaptive`](memory.md). `OBJECT`, `RESTORE` and snapshots treat
     /// it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
-    /// Whether strings and small hashes are compressed in memory while they are not used. Only Shoal has this
+    /// Whether values are compressed in memory while they are not used. Only Shoal has this
     /// directive.
     value_compression: bool = false, "value-compression", Kind::Bool, [NEWER];
     /// Whether `value-compression` compresses each value at once, even if that saves nothing, for tests.

@@ -1,32 +1,41 @@
-//! Chooses the dictionary for a value, and keeps the set of dictionaries up to date.
+//! Makes the frame of a value, and keeps the dictionary and the exemplars that new frames use.
 
-use crate::dictionary::{Dictionary, Usage};
-use crate::encoder::{Context, Encoder};
-use crate::learner::{Learner, Lesson};
-use crate::likeness::Likeness;
-use crate::training::Training;
-use std::sync::{Arc, Weak};
+use crate::delta::{Delta, Differ};
+use crate::dictionary::{Dictionary, Exemplar, Tables};
+use crate::encoder::Encoder;
+use crate::exemplars::Exemplars;
+use crate::features::Features;
+use crate::ledger::{Ledger, Usage};
+use crate::rents::Rents;
+use crate::training::{Samples, Training};
+use std::fmt;
+use std::sync::Arc;
 
-/// The number of dictionaries that compress new values. A value that suits none of them is tried with each.
-/// A further one displaces the one that has not suited a value for the longest time.
-const ENCODERS_MAX: usize = 16;
-/// No dictionary is trained while this many displaced or retired ones still have values.
-const FORMER_MAX: usize = 112;
+/// Only values of this size use exemplars. The dictionary has room for many shorter templates.
+pub const LONG_BYTES: usize = 512;
+/// The first exemplar of a page may have only the layout of its site, and the next one its template.
+const SEARCHES_MAX: usize = 3;
+/// An exemplar must shorten the input of zstd by this part. A new one must also shrink a frame by it.
+const GAIN_SHARE: usize = 16;
+/// An exemplar is kept without a test if the frames of its values need this many times its memory.
+const NEGLIGIBLE_FACTOR: u64 = 32;
 /// [`looks_random`] reads this many bytes. Random ones have about 57 different values, and text has below 45.
 const PROBE_BYTES: usize = 64;
 const RANDOM_MIN_VALUES: u32 = 50;
 
-#[derive(Debug)]
 pub struct Codec {
-    context: Context,
-    /// The last one that has suited a value comes first. The list is never empty.
-    encoders: Vec<Encoder>,
-    /// The displaced and the retired dictionaries. They exist only as long as their values.
-    former: Vec<Weak<Dictionary>>,
-    learner: Learner,
-    likeness: Likeness,
-    best: Vec<u8>,
-    attempt: Vec<u8>,
+    ledger: Arc<Ledger>,
+    encoder: Encoder,
+    tables: Arc<Tables>,
+    /// The tables without an exemplar.
+    dictionary: Arc<Dictionary>,
+    exemplars: Exemplars,
+    rents: Rents,
+    differ: Differ,
+    best: Attempt,
+    other: Attempt,
+    /// The bytes that all steps have read so far.
+    read_bytes: u64,
 }
 
 /// A compressed value.
@@ -34,8 +43,15 @@ pub struct Codec {
 pub struct Frame<'a> {
     pub dictionary: &'a Arc<Dictionary>,
     pub bytes: &'a [u8],
-    /// The number of dictionaries that were tried.
-    pub attempts: u64,
+}
+
+/// One way to compress a value.
+#[derive(Default)]
+struct Attempt {
+    /// The number of the exemplar. Without one, `delta` has no meaning.
+    exemplar: Option<u64>,
+    delta: Delta,
+    frame: Vec<u8>,
 }
 
 /// Whether a value seems to be encrypted or compressed already. This test is much cheaper than an attempt.
@@ -54,237 +70,206 @@ pub fn looks_random(value: &[u8]) -> bool {
 
 impl Default for Codec {
     fn default() -> Self {
+        let ledger = Arc::default();
+        let tables = Tables::new(&[], &ledger);
         Self {
-            context: Context::new(),
-            encoders: vec![Encoder::untrained()],
-            former: Vec::new(),
-            learner: Learner::new(),
-            likeness: Likeness::default(),
-            best: Vec::new(),
-            attempt: Vec::new(),
+            ledger,
+            encoder: Encoder::new(&[]),
+            dictionary: Dictionary::new(&tables, None),
+            tables,
+            exemplars: Exemplars::default(),
+            rents: Rents::default(),
+            differ: Differ::default(),
+            best: Attempt::default(),
+            other: Attempt::default(),
+            read_bytes: 0,
         }
     }
 }
 
 impl Codec {
     /// The frame can be longer than the value. Returns `None` if zstd has no memory.
-    pub fn compress(&mut self, plain: &[u8]) -> Option<Frame<'_>> {
-        let mut best = 0;
-        let mut attempts = 0;
-        for (index, encoder) in self.encoders.iter().enumerate() {
-            attempts += 1;
-            encoder.compress(&mut self.context, plain, &mut self.attempt)?;
-            if index == 0 || self.attempt.len() < self.best.len() {
-                std::mem::swap(&mut self.best, &mut self.attempt);
-                best = index;
-                if !encoder.dictionary.is_poor(plain.len(), self.best.len()) {
-                    break;
+    ///
+    /// A new value can become an exemplar. `owner` is then a hash of its key. It is `None` for a value that
+    /// the codec has seen before.
+    pub fn compress(&mut self, plain: &[u8], owner: Option<u64>) -> Option<Frame<'_>> {
+        if let Some(features) = self.encode(plain, None)? {
+            if let Some(number) = self.exemplars.find(&features, |_, member| !member.is_proven) {
+                self.try_new(number, plain)?;
+            } else if let Some(owner) = owner {
+                let share = self.best.frame.len() as f32 / Exemplar::cost_bytes(plain) as f32;
+                if self.rents.pay(&features, owner as u16, share) && self.exemplars.has_room() {
+                    self.exemplars.add(Exemplar::new(plain, &self.ledger), &features, &self.tables);
                 }
             }
         }
-        self.encoders[..=best].rotate_right(1);
-        if !self.learner.is_young() && self.encoders[0].dictionary.is_poor(plain.len(), self.best.len()) {
-            self.add_sample(plain, self.best.len());
+        let member = self.best.exemplar.map(|number| self.exemplars.member(number));
+        let dictionary = member.map_or(&self.dictionary, |member| &member.dictionary);
+        debug_assert!(dictionary.decompress(&self.best.frame, plain.len()) == plain);
+        Some(Frame { dictionary, bytes: &self.best.frame })
+    }
+
+    /// Takes a sample of a value. Returns the size that its frame would have now.
+    pub fn sample(&mut self, plain: &[u8], samples: &mut Samples) -> Option<usize> {
+        let frame_bytes = self.compress(plain, None)?.bytes.len();
+        let Self { encoder, best, other, .. } = self;
+        let measure =
+            |part: &[u8]| encoder.compress(part, &mut other.frame).map_or(0, |()| other.frame.len());
+        samples.add(best.input(plain), measure);
+        Some(frame_bytes)
+    }
+
+    /// Takes the result of a training. Returns whether it has replaced the dictionary, or `None` while the
+    /// training is not done.
+    pub fn learn(&mut self, training: &Training) -> Option<bool> {
+        let content = training.take_result()?;
+        if !content.is_empty() {
+            self.replace_tables(&content);
         }
-        let dictionary = &self.encoders[0].dictionary;
-        debug_assert!(dictionary.decompress(&self.best, plain.len()) == plain);
-        Some(Frame { dictionary, bytes: &self.best, attempts })
+        Some(!content.is_empty())
     }
 
-    /// Counts a value of the dataset, whether it is compressed or not.
-    pub fn see(&mut self, length: usize) {
-        if self.learner.is_young() {
-            self.learner.count(length);
+    /// Retires the next exemplar if it saves less than it costs. `next` begins at 0.
+    /// Returns whether values still use a retired one, or `None` behind the last exemplar.
+    pub fn prune(&mut self, next: &mut u64) -> Option<bool> {
+        let number = self.exemplars.next_from(*next)?;
+        *next = number + 1;
+        let exemplar = Arc::clone(&self.exemplars.member(number).exemplar);
+        let cost_bytes = Exemplar::cost_bytes(&exemplar.bytes) as u64;
+        let frame_bytes = exemplar.frame_bytes.read();
+        if frame_bytes >= NEGLIGIBLE_FACTOR * cost_bytes
+            || self.encode(&exemplar.bytes, Some(number)).is_none()
+        {
+            return Some(false);
         }
-    }
-
-    /// Whether the data have not yet filled a set of samples. Only then does [`Codec::see`] count.
-    pub fn is_young(&self) -> bool {
-        self.learner.is_young()
-    }
-
-    /// Whether samples are being taken. They should come from a whole round through the values.
-    pub fn is_sampling(&self) -> bool {
-        self.learner.is_sampling()
-    }
-
-    /// Whether all present dictionaries are about to be replaced, so that their frames would not last.
-    /// Each value should then be a sample.
-    pub fn awaits_dictionary(&self) -> bool {
-        self.learner.is_young() && self.learner.is_busy()
-    }
-
-    pub fn is_busy(&self) -> bool {
-        self.learner.is_busy()
-    }
-
-    /// `frame_bytes` is the size that the new dictionary must beat.
-    pub fn add_sample(&mut self, plain: &[u8], frame_bytes: usize) {
-        let share = frame_bytes as f32 / plain.len() as f32;
-        if self.learner.is_young() {
-            return self.learner.add_sample(plain, share);
+        // Without the exemplar, its values would shrink as much as it does itself.
+        let share = self.best.frame.len() as f32 / exemplar.bytes.len() as f32;
+        let earned_share =
+            (exemplar.plain_bytes.read() as f32 * share - frame_bytes as f32) / cost_bytes as f32;
+        if earned_share >= 1.0 {
+            return Some(false);
         }
-        if self.former.len() < FORMER_MAX && self.likeness.promises_gain(plain, share) {
-            self.learner.count(plain.len());
-            self.learner.add_sample(plain, share);
-        }
+        self.rents.refund(&self.exemplars.member(number).features, earned_share);
+        self.exemplars.retire(number);
+        Some(frame_bytes > 0)
     }
 
-    /// The caller has shown all values of the dataset once.
-    pub fn end_round(&mut self) {
-        self.learner.end_round();
-        self.former.retain(|dictionary| dictionary.strong_count() > 0);
-    }
-
-    /// A training that should run on another thread.
-    pub fn take_training(&mut self) -> Option<Training> {
-        self.learner.hand_out()
-    }
-
-    /// Takes the dictionary of a training that is done. With `waits`, it finishes the training first.
-    /// Returns whether there is a new dictionary.
-    pub fn learn(&mut self, waits: bool) -> bool {
-        let Some(Lesson { encoder, replaces_others }) = self.learner.take_lesson(waits) else { return false };
-        self.encoders.sort_by_key(|encoder| !encoder.is_used());
-        let used = self.encoders.partition_point(Encoder::is_used);
-        self.retire_from(if replaces_others { 0 } else { used });
-        // Its values keep a displaced dictionary, because they would grow with another one.
-        let displaced = self.encoders.drain(self.encoders.len().min(ENCODERS_MAX - 1)..);
-        self.former.extend(displaced.map(|encoder| Arc::downgrade(&encoder.dictionary)));
-        self.encoders.insert(0, encoder);
-        true
-    }
-
-    /// Gives up all dictionaries and samples. A dictionary is freed with its last value.
+    /// Retires the dictionary and all exemplars. Each is freed with its last value.
     pub fn forget(&mut self) {
-        self.retire_from(0);
-        self.former.iter().filter_map(Weak::upgrade).for_each(|dictionary| dictionary.retire());
-        *self = Self { former: std::mem::take(&mut self.former), ..Self::default() };
+        self.exemplars.retire_all();
+        self.replace_tables(&[]);
+        self.rents = Rents::default();
+        self.release_buffers();
+    }
+
+    /// Frees the memory that only a running compression needs.
+    pub fn release_buffers(&mut self) {
+        self.differ = Differ::default();
+        self.best = Attempt::default();
+        self.other = Attempt::default();
     }
 
     pub fn usage(&self) -> Usage {
-        let mut usage = Usage { dictionary_bytes: self.context.size_bytes() as u64, ..Usage::default() };
-        for encoder in &self.encoders {
-            encoder.dictionary.add_to(&mut usage);
-            usage.dictionary_bytes += encoder.size_bytes() as u64;
-        }
-        self.former.iter().filter_map(Weak::upgrade).for_each(|dictionary| dictionary.add_to(&mut usage));
-        usage
+        let usage = self.ledger.read();
+        Usage { dictionary_bytes: usage.dictionary_bytes + self.encoder.size_bytes() as u64, ..usage }
     }
 
-    /// The memory of the samples and buffers.
+    /// A part of [`Codec::usage`] that is quicker to get.
+    pub fn frame_bytes(&self) -> u64 {
+        self.ledger.frame_bytes.read()
+    }
+
+    /// The memory of the buffers.
     pub fn size_bytes(&self) -> usize {
-        self.learner.size_bytes()
-            + self.likeness.size_bytes()
-            + self.best.capacity()
-            + self.attempt.capacity()
+        let of_attempt = |attempt: &Attempt| attempt.delta.bytes.capacity() + attempt.frame.capacity();
+        self.rents.size_bytes() + self.differ.size_bytes() + of_attempt(&self.best) + of_attempt(&self.other)
     }
 
-    fn retire_from(&mut self, index: usize) {
-        self.former.retain(|dictionary| dictionary.strong_count() > 0);
-        for encoder in self.encoders.drain(index..) {
-            encoder.dictionary.retire();
-            self.former.push(Arc::downgrade(&encoder.dictionary));
-        }
+    /// A count that grows with the work of the codec. zstd takes about 4 ns for each unit.
+    pub fn read_bytes(&self) -> u64 {
+        self.read_bytes
     }
+
+    /// Fills `best` with the help of the proven exemplars. For a long value, it returns the features of the
+    /// bytes that these lack.
+    fn encode(&mut self, plain: &[u8], excluded: Option<u64>) -> Option<Option<Features>> {
+        self.best.exemplar = None;
+        let features = (plain.len() >= LONG_BYTES).then(|| self.choose_exemplar(plain, excluded));
+        self.read_bytes += self.best.compress(plain, &mut self.encoder)?;
+        Some(features)
+    }
+
+    fn choose_exemplar(&mut self, plain: &[u8], excluded: Option<u64>) -> Features {
+        let mut features = Features::of(plain);
+        self.read_bytes += plain.len() as u64 / 4;
+        for _ in 0..SEARCHES_MAX {
+            let taken = [excluded, self.best.exemplar];
+            let found = self
+                .exemplars
+                .find(&features, |number, member| member.is_proven && !taken.contains(&Some(number)));
+            if !found.is_some_and(|number| self.is_shorter_with(number, plain)) {
+                break;
+            }
+            std::mem::swap(&mut self.best, &mut self.other);
+            features = Features::of(self.best.delta.literals());
+        }
+        features
+    }
+
+    /// Gives `other` the difference to an exemplar.
+    fn is_shorter_with(&mut self, number: u64, plain: &[u8]) -> bool {
+        let exemplar = &self.exemplars.member(number).exemplar.bytes;
+        self.differ.compare(number, exemplar, plain, &mut self.other.delta);
+        self.other.exemplar = Some(number);
+        self.read_bytes += plain.len() as u64 / 4;
+        is_smaller(&self.other.delta.bytes, self.best.input(plain))
+    }
+
+    /// The first value that resembles a new exemplar decides whether it stays.
+    fn try_new(&mut self, number: u64, plain: &[u8]) -> Option<()> {
+        if self.is_shorter_with(number, plain) {
+            self.read_bytes += self.other.compress(plain, &mut self.encoder)?;
+            if is_smaller(&self.other.frame, &self.best.frame) {
+                std::mem::swap(&mut self.best, &mut self.other);
+                self.exemplars.prove(number);
+                return Some(());
+            }
+        }
+        self.exemplars.retire(number);
+        Some(())
+    }
+
+    fn replace_tables(&mut self, content: &[u8]) {
+        self.tables.retire();
+        self.tables = Tables::new(content, &self.ledger);
+        self.encoder = Encoder::new(content);
+        self.dictionary = Dictionary::new(&self.tables, None);
+        self.exemplars.use_tables(&self.tables);
+    }
+}
+
+impl Attempt {
+    fn input<'a>(&'a self, plain: &'a [u8]) -> &'a [u8] {
+        if self.exemplar.is_some() { &self.delta.bytes } else { plain }
+    }
+
+    /// Returns the length of the input.
+    fn compress(&mut self, plain: &[u8], encoder: &mut Encoder) -> Option<u64> {
+        let input = if self.exemplar.is_some() { &self.delta.bytes } else { plain };
+        encoder.compress(input, &mut self.frame)?;
+        Some(input.len() as u64)
+    }
+}
+
+impl fmt::Debug for Codec {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.usage().fmt(formatter)
+    }
+}
+
+fn is_smaller(new: &[u8], old: &[u8]) -> bool {
+    new.len() < old.len() - old.len() / GAIN_SHARE
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn record(rng: &mut fastrand::Rng, shape: u64) -> Vec<u8> {
-        let mut names = fastrand::Rng::with_seed(shape);
-        let field = |_| {
-            let name = String::from_iter((0..20).map(|_| names.lowercase()));
-            format!("\"{name}\":{},", rng.u8(..20))
-        };
-        String::from_iter((0..16).map(field)).into_bytes()
-    }
-
-    /// Offers values as a loader does. Returns the percentage of its bytes that the last one keeps.
-    fn load(codec: &mut Codec, count: usize, mut value: impl FnMut() -> Vec<u8>) -> usize {
-        let mut percent = 100;
-        for _ in 0..count {
-            let plain = value();
-            codec.see(plain.len());
-            if codec.awaits_dictionary() {
-                codec.add_sample(&plain, plain.len());
-            } else {
-                let Frame { dictionary, bytes, .. } = codec.compress(&plain).unwrap();
-                assert_eq!(dictionary.decompress(bytes, plain.len()), plain);
-                dictionary.add_value(plain.len(), bytes.len());
-                percent = 100 * bytes.len() / plain.len();
-            }
-            codec.learn(true);
-        }
-        percent
-    }
-
-    #[test]
-    fn data_of_a_new_shape_get_their_own_dictionary() {
-        let mut rng = fastrand::Rng::with_seed(1);
-        let mut codec = Codec::default();
-        assert!(load(&mut codec, 1, || record(&mut rng, 1)) > 60);
-        assert!(load(&mut codec, 6000, || record(&mut rng, 1)) < 25);
-        assert!(load(&mut codec, 1, || record(&mut rng, 2)) > 60);
-        assert!(load(&mut codec, 7000, || record(&mut rng, 2)) < 25);
-        assert!(load(&mut codec, 1, || record(&mut rng, 1)) < 25);
-        assert_eq!(codec.usage().dictionaries, 2);
-        codec.forget();
-        assert_eq!(codec.usage().dictionaries, 0);
-    }
-
-    #[test]
-    #[ignore = "long"]
-    fn a_new_shape_gets_a_dictionary_however_many_came_before() {
-        let mut rng = fastrand::Rng::with_seed(5);
-        let mut codec = Codec::default();
-        for shape in 0..ENCODERS_MAX as u64 + 2 {
-            assert!(load(&mut codec, 7000, || record(&mut rng, shape)) < 25, "{shape}");
-        }
-        assert_eq!(codec.encoders.len(), ENCODERS_MAX);
-    }
-
-    #[test]
-    #[ignore = "long"]
-    fn long_values_of_many_shapes_shrink_even_if_they_arrive_mixed() {
-        let mut rng = fastrand::Rng::with_seed(6);
-        let mut page = || {
-            let mut template = fastrand::Rng::with_seed(rng.u64(..14));
-            let letter = |index| if index % 1000 == 0 { rng.lowercase() } else { template.lowercase() };
-            String::from_iter((1..12_000).map(letter)).into_bytes()
-        };
-        let mut codec = Codec::default();
-        load(&mut codec, 1000, &mut page);
-        let percents = Vec::from_iter((0..50).map(|_| load(&mut codec, 1, &mut page)));
-        assert!(percents.iter().sum::<usize>() < 50 * 4, "{percents:?}");
-    }
-
-    #[test]
-    fn random_and_constant_data_do_not_break_the_training() {
-        let mut rng = fastrand::Rng::with_seed(2);
-        let mut codec = Codec::default();
-        assert!(load(&mut codec, 600, || Vec::from_iter((0..4000).map(|_| rng.u8(..)))) >= 100);
-        assert_eq!(codec.usage().dictionaries, 0);
-        assert!(load(&mut Codec::default(), 600, || vec![0; 4000]) < 2);
-    }
-
-    #[test]
-    fn noise_does_not_keep_records_from_their_dictionary() {
-        let mut rng = fastrand::Rng::with_seed(4);
-        let mut codec = Codec::default();
-        assert!(load(&mut codec, 3000, || Vec::from_iter((0..2000).map(|_| rng.alphanumeric() as u8))) > 70);
-        assert!(load(&mut codec, 7000, || record(&mut rng, 1)) < 25);
-    }
-
-    #[test]
-    fn only_random_bytes_look_random() {
-        let mut rng = fastrand::Rng::with_seed(3);
-        let mut random = |count| Vec::from_iter((0..count).map(|_| rng.u8(..)));
-        let values = std::iter::repeat_with(|| random(400)).take(1000);
-        assert!(values.filter(|value| looks_random(value)).count() > 980);
-        assert!(!looks_random(&[vec![b'a'; 200], random(200)].concat()));
-        assert!(!looks_random(&record(&mut rng, 1)) && !looks_random(b""));
-    }
-}
+mod tests;

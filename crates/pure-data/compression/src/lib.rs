@@ -1,21 +1,26 @@
-//! Compresses small values with zstd, and trains the dictionaries for that. This crate knows no keys.
+//! Compresses values in memory, and learns from them. This crate knows no keys.
 //! `docs/development/compression.md` has the design.
 //!
 //! ```text
-//!  value ──▶ Codec ──▶ frame, with its Dictionary
-//!              │ ▲
-//!      samples ▼ │ a new Encoder
-//!            Learner ──▶ Training, on any thread
+//!  value ──▶ its difference to an exemplar, if one resembles it ──▶ zstd with the dictionary ──▶ frame
+//!                          ▲                                                    ▲
+//!            similar values pay for an exemplar                  Samples ──▶ Training, on any thread
 //! ```
 
+mod block;
 mod codec;
+mod cover;
+mod delta;
 mod dictionary;
 mod encoder;
 mod exemplars;
-mod learner;
-mod likeness;
+mod features;
+mod ledger;
+mod rents;
 mod training;
 
-pub use codec::{Codec, Frame, looks_random};
-pub use dictionary::{Dictionary, Usage};
-pub use training::Training;
+pub use block::Block;
+pub use codec::{Codec, Frame, LONG_BYTES, looks_random};
+pub use dictionary::Dictionary;
+pub use ledger::Usage;
+pub use training::{SAMPLE_MAX_BYTES, SAMPLES_MAX_BYTES, Samples, Training};

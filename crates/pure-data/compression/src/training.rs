@@ -1,34 +1,32 @@
-//! Samples of values, and the training of a dictionary from them.
+//! Samples of the present values, and the training of a dictionary from them.
 
-use crate::encoder::{Context, Encoder};
-use crate::exemplars;
+use crate::cover;
+use crate::encoder::Encoder;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, TryLockError};
-use zstd::zstd_safe::train_from_buffer;
 
 /// The size of all samples for one dictionary.
-pub(crate) const SAMPLES_MAX_BYTES: usize = 2 << 20;
-/// A longer value gives only its beginning.
-pub(crate) const SAMPLE_MAX_BYTES: usize = 16 << 10;
+pub const SAMPLES_MAX_BYTES: usize = 2 << 20;
+/// A longer value gives only a part.
+pub const SAMPLE_MAX_BYTES: usize = 4 << 10;
 /// Fewer values say too little about others.
 const SAMPLES_MIN: usize = 32;
 /// One in this many samples is kept out of the training, to test its result.
 const TESTED_SHARE: usize = 8;
-/// A dictionary has this part of the size of its samples.
-const DICTIONARY_SHARE: usize = 20;
-/// Samples of this mean size also try a dictionary of [`exemplars`]. It is larger, so it must shrink their
-/// frames to this part.
-const LONG_SAMPLE_BYTES: usize = 2 << 10;
-const EXEMPLARS_USEFUL_SHARE: f32 = 0.8;
-/// A new dictionary must shrink its test samples to this part of their present size.
-const USEFUL_SHARE: f32 = 0.9;
+/// A dictionary has this part of the size of its samples, within a bound.
+const DICTIONARY_SHARE: usize = 8;
+const DICTIONARY_MAX_BYTES: usize = 120 << 10;
+/// The length of the pieces that a dictionary consists of.
+const SEGMENT_BYTES: u32 = 1024;
+/// A new dictionary must shrink the tested samples to this part of their present size.
+const USEFUL_SHARE: f32 = 0.97;
 
 #[derive(Default)]
-pub(crate) struct Samples {
+pub struct Samples {
     trained: Pile,
     tested: Pile,
-    /// The size that the tested samples have with the present dictionaries.
-    present_bytes: f32,
+    /// The size that the tested samples have with the present dictionary.
+    present_bytes: usize,
 }
 
 #[derive(Default)]
@@ -37,41 +35,45 @@ struct Pile {
     lengths: Vec<usize>,
 }
 
-struct Candidate {
-    content: Vec<u8>,
-    /// The size of the tested samples with this dictionary.
-    tested_bytes: f32,
+/// The work of up to a tenth of a second. All clones share it, and it runs only once.
+#[derive(Clone)]
+pub struct Training {
+    job: Arc<Mutex<Job>>,
+    size_bytes: usize,
 }
 
-/// The work of about a tenth of a second. All clones share it, and it runs only once.
-#[derive(Clone)]
-pub struct Training(Arc<Mutex<Progress>>);
-
-enum Progress {
-    Waiting(Samples),
-    /// `None` if no useful dictionary was found.
-    Done(Option<Encoder>),
+/// Its owner allocates and frees all buffers. So the thread changes no count of memory.
+struct Job {
+    samples: Samples,
+    /// The room for the dictionary. When the job is done, it has the dictionary, or nothing if that is
+    /// useless.
+    content: Vec<u8>,
+    frame: Vec<u8>,
+    is_done: bool,
 }
 
 impl Samples {
-    /// `share` is the part of its bytes that the value keeps today.
-    pub fn add(&mut self, value: &[u8], share: f32) {
-        let sample = &value[..value.len().min(SAMPLE_MAX_BYTES)];
-        let is_tested = (self.trained.lengths.len() + self.tested.lengths.len()).is_multiple_of(TESTED_SHARE);
+    /// Adds an input of zstd. `measure` returns the size of a frame with the present dictionary.
+    pub(crate) fn add(&mut self, input: &[u8], measure: impl FnOnce(&[u8]) -> usize) {
+        let count = self.trained.lengths.len() + self.tested.lengths.len();
+        // Successive samples take different parts of long values.
+        let start = count % input.len().div_ceil(SAMPLE_MAX_BYTES).max(1) * SAMPLE_MAX_BYTES;
+        let sample = &input[start.min(input.len().saturating_sub(SAMPLE_MAX_BYTES))..];
+        let sample = &sample[..sample.len().min(SAMPLE_MAX_BYTES)];
+        if self.bytes() + sample.len() > SAMPLES_MAX_BYTES {
+            return;
+        }
+        let is_tested = count % TESTED_SHARE == TESTED_SHARE - 1;
         let pile = if is_tested { &mut self.tested } else { &mut self.trained };
         pile.bytes.extend_from_slice(sample);
         pile.lengths.push(sample.len());
         if is_tested {
-            self.present_bytes += sample.len() as f32 * share;
+            self.present_bytes += measure(sample);
         }
     }
 
     pub fn bytes(&self) -> usize {
         self.trained.bytes.len() + self.tested.bytes.len()
-    }
-
-    pub fn is_full(&self) -> bool {
-        self.bytes() + SAMPLE_MAX_BYTES > SAMPLES_MAX_BYTES
     }
 
     /// The allocated memory.
@@ -80,33 +82,17 @@ impl Samples {
         size(&self.trained) + size(&self.tested)
     }
 
-    fn train(&self) -> Option<Encoder> {
-        if self.trained.lengths.len() < SAMPLES_MIN {
-            return None;
-        }
-        let mut content = Vec::with_capacity(self.bytes() / DICTIONARY_SHARE);
-        train_from_buffer(&mut content, &self.trained.bytes, &self.trained.lengths).ok()?;
-        let mut best = self.test(content)?;
-        if self.trained.bytes.len() / self.trained.lengths.len() >= LONG_SAMPLE_BYTES
-            && let Some(large) = self.test(exemplars::join(self.trained.iter()))
-            && large.tested_bytes < best.tested_bytes * EXEMPLARS_USEFUL_SHARE
-        {
-            best = large;
-        }
-        let is_useful = best.tested_bytes < self.present_bytes * USEFUL_SHARE;
-        is_useful.then(|| Encoder::new(&best.content, best.tested_bytes / self.tested.bytes.len() as f32))
-    }
-
-    fn test(&self, content: Vec<u8>) -> Option<Candidate> {
-        let encoder = Encoder::new(&content, 0.0);
-        let mut context = Context::new();
-        let mut frame = Vec::new();
-        let mut tested_bytes = 0.0;
-        for sample in self.tested.iter() {
-            encoder.compress(&mut context, sample, &mut frame)?;
-            tested_bytes += frame.len() as f32;
-        }
-        Some(Candidate { content, tested_bytes })
+    /// Returns `None` if there are too few samples.
+    pub fn into_training(self) -> Option<Training> {
+        (self.trained.lengths.len() >= SAMPLES_MIN).then(|| {
+            let content = vec![0; (self.bytes() / DICTIONARY_SHARE).min(DICTIONARY_MAX_BYTES)];
+            let frame = Vec::with_capacity(2 * SAMPLE_MAX_BYTES);
+            let size_bytes = self.size_bytes() + content.len() + frame.capacity();
+            Training {
+                job: Arc::new(Mutex::new(Job { samples: self, content, frame, is_done: false })),
+                size_bytes,
+            }
+        })
     }
 }
 
@@ -118,28 +104,49 @@ impl Pile {
 }
 
 impl Training {
-    pub(crate) fn new(samples: Samples) -> Self {
-        Self(Arc::new(Mutex::new(Progress::Waiting(samples))))
-    }
+    /// The most memory that zstd allocates itself for a training.
+    pub const WORKING_BYTES: usize = cover::WORKING_BYTES;
 
     /// Does the work, or waits for the thread that does it.
     pub fn run(&self) {
-        let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Progress::Waiting(samples) = &*progress {
-            *progress = Progress::Done(samples.train());
+        let mut job = self.job.lock().unwrap_or_else(PoisonError::into_inner);
+        if !std::mem::replace(&mut job.is_done, true) {
+            let length = job.train().unwrap_or(0);
+            job.content.truncate(length);
         }
     }
 
-    /// Returns false while the work is not done. Otherwise `adopt` gets the new encoder, if there is one.
-    pub(crate) fn deliver(&self, adopt: impl FnMut(Encoder)) -> bool {
-        let mut progress = match self.0.try_lock() {
-            Ok(progress) => progress,
-            Err(TryLockError::Poisoned(error)) => error.into_inner(),
-            Err(TryLockError::WouldBlock) => return false,
+    /// The memory of the samples and buffers.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// Returns `None` while the work is not done, and no bytes if it has found no better dictionary.
+    pub(crate) fn take_result(&self) -> Option<Vec<u8>> {
+        let mut job = match self.job.try_lock() {
+            Ok(job) => job,
+            Err(TryLockError::Poisoned(_)) => return Some(Vec::new()),
+            Err(TryLockError::WouldBlock) => return None,
         };
-        let Progress::Done(encoder) = &mut *progress else { return false };
-        encoder.take().into_iter().for_each(adopt);
-        true
+        job.is_done.then(|| {
+            job.samples = Samples::default();
+            std::mem::take(&mut job.content)
+        })
+    }
+}
+
+impl Job {
+    /// Returns the length of a useful dictionary.
+    fn train(&mut self) -> Option<usize> {
+        let Samples { trained, tested, present_bytes } = &self.samples;
+        let content = cover::train(&mut self.content, &trained.bytes, &trained.lengths, SEGMENT_BYTES)?;
+        let mut encoder = Encoder::new(content);
+        let mut tested_bytes = 0;
+        for sample in tested.iter() {
+            encoder.compress(sample, &mut self.frame)?;
+            tested_bytes += self.frame.len();
+        }
+        (tested_bytes as f32 <= *present_bytes as f32 * USEFUL_SHARE).then_some(content.len())
     }
 }
 

@@ -6,14 +6,18 @@ use crate::value::{Form, Kind, Node, Value};
 use sha1_smol::Sha1;
 use shoal_store::NewValue;
 use shoal_store::digest::Digest;
-use shoal_store::module::{FieldWriter, Module, ModuleType, ModuleValue};
+use shoal_store::module::{FieldWriter, FlatType, FlatValue, Module, ModuleType, ModuleValue};
 use shoal_store::mover::{Mover, Next};
+use std::borrow::Cow;
 
 /// A longer text is written in pieces, and is not compressed.
 const PIECE_BYTES: usize = 256 * 1024;
 
 pub(crate) static TYPE: ModuleType =
     ModuleType { name: "ReJSON-RL", version: 3, readable_versions: &[0, 2, 3, 4], load: stored::load };
+
+static FLAT_TYPE: FlatType =
+    FlatType { module_type: &TYPE, unflatten: |bytes| Module::new(Document(Value::unflatten(bytes))) };
 
 /// A JSON document. A clone shares the memory of a large one.
 #[derive(Clone, Debug)]
@@ -52,6 +56,10 @@ impl ModuleValue for Document {
         true
     }
 
+    fn as_flat(&self) -> Option<&dyn FlatValue> {
+        Some(self)
+    }
+
     fn free_effort(&self) -> usize {
         self.0.free_effort()
     }
@@ -82,6 +90,20 @@ impl ModuleValue for Document {
         if length > PIECE_BYTES {
             fields.text_in_pieces(length, |write| Writer::write_pieces(self.root(), PIECE_BYTES, write));
         }
+    }
+}
+
+impl FlatValue for Document {
+    fn flat_type(&self) -> &'static FlatType {
+        &FLAT_TYPE
+    }
+
+    fn flat_bytes(&self) -> usize {
+        self.0.size_bytes()
+    }
+
+    fn flatten(&self) -> Cow<'_, [u8]> {
+        self.0.flatten()
     }
 }
 

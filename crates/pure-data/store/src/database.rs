@@ -1,5 +1,6 @@
 //! One database with its tables: one table for all keys, or one table per hash slot.
 
+mod candidates;
 mod found;
 mod indexing;
 mod layout;
@@ -10,6 +11,7 @@ mod tally;
 mod visit;
 mod walk;
 
+pub(crate) use candidates::{Candidates, Handle};
 pub use found::{Found, HashedKey};
 pub use indexing::{FrozenIndexes, Indexes, Indexing, Moment};
 pub use layout::Layout;
@@ -19,6 +21,7 @@ pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use tally::assert_tally;
 pub use tally::{Histogram, Tally};
+pub(crate) use visit::SegmentPlace;
 
 use crate::batch::Batch;
 use crate::entry::{Entry, ValueMut};
@@ -27,8 +30,7 @@ use crate::garbage::{Garbage, Lists};
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::labels::Labels;
-use crate::mover::Mover;
-use crate::table::{DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
+use crate::table::{DUE_PER_SEARCH, Item, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Collection;
 use listing::Listings;
 use shoal_protocol::Features;
@@ -57,6 +59,8 @@ pub struct Database {
     stream_expiry: FieldExpiry,
     tally: Tally,
     labels: Labels,
+    /// `None` without `value-compression`. Each method that changes a value informs it.
+    candidates: Option<Box<Candidates>>,
     /// `None` before the first search index. Each method that changes a collection or an expiry informs it.
     indexing: Option<Box<Indexing>>,
     recent: Recent,
@@ -93,6 +97,7 @@ impl Database {
             stream_expiry: FieldExpiry::default(),
             tally: Tally::default(),
             labels: Labels::default(),
+            candidates: None,
             indexing: None,
             recent: Recent::default(),
             known: KnownKeys::default(),
@@ -362,20 +367,21 @@ impl Database {
         self.table(found.slot()).expect("found in this table").item(found.position())
     }
 
-    /// The entry, to change its value. Use [`Database::set_expiry`] to change the expiry.
-    /// The tally is right only if [`Database::record_length`] follows.
+    /// Changes a string. Its expiry must stay the same.
     #[inline]
-    pub fn entry_mut(&mut self, found: Found) -> ItemMut<'_, Entry> {
+    pub fn edit_string<R>(&mut self, found: Found, edit: impl FnOnce(&mut Entry) -> R) -> R {
         self.save_before_change(found);
-        self.table_mut(found.slot()).item_mut(found.position())
-    }
-
-    /// Records that a string has changed its length in place.
-    #[inline]
-    pub(crate) fn record_length(&mut self, before: usize, after: usize) {
+        let was_waiting = self.leave_candidates(found);
+        let mut entry = self.entry_to_reform(found);
+        let before = entry.string_length().unwrap_or(0);
+        let result = edit(&mut entry);
+        let after = entry.string_length().unwrap_or(0);
+        drop(entry);
         if before != after {
             self.tally.change(Measure::of_string(before), Measure::of_string(after));
         }
+        self.enter_candidates(found, was_waiting);
+        result
     }
 
     /// Changes a collection. The caller has checked the type.
@@ -383,6 +389,7 @@ impl Database {
     pub(crate) fn edit<T: Collection, R>(&mut self, found: Found, edit: impl FnOnce(&mut T) -> R) -> R {
         self.note_for_indexes(found);
         self.save_before_change(found);
+        let was_waiting = self.leave_candidates(found);
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
         let collection = T::of_mut(entry.value_mut()).expect("callers have looked at the type");
@@ -393,6 +400,8 @@ impl Database {
             self.tally.remove_memory(&entry);
             self.tally.add_memory(&mut entry);
         }
+        drop(entry);
+        self.enter_candidates(found, was_waiting);
         result
     }
 
@@ -401,17 +410,25 @@ impl Database {
     pub(crate) fn edit_value<R>(&mut self, found: Found, edit: impl FnOnce(ValueMut<'_>) -> R) -> R {
         self.note_for_indexes(found);
         self.save_before_change(found);
+        let was_waiting = self.leave_candidates(found);
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
         let result = edit(entry.value_mut());
         self.tally.remove_memory(&entry);
         self.tally.add_memory(&mut entry);
+        drop(entry);
+        self.enter_candidates(found, was_waiting);
         result
     }
 
     /// See [`Entry::freeze`]. The value stays the same, so a running snapshot need not save it first.
     pub(crate) fn freeze(&mut self, found: Found) -> Entry {
-        self.table_mut(found.slot()).item_mut(found.position()).freeze()
+        let was_compressed = self.entry(found).is_compressed();
+        let twin = self.entry_to_reform(found).freeze();
+        if was_compressed {
+            self.enter_candidates(found, false);
+        }
+        twin
     }
 
     /// Sets the access clock. A running snapshot may get the new one.
@@ -477,29 +494,6 @@ impl Database {
         self.walk.as_ref().map_or(0, |walk| walk.weight())
     }
 
-    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not
-    /// save it first.
-    pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<ItemMut<'_, Entry>> {
-        let found = self.find(key)?;
-        Some(self.entry_to_reform(found))
-    }
-
-    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`.
-    /// Returns the place of the next one.
-    pub(crate) fn move_segment(
-        &mut self,
-        from: u16,
-        hash: u64,
-        mover: &mut Mover<'_>,
-        visit: impl FnMut(&mut Entry, &mut Mover<'_>),
-    ) -> Option<(u16, u64)> {
-        let slot = self.next_visible(from.into())?;
-        let hash = if slot == usize::from(from) { hash } else { 0 };
-        let table = self.tables[slot].as_mut()?;
-        mover.boxed(table);
-        Some(table.move_segment(hash, mover, visit).map_or((slot as u16 + 1, 0), |next| (slot as u16, next)))
-    }
-
     /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table
     /// per slot.
     pub fn reserve(&mut self, keys: usize) {
@@ -530,6 +524,7 @@ impl Database {
         self.length += 1;
         self.tally.add(&mut entry);
         self.labels.add(&entry);
+        self.candidates.iter_mut().for_each(|candidates| candidates.enter(&mut entry, place, false));
         self.indexing.iter_mut().for_each(|indexing| indexing.note_new(&entry));
         self.expiring += usize::from(expiry_ms.is_some());
         if let Some(at) = first_field_expiry_ms(&entry) {
@@ -563,7 +558,10 @@ impl Database {
             self.stream_expiry.record(found.slot(), entry.key(), Some(0), self.hasher);
         }
         self.tally.add(&mut entry);
-        let before = self.table_mut(found.slot()).replace(found.position(), entry);
+        let was_waiting = self.leave_candidates(found);
+        let mut before = self.table_mut(found.slot()).replace(found.position(), entry);
+        before.set_marks(false, false);
+        self.enter_candidates(found, was_waiting);
         self.tally.remove(&before);
         self.labels.remove(&before);
         self.tables[usize::from(found.slot())]
@@ -581,7 +579,7 @@ impl Database {
         self.recent = Recent::default();
         let is_walked = self.walk.as_ref().is_some_and(|walk| walk.has_slot(found.slot()));
         let table = self.table_mut(found.slot());
-        let entry = table.remove(&hasher, found.position(), found.place().hash, keep_size || is_walked);
+        let mut entry = table.remove(&hasher, found.position(), found.place().hash, keep_size || is_walked);
         let slot = usize::from(found.slot());
         if table.is_empty() {
             if self.layout == Layout::PerSlot && !keep_size {
@@ -594,6 +592,9 @@ impl Database {
         self.length -= 1;
         self.tally.remove(&entry);
         self.labels.remove(&entry);
+        if self.candidates.as_mut().is_some_and(|candidates| candidates.leave(&entry)) {
+            entry.set_marks(false, false);
+        }
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
@@ -635,7 +636,8 @@ impl Database {
         self.note_for_indexes(found);
         self.note_same(found);
         self.record_expiry(found, expiry_ms);
-        let mut entry = self.entry_mut(found);
+        self.save_before_change(found);
+        let mut entry = self.entry_to_reform(found);
         let before = entry.expiry_ms().is_some();
         entry.set_expiry_ms(expiry_ms);
         drop(entry);
@@ -656,6 +658,7 @@ impl Database {
         self.length = 0;
         self.expiring = 0;
         self.tally.clear();
+        self.candidates.iter_mut().for_each(|candidates| candidates.clear());
         self.expire_slot = 0;
         self.expire_hash = 0;
         let tables = (0..).zip(std::mem::take(&mut self.tables));
@@ -683,6 +686,7 @@ impl Database {
         table.for_each(|entry| {
             self.tally.remove(&entry);
             self.labels.remove(&entry);
+            self.candidates.iter_mut().for_each(|candidates| _ = candidates.leave(&entry));
             self.indexing.iter_mut().for_each(|indexing| indexing.note_old(&entry));
         });
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));

@@ -1,7 +1,7 @@
 //! The entry of a key: one heap block with header, expiry, value word, key and small value.
 //!
 //! ```text
-//! ┌ kind 4 ┬ flags 4 ┬ access 24 ┬ key length 16 ┬ string length 16 ┐  8 bytes
+//! ┌ kind 4 ┬ flags 4 ┬ access 24 ┬ marks 2 ┬ key 14 ┬ string 16 ────┐  8 bytes, with two lengths
 //! ├ expiry in ms, if HAS_EXPIRY ────────────────────────────────────┤  8 bytes
 //! ├ key length, if LONG_KEY ────────────────────────────────────────┤  8 bytes
 //! ├ integer, pointer or collection, unless the value is inline ─────┤  8 bytes, 16 for collections
@@ -25,12 +25,14 @@ mod image;
 mod layout;
 mod value;
 
-pub(crate) use compressed::{Compressed, Compressible};
+pub(crate) use compressed::{Compressed, Flat};
+pub(crate) use image::COMPRESSED_MAX_BYTES;
 pub use value::{NewValue, Text, Value, ValueMut};
 
+use crate::module::FlatType;
 use crate::mover::Mover;
 use crate::table::Item;
-use crate::types::{Collection, Object, Set, Type};
+use crate::types::{Collection, Object, Set, Type, chain};
 use compressed_word::CompressedWord;
 use image::MEMORY_CLASS_AT;
 use layout::*;
@@ -92,13 +94,13 @@ impl Entry {
 
     fn build(key: &[u8], flags: u8, expiry_ms: Option<u64>, word: Word, inline: &[u8]) -> Self {
         let kind = word.kind();
-        let long_key = key.len() >= usize::from(u16::MAX);
+        let long_key = key.len() > usize::from(KEY_LENGTH_MASK);
         let expiry_flag = if expiry_ms.is_some() { HAS_EXPIRY } else { 0 };
         let flags = flags | expiry_flag | if long_key { LONG_KEY } else { 0 };
         let header = Header {
             kind_and_flags: kind | flags << 4,
             access: [0; 3],
-            key_length: if long_key { u16::MAX } else { key.len() as u16 },
+            key_length_and_marks: if long_key { 0 } else { key.len() as u16 },
             string_length: if let Word::Apart(_, length) = word { length } else { inline.len() as u16 },
         };
         let layout = layout_for(header.key_offset() + key.len() + inline.len());
@@ -139,7 +141,7 @@ impl Entry {
             // SAFETY: the flag shows that the field exists.
             (unsafe { self.block.add(header.long_key_offset()).cast::<u64>().read() }) as usize
         } else {
-            usize::from(header.key_length)
+            usize::from(header.key_length_and_marks & KEY_LENGTH_MASK)
         }
     }
 
@@ -200,6 +202,12 @@ impl Entry {
         self.own_bytes() + outside
     }
 
+    /// The number of heap bytes that the entry would have without `value-compression`.
+    pub fn plain_size_bytes(&self) -> usize {
+        let saved_bytes = self.plain_value().and_then(chain::of).map_or(0, chain::saved_bytes);
+        self.with_plain(|plain| plain.size_bytes(0)) + saved_bytes
+    }
+
     fn own_bytes(&self) -> usize {
         layout_for(self.block_length()).size()
     }
@@ -228,7 +236,7 @@ impl Entry {
         }
     }
 
-    /// The value, unless it is compressed. Such a value is a string, or a small hash without expiring fields.
+    /// The value, unless it is compressed. Such a value is small, and has no expiring fields or labels.
     #[inline]
     pub fn plain_value(&self) -> Option<Value<'_>> {
         (!self.is_compressed()).then(|| self.value())
@@ -247,7 +255,7 @@ impl Entry {
                 KIND_INTEGER => Value::String(Text::Integer(word.cast().read())),
                 KIND_INLINE | KIND_APART => Value::String(Text::Bytes(self.fixed_bytes(header).as_ref())),
                 KIND_SHARED => Value::String(Text::Shared(word.cast().as_ref())),
-                KIND_COMPRESSED_STRING | KIND_COMPRESSED_HASH => self.open(),
+                KIND_COMPRESSED_STRING | KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE => self.open(),
                 KIND_LIST => Value::List(word.cast().as_ref()),
                 KIND_SET => Value::Set(word.cast().as_ref()),
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
@@ -289,7 +297,9 @@ impl Entry {
     /// The class in which the database counts the memory of a collection.
     pub(crate) fn memory_class(&self) -> u16 {
         match self.header().kind() {
-            KIND_COMPRESSED_HASH => self.inline_bytes()[MEMORY_CLASS_AT].into(),
+            KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE => {
+                self.inline_bytes()[MEMORY_CLASS_AT].into()
+            }
             _ => self.header().string_length,
         }
     }
@@ -298,11 +308,11 @@ impl Entry {
     pub(crate) fn set_memory_class(&mut self, class: u16) {
         let header = self.header();
         match header.kind() {
-            KIND_LIST.. => self.header_mut().string_length = class,
             // SAFETY: the entry owns its image, and is borrowed mutably.
-            KIND_COMPRESSED_HASH => unsafe {
+            KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE => unsafe {
                 self.fixed_bytes(header).as_mut()[MEMORY_CLASS_AT] = class as u8;
             },
+            KIND_LIST.. => self.header_mut().string_length = class,
             _ => {}
         }
     }
@@ -362,7 +372,7 @@ impl Entry {
     fn swap_word(&mut self, word: Word) -> Word {
         let header = self.header();
         assert!(
-            header.kind() >= KIND_LIST && word.kind() >= KIND_LIST,
+            [header.kind(), word.kind()].iter().all(|kind| (KIND_LIST..=KIND_MODULE).contains(kind)),
             "only collections have words of one size"
         );
         self.header_mut().kind_and_flags = word.kind() | header.flags() << 4;
@@ -523,6 +533,7 @@ impl Entry {
             word => Self::build(key, flags, expiry_ms, word, self.inline_bytes()),
         };
         replacement.header_mut().access = header.access;
+        replacement.header_mut().key_length_and_marks |= header.key_length_and_marks & !KEY_LENGTH_MASK;
         replacement.set_memory_class(memory_class);
         let old = std::mem::replace(&mut self.block, replacement.block);
         std::mem::forget(replacement);
@@ -572,7 +583,7 @@ impl Entry {
     pub fn type_name(&self) -> &'static str {
         match self.plain_value() {
             Some(Value::Module(module)) => module.value().module_type().name,
-            _ => self.kind().name(),
+            _ => self.flat_type().map_or_else(|| self.kind().name(), |flat_type| flat_type.module_type.name),
         }
     }
 
@@ -587,10 +598,10 @@ impl Entry {
             ..=KIND_COMPRESSED_STRING => Type::String,
             KIND_LIST => Type::List,
             KIND_SET => Type::Set,
-            KIND_HASH | KIND_COMPRESSED_HASH => Type::Hash,
+            KIND_HASH => Type::Hash,
             KIND_SORTED_SET => Type::SortedSet,
             KIND_ARRAY => Type::Array,
-            _ => self.value().kind(),
+            _ => self.compressed().map_or_else(|| self.value().kind(), |parts| parts.image.shape.kind()),
         }
     }
 
@@ -652,6 +663,33 @@ impl Entry {
         if let Some(plain) = self.compressed().map(Compressed::to_plain) {
             *self = plain;
         }
+    }
+
+    /// The type of a compressed value of a module.
+    pub(crate) fn flat_type(&self) -> Option<&'static FlatType> {
+        let header = self.header();
+        // SAFETY: the word matches the kind.
+        let word = || unsafe { self.block.add(header.word_offset()).cast::<ModuleWord>().as_ref() };
+        (header.kind() == KIND_COMPRESSED_MODULE).then(|| word().flat_type)
+    }
+
+    /// Whether the entry is among the candidates of its database.
+    #[inline]
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.header().key_length_and_marks & IS_WAITING != 0
+    }
+
+    /// Whether a command has used the candidate since it has joined the queue.
+    #[inline]
+    pub(crate) fn was_used(&self) -> bool {
+        self.header().key_length_and_marks & WAS_USED != 0
+    }
+
+    #[inline]
+    pub(crate) fn set_marks(&mut self, is_waiting: bool, was_used: bool) {
+        let word = &mut self.header_mut().key_length_and_marks;
+        *word =
+            *word & KEY_LENGTH_MASK | (u16::from(is_waiting) * IS_WAITING) | (u16::from(was_used) * WAS_USED);
     }
 
     /// Frees the decompressed copy of an open value.

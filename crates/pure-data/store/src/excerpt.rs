@@ -94,12 +94,7 @@ impl Keyspace {
     fn edit_long_string(&mut self, database: usize, key: &[u8], edit: impl FnOnce(&mut SharedBytes)) {
         let database = self.database_mut(database);
         let Some(found) = database.find(key) else { return };
-        let lengths = database.entry_mut(found).shared_mut().map(|bytes| {
-            let before = bytes.len();
-            edit(bytes);
-            (before, bytes.len())
-        });
-        lengths.into_iter().for_each(|(before, after)| database.record_length(before, after));
+        database.edit_string(found, |entry| entry.shared_mut().map(edit));
     }
 }
 

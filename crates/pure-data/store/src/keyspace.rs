@@ -3,7 +3,7 @@
 use crate::account::Account;
 use crate::adaptive::Adaptive;
 use crate::batch::Batch;
-use crate::compression::{Compression, Conditions, Mode};
+use crate::compression::{Awaited, Balance, Compression, Mode, Need, Relief};
 use crate::database::{Database, Found, FrozenIndexes, Indexes, Indexing, Layout, slot_bits};
 use crate::entry::{Entry, Text, Value};
 use crate::garbage::Garbage;
@@ -111,7 +111,7 @@ impl Keyspace {
 
     pub fn set_compression(&mut self, mode: Mode) {
         if mode != self.compression_mode() {
-            self.compression.get_or_insert_default().set_mode(mode);
+            self.compression.get_or_insert_default().set_mode(&mut self.databases, mode);
         }
     }
 
@@ -124,23 +124,42 @@ impl Keyspace {
         self.compression.as_deref_mut()
     }
 
+    pub fn compression_balance(&self) -> Balance {
+        self.compression().map(|compression| compression.balance(&self.databases)).unwrap_or_default()
+    }
+
+    /// See [`Compression::begin_period`].
+    pub fn begin_compression_period(&mut self, period_us: u64, room_bytes: u64) {
+        if let Some(compression) = &mut self.compression {
+            compression.begin_period(&mut self.databases, period_us, room_bytes);
+        }
+    }
+
     /// See [`Compression::work`].
-    pub fn compress(&mut self, conditions: Conditions) {
-        self.compression.iter_mut().for_each(|compression| compression.work(&mut self.databases, conditions));
-        self.compression.take_if(|compression| compression.is_over());
+    pub fn compress(&mut self) {
+        if self.compression.take_if(|compression| !compression.work(&mut self.databases)).is_some() {
+            self.databases.iter_mut().for_each(Database::drop_candidates);
+        }
     }
 
     /// See [`Compression::relieve`].
-    pub fn compress_urgently(&mut self, wanted_bytes: u64) -> bool {
-        self.compression
-            .as_mut()
-            .is_some_and(|compression| compression.relieve(&mut self.databases, wanted_bytes))
+    pub fn relieve(&mut self, need: Need) -> Relief {
+        let relieve = |compression: &mut Compression| compression.relieve(&mut self.databases, need);
+        self.compression.as_deref_mut().map_or(Relief::Exhausted, relieve)
+    }
+
+    /// Frees all that compression can free, and runs the trainings itself.
+    pub fn compress_fully(&mut self) {
+        while self.relieve(Need { bytes: u64::MAX, awaited: Awaited::All, spared_bytes: 0 })
+            != Relief::Exhausted
+        {
+            self.compression().into_iter().for_each(Compression::finish_training);
+        }
     }
 
     /// See [`Compression::load`].
-    #[inline]
-    pub(crate) fn compress_loaded(&mut self, database: usize, entry: &mut Entry) {
-        self.compression.iter_mut().for_each(|compression| compression.load(database, entry));
+    pub(crate) fn compress_loaded(&mut self) {
+        self.compression.iter_mut().for_each(|compression| compression.load(&mut self.databases));
     }
 
     /// Finds a key for a command.
@@ -148,7 +167,7 @@ impl Keyspace {
     pub(crate) fn look_up(&mut self, index: usize, key: &[u8]) -> Option<Found> {
         let found = self.databases[index].look_up(key);
         if let Some(compression) = &mut self.compression {
-            compression.note_use(&mut self.databases, index, key, found);
+            compression.note_use(&mut self.databases, index, found);
         }
         found
     }

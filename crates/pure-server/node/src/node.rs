@@ -1,5 +1,6 @@
 //! The subsystems of a node. Each owns its state, and receives only those below it.
 
+use crate::base::Extent;
 use crate::base::{
     Backlogs, Base, Below, Compressor, Defragmentation, Eviction, Expiry, Holder, Housekeeping, Indexer,
     NodeStats, Pressure,
@@ -101,15 +102,19 @@ impl Node {
         self.eviction.evict(&mut self.base.below(now, host), own, housekeeping)
     }
 
-    /// Compresses values above `maxmemory`. The commands of a file, a primary or an import do not pass
-    /// [`Node::evict`].
-    pub(crate) fn compress_excess(&mut self, now: Now, host: &mut dyn Host) {
-        if self.keyspace().compression().is_some()
-            && self.eviction.is_due(&self.base, host)
-            && !self.base.is_script_running()
-        {
+    /// Compresses values above the memory limit. The commands of a file, a transaction or a script do not
+    /// pass [`Node::evict`], and neither does any command without `maxmemory`.
+    #[inline]
+    pub(crate) fn compress_excess(&mut self, now: Now, host: &mut dyn Host, extent: Extent) {
+        let is_compressing = self.eviction.is_compressing();
+        if self.keyspace().compression().is_none() && !is_compressing {
+            return;
+        }
+        let limit_bytes = self.compressor.limit_bytes(&self.base);
+        let is_suspended = extent == Extent::Slice && self.base.is_script_running();
+        if (is_compressing || host.used_memory_bytes() > limit_bytes) && !is_suspended {
             let housekeeping = self.housekeeping();
-            self.eviction.compress(&mut self.base.below(now, host), None, &housekeeping);
+            self.eviction.compress_to(&mut self.base.below(now, host), &housekeeping, limit_bytes, extent);
         }
     }
 

@@ -12,7 +12,7 @@
 //! A *tick* runs the periodic tasks. It happens `hz` times per second, or earlier if a deadline has passed.
 
 use crate::base::{
-    Base, Compressor, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking,
+    Base, Compressor, Defragmentation, Eviction, Expiry, Extent, Hold, Indexer, NO_MAJORITY, end_blocking,
 };
 use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
 use crate::commands::{info, is_implemented};
@@ -61,10 +61,10 @@ impl Service for Node {
         let below = &mut self.base.below(now, host);
         self.expiry.run_slice(below);
         self.indexer.run_slice(below);
-        if self.eviction.has_work() && !below.is_script_running() {
+        if self.eviction.is_running() && !below.is_script_running() {
             self.evict(now, host, None);
         }
-        self.compress_excess(now, host);
+        self.compress_excess(now, host, Extent::Slice);
         self.coordinate(now, host);
         let below = &mut self.base.below(now, host);
         if below.core().client_memory_is_limited() {
@@ -81,7 +81,7 @@ impl Service for Node {
         }
         self.long_reads.work(below);
         below.continue_snapshot();
-        self.compressor.run_slice(below);
+        Compressor::run_slice(below);
         self.defragmentation.watch_writers(below);
         if self.defragmentation.has_work() {
             self.defragmentation.run_slice(below);
@@ -125,6 +125,7 @@ impl Service for Node {
             forwarding_at,
             spanning_at,
             self.base.budget().pace.wake_at(),
+            self.eviction.wake_at(),
         ])
     }
 
@@ -593,7 +594,7 @@ impl Node {
         let is_due = self.base.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
-            can_apply.then(|| self.base.budget().pace.stream_at()),
+            if can_apply { self.base.budget().pace.stream_at() } else { None },
             self.replication.waits.next_deadline(),
             if is_paused { pauses.next_deadline() } else { None },
             self.base.observers().blocking.next_deadline(),
@@ -658,7 +659,8 @@ impl Node {
             host.process().tick(now.monotonic);
             let period_us = 1_000_000 / u64::from(self.config().hz.max(1));
             self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
-            self.eviction.tick(&mut self.base);
+            let housekeeping = self.housekeeping();
+            self.eviction.tick(&mut self.base.below(now, host), &housekeeping);
             self.expiry.begin_period(self.base.config(), period_us);
             let below = &mut self.base.below(now, host);
             self.defragmentation.begin_period(below, period_us);

@@ -17,11 +17,13 @@ const DATABASES_MAX: usize = 1024;
 /// The share of a key in a table with the usual free places.
 const TABLE_BYTES: u64 = 12;
 
-/// The memory of the keys that have not expired.
+/// The memory of all keys of a file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Estimate {
     plain_bytes: u64,
     compressed_bytes: u64,
+    /// The most memory that the exemplars of one part have taken. Each part has a random choice of the keys.
+    exemplar_bytes: u64,
 }
 
 impl Estimate {
@@ -29,12 +31,15 @@ impl Estimate {
     /// The file cannot be read, or has values that Shoal cannot load.
     pub fn of(path: &Path) -> Result<Self, String> {
         let mut file = File::open(path).map_err(|error| error.to_string())?;
-        let unix_us =
-            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
-        let mut keys = Keyspace::new(DATABASES_MAX, Layout::Single, Hasher::new(unix_us, 1));
+        let seed = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
+        let mut keys = Keyspace::new(DATABASES_MAX, Layout::Single, Hasher::new(seed, 1));
         keys.set_compression(Mode::On);
-        let build = BuildOptions::new(&shoal_commands::store_options(), keys.hasher());
-        let mut loader = Loader::new(LoadOptions::new(Now::new(Monotonic(0), unix_us), build));
+        let build = BuildOptions {
+            compresses: true,
+            ..BuildOptions::new(&shoal_commands::store_options(), keys.hasher())
+        };
+        // At this time no key has expired. So the estimate is for the data that the server had.
+        let mut loader = Loader::new(LoadOptions::new(Now::new(Monotonic(0), 0), build));
         let mut estimate = Self::default();
         let mut buffer = vec![0; READ_BYTES];
         let mut part_bytes = 0;
@@ -47,7 +52,10 @@ impl Estimate {
                 part_bytes = 0;
             }
             match (is_done, count) {
-                (true, _) => return Ok(estimate),
+                (true, _) => {
+                    estimate.compressed_bytes += estimate.exemplar_bytes;
+                    return Ok(estimate);
+                }
                 (false, 0) => return Err("the file ends too early".to_owned()),
                 (false, _) => {}
             }
@@ -56,10 +64,12 @@ impl Estimate {
 
     /// Empties the databases. Their dictionaries stay for the next part.
     fn take(&mut self, keys: &mut Keyspace) {
-        while keys.compress_urgently(u64::MAX) {}
+        keys.compress_fully();
+        let usage = keys.compression_balance().usage;
+        self.exemplar_bytes = self.exemplar_bytes.max(usage.exemplar_bytes);
         for index in 0..keys.database_count() {
             keys.database(index).for_each(|entry| {
-                self.plain_bytes += entry.with_plain(|plain| plain.size_bytes(0)) as u64 + TABLE_BYTES;
+                self.plain_bytes += entry.plain_size_bytes() as u64 + TABLE_BYTES;
                 self.compressed_bytes += entry.size_bytes(0) as u64 + TABLE_BYTES;
             });
             drop(keys.database_mut(index).clear());

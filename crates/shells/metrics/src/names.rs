@@ -52,6 +52,7 @@ pub const FIELDS: &[(&str, &str, Kind)] = &[
     ("cluster_stats_messages_sent", "cluster_messages_sent_total", Kind::Gauge),
     ("compressed_plain_bytes", "compressed_plain_bytes", Kind::Gauge),
     ("compressed_values", "compressed_values", Kind::Gauge),
+    ("compression_freeable_bytes", "compression_freeable_bytes", Kind::Gauge),
     ("compression_saved_bytes", "compression_saved_bytes", Kind::Gauge),
     ("configured_hz", "configured_hz", Kind::Gauge),
     ("connected_applications", "connected_applications", Kind::Gauge),

@@ -4,6 +4,7 @@ use super::{Json, Route, Selector, path_text};
 use crate::commands::tests::{empty, run};
 use proptest::prelude::*;
 use shoal_state_machine::Rng;
+use shoal_store::compression::Mode;
 use shoal_store::testing::Fixture;
 
 /// A larger document is replaced, so that the test stays quick.
@@ -154,7 +155,12 @@ impl Trial {
 fn compare(seed: u64) {
     let mut trial = Trial { fixture: empty(), model: Json::Null, rng: Rng::new(seed) };
     trial.restart();
-    (0..40).for_each(|_| trial.step());
+    let mode = if seed.is_multiple_of(2) { Mode::Eager } else { Mode::Off };
+    trial.fixture.keyspace.set_compression(mode);
+    for _ in 0..40 {
+        trial.step();
+        trial.fixture.keyspace.compress_fully();
+    }
 }
 
 proptest! {

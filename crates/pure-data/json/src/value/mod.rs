@@ -21,6 +21,7 @@ mod block;
 mod builder;
 mod defragment;
 mod edit;
+mod flat;
 mod index;
 mod node;
 mod object;

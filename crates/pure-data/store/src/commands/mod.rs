@@ -123,7 +123,11 @@ fn delete_key(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], is_laz
 
 /// The length of a string, or `None` for a missing key.
 fn string_length(context: &KeyContext<'_, '_>, found: Option<Found>) -> Result<Option<usize>, ErrorReply> {
-    found.map(|found| Ok(context.string(found)?.text().len())).transpose()
+    found
+        .map(|found| {
+            context.database().entry(found).string_length().ok_or(shoal_protocol::errors::WRONG_TYPE)
+        })
+        .transpose()
 }
 
 /// The range of indexes from `first` to `last`, both inclusive. Negative indexes count from the end.

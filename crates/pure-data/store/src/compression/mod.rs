@@ -1,44 +1,43 @@
 //! `value-compression`: decides when values are compressed, and how much time that gets.
 //! `docs/development/compression.md` has the design.
 //!
-//! A *sweep* moves through all keys, round after round. Its time is counted in units of *work*, so that a
-//! simulation can repeat it. Each period of the timer gives it a little work, and each saved byte earns more.
-//! So data that do not compress cost almost nothing.
+//! ```text
+//!  a change ──▶ candidates of its database ──▶ treatment ──▶ compressed, or given up
+//!  a read ────▶ open values ──▶ closed again       ▲
+//!                                       upkeep: survey, training and review
+//! ```
+//!
+//! Time is counted in units of *work*, so that a simulation can repeat it.
 
 mod open_values;
-mod position;
+mod survey;
+mod tour;
 mod treatment;
+mod upkeep;
 
 pub use shoal_compression::{Training, Usage};
 
-use crate::database::{Database, Found};
-use crate::entry::Entry;
+use crate::database::{Candidates, Database, Found};
+use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Text, Value};
+use crate::types::chain;
 use open_values::OpenValues;
-use position::Position;
-use shoal_state_machine::Now;
-use treatment::{Demand, Treatment};
+use std::sync::Arc;
+use tour::Spot;
+use treatment::{PLAIN_MIN_BYTES, Treatment, VISIT_WORK};
+use upkeep::{Progress, Upkeep};
 
 /// One unit of work takes about 30 ns.
 const WORK_PER_US: u64 = 32;
 /// The work between two turns of the clients.
 const SLICE_WORK: u64 = 500 * WORK_PER_US;
-/// The shares of the time in percent: without any gain, with gain, and on an idle server.
-const BASE_PERCENT: u64 = 1;
+/// The shares of the time in percent, on a busy and on an idle server.
 const BUSY_PERCENT: u64 = 25;
 const IDLE_PERCENT: u64 = 90;
-/// The bytes that a compression must save to earn one unit of work. With this rate, the sweep of a busy
-/// server slows down when only a few percent of the values are left to compress.
-const BYTES_PER_EARNED_WORK: u64 = 4;
-/// A relief searches much longer for a byte, because its alternative is an eviction.
-const RELIEF_WORK_PER_BYTE: u64 = 6;
-/// The most work that can be saved up.
-const CREDIT_MAX: u64 = 100_000 * WORK_PER_US;
-/// The work that reliefs can spend without a gain, before the server evicts keys.
-const RELIEF_DEBT_MAX: u64 = 60_000 * WORK_PER_US;
-/// A value is cold after this time without an access.
-const COLD_S: u64 = 10;
-/// A relief frees at least this much, so that several commands share its cost.
-const RELIEF_MIN_BYTES: u64 = 4096;
+/// A candidate waits between once and twice this time. If no command uses any key for that long, all are
+/// ripe.
+const RIPENING_US: u64 = 5_000_000;
+/// A load spends up to this many times the work for its new values on the upkeep.
+const LOAD_UPKEEP_FACTOR: u64 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
@@ -50,48 +49,62 @@ pub enum Mode {
     Eager,
 }
 
-/// The facts of the server for one slice.
+/// The one account of the memory of values. All figures are 0 without compression.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Balance {
+    /// The plain size and the held size of the compressed values.
+    pub usage: Usage,
+    /// The plain size of the candidates.
+    pub waiting_bytes: u64,
+    /// The memory that the server would free before it evicts a key or refuses a write. It is an estimate
+    /// from what the recent candidates have saved.
+    pub freeable_bytes: u64,
+    /// The memory may still change without any command.
+    pub is_running: bool,
+}
+
+/// The demand of a server at its memory limit.
 #[derive(Clone, Copy, Debug)]
-pub struct Conditions {
-    /// The time, if the access clocks have seconds. Otherwise each plain value counts as cold.
-    pub clock: Option<Now>,
-    /// The memory that values may take in addition.
-    pub room_bytes: u64,
+pub struct Need {
+    pub bytes: u64,
+    pub awaited: Awaited,
+    /// The memory that candidates may keep, and the same again for open values. So values in use stay plain.
+    pub spared_bytes: u64,
+}
+
+/// The cycles of the upkeep for which writers wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// Each one that is due.
+    All,
+    /// A running one, and one after a large change of the data.
+    Overdue,
+    None,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relief {
+    /// The wanted bytes are probably free.
+    Enough,
+    /// The slice has ended, and more can be freed or tried.
+    Continues,
+    AwaitsTraining,
+    /// Nothing is left to free.
+    Exhausted,
 }
 
 #[derive(Debug, Default)]
 pub struct Compression {
     treatment: Treatment,
     open_values: OpenValues,
-    position: Position,
-    /// The number of keys since the beginning of the round.
-    round_keys: usize,
-    /// The work that the sweep has earned, and the work that is left in this period.
-    credit: u64,
+    upkeep: Upkeep,
+    /// The work that is left in this period, and the memory that values may take in addition.
     period_work: u64,
-    /// The work that reliefs have spent beyond their earnings.
-    relief_debt: u64,
-    /// The keys that reliefs have visited since the last gain or command.
-    barren_keys: usize,
-    was_used: bool,
-    /// The time since a command has used a key.
+    room_bytes: u64,
+    /// The time since the candidates have ripened, and since a command has used a key.
+    ripened_us: u64,
     idle_us: u64,
-    /// The keys that the sweep has visited since all values are cold, and since the last new dictionary.
-    settled_keys: usize,
-    /// The sweep has nothing to do until a command uses a key.
-    is_settled: bool,
-}
-
-/// The result of a part of the sweep.
-#[derive(Clone, Copy, Debug, Default)]
-struct Effort {
-    keys: usize,
-    work: u64,
-    /// The memory that compressing values, and closing open ones, has freed.
-    compressed_bytes: u64,
-    closed_bytes: u64,
-    /// The part of the work that has changed a value, or that serves a later gain.
-    useful_work: u64,
+    was_used: bool,
 }
 
 impl Compression {
@@ -99,221 +112,289 @@ impl Compression {
         self.treatment.mode
     }
 
-    pub(crate) fn set_mode(&mut self, mode: Mode) {
+    pub(crate) fn set_mode(&mut self, databases: &mut [Database], mode: Mode) {
         self.treatment.mode = mode;
-        self.was_used = true;
-        self.barren_keys = 0;
+        let min_bytes = if mode == Mode::Eager { 1 } else { PLAIN_MIN_BYTES };
+        databases.iter_mut().for_each(|database| database.collect_candidates(min_bytes));
+        if mode == Mode::Off {
+            self.upkeep.begin_expanding();
+        } else if databases.iter().any(|database| !database.is_empty()) {
+            self.upkeep.begin_enlisting();
+        } else {
+            self.upkeep.end_expanding();
+        }
     }
 
     pub fn usage(&self) -> Usage {
         self.treatment.codec.usage()
     }
 
+    pub(crate) fn balance(&self, databases: &[Database]) -> Balance {
+        let usage = self.usage();
+        let waiting_bytes = candidates(databases).map(Candidates::waiting_bytes).sum();
+        let has_values = waiting_bytes > 0 || !self.open_values.is_empty() || self.is_cycle_due();
+        Balance {
+            usage,
+            waiting_bytes,
+            freeable_bytes: self.treatment.expected_saving(waiting_bytes) + usage.open_bytes,
+            is_running: !self.upkeep.is_resting() || self.mode() != Mode::Off && has_values,
+        }
+    }
+
     /// The memory of samples and buffers. It has a fixed bound.
     pub fn size_bytes(&self) -> u64 {
-        self.treatment.codec.size_bytes() as u64
+        (self.treatment.codec.size_bytes() + self.upkeep.size_bytes()) as u64
     }
 
-    /// Whether all values that are worth it have been compressed, or made plain.
-    pub fn is_settled(&self) -> bool {
-        self.is_settled && !self.was_used
-    }
-
-    /// Whether the setting is off, and has left nothing behind.
-    pub(crate) fn is_over(&self) -> bool {
-        self.mode() == Mode::Off && self.usage().values == 0
+    /// The memory that zstd has taken past the server's allocator. It has a fixed bound too.
+    pub fn foreign_bytes(&self) -> u64 {
+        self.usage().dictionary_bytes + self.upkeep.training().map_or(0, |_| Training::WORKING_BYTES as u64)
     }
 
     /// A training that the shell should run on another thread.
     pub fn take_training(&mut self) -> Option<Training> {
-        self.treatment.codec.take_training()
+        self.upkeep.hand_out()
+    }
+
+    /// Runs the open training, or waits for its thread.
+    pub fn finish_training(&self) {
+        self.upkeep.training().into_iter().for_each(Training::run);
     }
 
     pub fn has_work(&self) -> bool {
-        self.credit.min(self.period_work) > 0 || self.mode() == Mode::Eager && !self.open_values.is_empty()
+        self.period_work > 0
     }
 
-    /// Gives the sweep its share of the next period of the timer.
-    pub fn begin_period(&mut self, period_us: u64) {
-        let share = |percent: u64| period_us * WORK_PER_US * percent / 100;
+    /// Grants a share of the next period of the timer. Values may grow by `room_bytes`.
+    pub(crate) fn begin_period(&mut self, databases: &mut [Database], period_us: u64, room_bytes: u64) {
         let was_used = std::mem::take(&mut self.was_used);
-        if was_used && self.idle_us > COLD_S * 1_000_000 {
-            // This work was granted only for idle time.
-            self.credit = 0;
-        }
         self.idle_us = if was_used { 0 } else { self.idle_us.saturating_add(period_us) };
-        if self.treatment.learn(false)
-            || self.idle_us <= (COLD_S + 1) * 1_000_000
-            || self.treatment.codec.is_busy()
-        {
-            self.settled_keys = 0;
-            self.is_settled = false;
-        }
-        self.relief_debt = self.relief_debt.saturating_sub(share(BASE_PERCENT));
-        // The first round over cold values must be complete, however little it saves.
-        let is_finishing = self.idle_us > COLD_S * 1_000_000;
-        self.credit =
-            (self.credit + share(if is_finishing { IDLE_PERCENT } else { BASE_PERCENT })).min(CREDIT_MAX);
-        self.period_work =
-            if self.is_settled { 0 } else { share(if was_used { BUSY_PERCENT } else { IDLE_PERCENT }) };
+        self.period_work = period_us * WORK_PER_US * if was_used { BUSY_PERCENT } else { IDLE_PERCENT } / 100;
+        self.room_bytes = room_bytes;
         self.open_values.set_limit(self.usage());
+        self.upkeep.pass_time(period_us);
+        self.ripened_us += period_us;
+        if self.ripened_us < RIPENING_US {
+            return;
+        }
+        self.ripened_us = 0;
+        if self.mode() != Mode::Off {
+            databases.iter_mut().filter_map(Database::candidates_mut).for_each(Candidates::ripen);
+        } else if self.upkeep.is_resting() && room_bytes > COMPRESSED_MAX_BYTES as u64 {
+            self.upkeep.begin_expanding();
+        }
     }
 
-    /// Continues the sweep for one slice.
-    pub(crate) fn work(&mut self, databases: &mut [Database], conditions: Conditions) {
-        let mut demand =
-            Demand { clock: conditions.clock, room_bytes: conditions.room_bytes, is_urgent: false };
-        if self.mode() == Mode::Eager {
-            self.open_values
-                .drain(databases, |index, entry| _ = self.treatment.treat(index, entry, &mut demand));
+    /// Works in the background for one slice. Returns false if the setting is off, and has left nothing
+    /// behind.
+    pub(crate) fn work(&mut self, databases: &mut [Database]) -> bool {
+        let began = self.treatment.work();
+        let slice_work = self.period_work.min(SLICE_WORK);
+        let is_ending = self.mode() == Mode::Off && self.upkeep.is_resting() && self.usage().values == 0;
+        let mut has_more = true;
+        while has_more && self.treatment.work() - began < slice_work {
+            has_more = if is_ending { self.release_candidate(databases) } else { self.step(databases) };
         }
-        let work = self.credit.min(self.period_work).min(SLICE_WORK);
-        let effort = self.advance(databases, &mut demand, work, u64::MAX);
-        // Closed values earn nothing. Reads open them again, so the sweep would never rest.
-        let earned_work = effort.useful_work + effort.compressed_bytes / BYTES_PER_EARNED_WORK;
-        self.credit = (self.credit + earned_work).saturating_sub(effort.work).min(CREDIT_MAX);
-        self.period_work = self.period_work.saturating_sub(effort.work);
-        self.settled_keys += effort.keys;
-        // A slice that ends early has completed a round. One round in a period is enough.
-        if effort.work < work || self.treatment.awaits_training() {
+        if !has_more {
             self.period_work = 0;
+        } else if self.mode() != Mode::Eager {
+            self.period_work = self.period_work.saturating_sub(self.treatment.work() - began);
         }
-        if self.idle_us > (COLD_S + 1) * 1_000_000 && self.settled_keys > 2 * key_count(databases) {
-            self.is_settled = true;
-            self.period_work = 0;
-            self.open_values = OpenValues::default();
-        }
+        has_more || !is_ending
     }
 
     /// Frees memory for at most one slice, because the server would otherwise evict keys or refuse writes.
-    /// Hot values are compressed too. Returns false if the sweep finds nothing that is worth its time.
-    pub(crate) fn relieve(&mut self, databases: &mut [Database], wanted_bytes: u64) -> bool {
-        let wanted_bytes = wanted_bytes.max(RELIEF_MIN_BYTES);
-        if !self.open_values.is_empty() {
-            self.open_values.close(databases, wanted_bytes, SLICE_WORK);
-            return true;
+    /// Candidates need not be ripe.
+    pub(crate) fn relieve(&mut self, databases: &mut [Database], need: Need) -> Relief {
+        let began = self.treatment.work();
+        let mut freed_bytes = 0;
+        while freed_bytes < need.bytes && self.treatment.work() - began < SLICE_WORK {
+            match self.free_some(databases, need) {
+                Progress::Step(bytes) => freed_bytes += bytes,
+                Progress::AwaitsTraining => return Relief::AwaitsTraining,
+                Progress::Done => return Relief::Exhausted,
+            }
         }
-        // A new dictionary can shrink the values that are compressed already, so it comes before any
-        // eviction.
-        let is_exhausted = self.relief_debt >= RELIEF_DEBT_MAX || self.barren_keys > key_count(databases);
-        if self.treatment.learn(is_exhausted || self.treatment.awaits_training()) {
-            self.relief_debt = 0;
-            self.barren_keys = 0;
-        } else if is_exhausted && !self.treatment.codec.is_sampling() {
-            return false;
-        }
-        let mut demand = Demand { clock: None, room_bytes: 0, is_urgent: true };
-        let table = self.position.table();
-        let effort = self.advance(databases, &mut demand, SLICE_WORK, wanted_bytes);
-        let earned_work = effort.useful_work + effort.saved_bytes() * RELIEF_WORK_PER_BYTE;
-        self.relief_debt = (self.relief_debt + effort.work).saturating_sub(earned_work);
-        let has_gain = earned_work > 0 || self.treatment.codec.awaits_dictionary();
-        self.barren_keys = if has_gain { 0 } else { self.barren_keys + effort.keys };
-        // One large table without a gain must not use up the work that the others need.
-        if earned_work < effort.work && self.position.table() == table && !self.treatment.codec.is_sampling()
-        {
-            self.position.leave_table();
-        }
-        true
+        if self.treatment.work() - began < SLICE_WORK { Relief::Enough } else { Relief::Continues }
     }
 
-    /// Compresses an entry of a file before it is inserted, so that data load within the memory that they
-    /// had. A training does not wait for a thread here.
-    pub(crate) fn load(&mut self, database: usize, entry: &mut Entry) {
+    /// Compresses the keys that a file has just given, so that data load within the memory that they had.
+    /// A training does not wait for a thread here.
+    pub(crate) fn load(&mut self, databases: &mut [Database]) {
+        if self.mode() == Mode::Off {
+            return;
+        }
         self.was_used = true;
-        self.barren_keys = 0;
-        if self.mode() != Mode::Off {
-            self.treatment.treat(
-                database,
-                entry,
-                &mut Demand { clock: None, room_bytes: 0, is_urgent: true },
-            );
-            self.treatment.learn(true);
+        let began = self.treatment.work();
+        while let Some(index) = databases.iter().position(has_candidates) {
+            self.take_candidate(databases, index, true);
+        }
+        let end = self.treatment.work() + (self.treatment.work() - began) * LOAD_UPKEEP_FACTOR;
+        self.consider_cycle(databases, false);
+        while self.treatment.work() < end
+            && self.upkeep.step(databases, &mut self.treatment, &mut 0) != Progress::Done
+        {
+            self.finish_training();
         }
     }
 
     /// A command has looked a key up, and may open its value.
     #[inline(never)]
-    pub(crate) fn note_use(
-        &mut self,
-        databases: &mut [Database],
-        index: usize,
-        key: &[u8],
-        found: Option<Found>,
-    ) {
+    pub(crate) fn note_use(&mut self, databases: &mut [Database], index: usize, found: Option<Found>) {
         self.was_used = true;
-        self.barren_keys = 0;
-        let opened_bytes = found.and_then(|found| {
-            let plain_bytes = databases[index].entry(found).compressed()?.image.shape.plain_bytes;
-            databases[index].entry_to_reform(found).replace_use(true).is_none().then_some(plain_bytes)
-        });
-        if opened_bytes.is_some() || self.mode() == Mode::Eager {
-            self.open_values.add(databases, index, key, opened_bytes.unwrap_or(0));
+        if self.mode() == Mode::Eager {
+            self.period_work = SLICE_WORK;
+        }
+        let Some(found) = found else { return };
+        let mut entry = databases[index].entry_to_reform(found);
+        if entry.is_waiting() {
+            return entry.set_marks(true, true);
+        }
+        let Some(plain_bytes) = entry.compressed().map(|own| own.image.shape.plain_bytes) else { return };
+        if entry.replace_use(true).is_none() {
+            drop(entry);
+            self.open_values.add(databases, index, found.handle(), plain_bytes);
         }
     }
 
-    /// Dictionaries contain pieces of values, so they must not outlive a flush of these.
+    /// Dictionaries and exemplars contain pieces of values, so they must not outlive a flush of these.
     pub(crate) fn note_flush(&mut self, database: usize) {
-        self.was_used = true;
         if self.treatment.has_learned_from(database) {
             self.treatment.forget();
+            self.upkeep.note_forgotten();
         }
     }
 
     pub(crate) fn note_swap(&mut self) {
         self.treatment.mix_databases();
+        self.upkeep.note_swap();
     }
 
-    /// Continues until the work is spent, enough is saved, or the round ends.
-    fn advance(
-        &mut self,
-        databases: &mut [Database],
-        demand: &mut Demand,
-        work: u64,
-        wanted_bytes: u64,
-    ) -> Effort {
-        let Self { position, round_keys, treatment, .. } = self;
-        let keys = key_count(databases);
-        let mut effort = Effort::default();
-        let goes_on = |effort: &Effort| effort.work < work && effort.saved_bytes() < wanted_bytes;
-        while goes_on(&effort) {
-            if *round_keys >= keys {
-                *round_keys = 0;
-                treatment.end_round();
-                effort.keys += usize::from(keys == 0);
-                break;
-            }
-            let database = position.table().database;
-            effort.work += 1;
-            position.advance(databases, |entry| {
-                let was_sampling = treatment.codec.is_sampling();
-                effort.add(treatment.treat(database, entry, demand));
-                // Samples must come from a whole round, and no value may give two.
-                let has_begun = treatment.codec.is_sampling() && !was_sampling;
-                *round_keys = if has_begun { 1 } else { *round_keys + 1 };
-                goes_on(&effort) && *round_keys < keys
-            });
+    /// One step of each background task. Returns whether any had work.
+    fn step(&mut self, databases: &mut [Database]) -> bool {
+        let is_eager = self.mode() == Mode::Eager;
+        let is_idle = self.idle_us >= RIPENING_US;
+        let takes_all = is_eager || is_idle && self.mode() == Mode::On;
+        let has_closed = (is_idle || is_eager) && self.close_value(databases).is_some();
+        let is_ready = |own: &Candidates| own.has_ripe() || takes_all && !own.is_empty();
+        let ready = databases.iter().position(|database| database.candidates().is_some_and(is_ready));
+        if let Some(index) = ready {
+            self.take_candidate(databases, index, takes_all);
         }
-        effort
+        let is_at_rest = is_idle && !databases.iter().any(has_candidates);
+        self.consider_cycle(databases, is_at_rest);
+        let progress = self.upkeep.step(databases, &mut self.treatment, &mut self.room_bytes);
+        if is_at_rest && !has_closed && progress == Progress::Done {
+            self.open_values = OpenValues::default();
+            self.treatment.codec.release_buffers();
+        }
+        has_closed || ready.is_some() || matches!(progress, Progress::Step(_))
+    }
+
+    /// Takes the cheapest step that frees memory.
+    fn free_some(&mut self, databases: &mut [Database], need: Need) -> Progress {
+        let waiting_bytes =
+            |index: &usize| databases[*index].candidates().map_or(0, Candidates::waiting_bytes);
+        let indexes = (0..databases.len()).filter(|index| has_candidates(&databases[*index]));
+        let is_spared = need.spared_bytes > 0
+            && indexes.clone().map(|index| waiting_bytes(&index)).sum::<u64>() <= need.spared_bytes;
+        if !is_spared && let Some(index) = indexes.max_by_key(waiting_bytes) {
+            return Progress::Step(self.take_candidate(databases, index, true));
+        }
+        if self.open_values.bytes() > need.spared_bytes
+            && let Some(bytes) = self.close_value(databases)
+        {
+            return Progress::Step(bytes);
+        }
+        self.upkeep.end_expanding();
+        if need.awaited == Awaited::None && !self.upkeep.is_enlisting() {
+            return Progress::Done;
+        }
+        if self.is_cycle_due() && (need.awaited == Awaited::All || self.upkeep.is_overdue(&self.treatment)) {
+            self.upkeep.begin_cycle(databases, &self.treatment, self.stray_bytes());
+        }
+        self.upkeep.step(databases, &mut self.treatment, &mut 0)
+    }
+
+    /// Treats the first candidate of a database. Returns the saved bytes.
+    fn take_candidate(&mut self, databases: &mut [Database], index: usize, is_urgent: bool) -> u64 {
+        self.treatment.add_work(VISIT_WORK);
+        let database = &mut databases[index];
+        let Some(handle) = database.candidates().and_then(Candidates::first) else { return 0 };
+        let found = database.find_handle(handle).filter(|found| database.entry(*found).is_waiting());
+        let mut saved_bytes = 0;
+        if let Some(found) = found {
+            let entry = database.entry(found);
+            let has_nodes = entry.plain_value().and_then(chain::of).is_some();
+            // The use of a list or a stream says nothing about its inner nodes.
+            if entry.was_used() && !has_nodes || !is_urgent && is_shared(&entry) {
+                database.postpone(found);
+                return 0;
+            }
+            let node =
+                has_nodes.then(|| database.reform_chain(found, |chain| chain.next_untried())).flatten();
+            let spot = Spot { database: index, found, node: node.flatten() };
+            saved_bytes = self.treatment.compress_new(databases, spot, handle);
+        }
+        if found.is_none_or(|found| !databases[index].entry(found).is_waiting()) {
+            databases[index].candidates_mut().into_iter().for_each(Candidates::pop);
+        }
+        saved_bytes
+    }
+
+    /// Ends the wait of one candidate. Returns false if none is left.
+    fn release_candidate(&mut self, databases: &mut [Database]) -> bool {
+        self.treatment.add_work(VISIT_WORK);
+        databases.iter_mut().for_each(|database| database.collect_candidates(usize::MAX));
+        let Some(database) = databases.iter_mut().find(|database| has_candidates(database)) else {
+            return false;
+        };
+        let handle = database.candidates().and_then(Candidates::first);
+        if let Some(found) = handle.and_then(|handle| database.find_handle(handle)) {
+            database.reform(found, None);
+        }
+        database.candidates_mut().into_iter().for_each(Candidates::pop);
+        true
+    }
+
+    /// Returns the freed bytes, or `None` if no value is open.
+    fn close_value(&mut self, databases: &mut [Database]) -> Option<u64> {
+        let bytes = self.open_values.close_first(databases)?;
+        self.treatment.add_work(3 * VISIT_WORK);
+        Some(bytes)
+    }
+
+    fn consider_cycle(&mut self, databases: &[Database], is_at_rest: bool) {
+        if self.mode() != Mode::Off
+            && (is_at_rest || self.upkeep.is_affordable(&self.treatment))
+            && self.is_cycle_due()
+        {
+            self.upkeep.begin_cycle(databases, &self.treatment, self.stray_bytes());
+        }
+    }
+
+    fn is_cycle_due(&self) -> bool {
+        self.upkeep.is_due(&self.treatment, self.stray_bytes())
+    }
+
+    /// The size of the values that a reader has opened without a look-up.
+    fn stray_bytes(&self) -> u64 {
+        self.usage().open_bytes.saturating_sub(self.open_values.bytes())
     }
 }
 
-impl Effort {
-    fn add(&mut self, other: Self) {
-        self.keys += other.keys;
-        self.work += other.work;
-        self.compressed_bytes += other.compressed_bytes;
-        self.closed_bytes += other.closed_bytes;
-        self.useful_work += other.useful_work;
-    }
-
-    fn saved_bytes(&self) -> u64 {
-        self.compressed_bytes + self.closed_bytes
-    }
+fn candidates(databases: &[Database]) -> impl Iterator<Item = &Candidates> {
+    databases.iter().filter_map(Database::candidates)
 }
 
-fn key_count(databases: &[Database]) -> usize {
-    databases.iter().map(Database::len).sum()
+fn has_candidates(database: &Database) -> bool {
+    database.candidates().is_some_and(|candidates| !candidates.is_empty())
+}
+
+/// Whether a reply or a snapshot has the same value, so that its memory would not become free.
+fn is_shared(entry: &Entry) -> bool {
+    entry.is_frozen()
+        || matches!(entry.plain_value(), Some(Value::String(Text::Shared(bytes))) if Arc::strong_count(bytes) > 1)
 }
 
 #[cfg(test)]

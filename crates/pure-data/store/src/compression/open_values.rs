@@ -9,7 +9,7 @@
 //! 2023).
 
 use super::Usage;
-use crate::database::Database;
+use crate::database::{Database, Handle};
 use crate::entry::Entry;
 use std::collections::VecDeque;
 
@@ -17,12 +17,10 @@ use std::collections::VecDeque;
 const SAVED_SHARE: u64 = 8;
 const LONG_MIN_BYTES: u64 = 192 << 10;
 const SHORT_BYTES: u64 = 64 << 10;
-/// The memory of an open value and its place in the queue, besides the bytes of the value and the key.
+/// The memory of an open value and its place in the queue, besides the bytes of the value.
 const OVERHEAD_BYTES: usize = 96;
 /// One recently opened key is remembered for this many bytes of the long queue.
 const BYTES_PER_RECENT_KEY: u64 = 512;
-/// The work of closing one value.
-const CLOSING_WORK: u64 = 8;
 /// The number of used values that one new key can move to the end. Further ones are closed too.
 const REPRIEVES_MAX: usize = 16;
 
@@ -41,17 +39,21 @@ struct Queue {
     bytes: u64,
 }
 
-/// The key may have changed since. The sweep closes a value that has got another key.
+/// The key may have changed since. The upkeep closes a value that has got another key.
 #[derive(Debug)]
 struct OpenKey {
     database: usize,
-    key: Box<[u8]>,
+    handle: Handle,
     bytes: u64,
 }
 
 impl OpenValues {
     pub fn is_empty(&self) -> bool {
         self.short.keys.is_empty() && self.long.keys.is_empty()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.short.bytes + self.long.bytes
     }
 
     pub fn set_limit(&mut self, usage: Usage) {
@@ -62,9 +64,9 @@ impl OpenValues {
         }
     }
 
-    pub fn add(&mut self, databases: &mut [Database], database: usize, key: &[u8], plain_bytes: usize) {
-        let bytes = (plain_bytes + key.len() + OVERHEAD_BYTES) as u64;
-        let is_recent = self.remember(databases[database].hashed(key).hash);
+    pub fn add(&mut self, databases: &mut [Database], database: usize, handle: Handle, plain_bytes: usize) {
+        let bytes = (plain_bytes + OVERHEAD_BYTES) as u64;
+        let is_recent = self.remember(handle.owner());
         let mut reprieves = 0;
         while let Some(first) = self.pop_excess(bytes) {
             let stays = first.visit(databases, |entry| {
@@ -80,27 +82,14 @@ impl OpenValues {
             }
         }
         let queue = if is_recent { &mut self.long } else { &mut self.short };
-        queue.push(OpenKey { database, key: key.into(), bytes });
+        queue.push(OpenKey { database, handle, bytes });
     }
 
-    /// Closes values until enough is free or the work is spent.
-    pub fn close(&mut self, databases: &mut [Database], wanted_bytes: u64, work: u64) {
-        let mut freed_bytes = 0;
-        for _ in 0..work / CLOSING_WORK {
-            let Some(first) = self.pop() else { break };
-            let close = |entry: &mut Entry| entry.replace_use(false).map(|_| entry.close());
-            freed_bytes += first.visit(databases, close).flatten().map_or(0, |()| first.bytes);
-            if freed_bytes >= wanted_bytes {
-                break;
-            }
-        }
-    }
-
-    /// Empties the queues, and passes their entries with their databases to `visit`.
-    pub fn drain(&mut self, databases: &mut [Database], mut visit: impl FnMut(usize, &mut Entry)) {
-        while let Some(open) = self.pop() {
-            open.visit(databases, |entry| visit(open.database, entry));
-        }
+    /// Returns the freed bytes, or `None` if the queues are empty.
+    pub fn close_first(&mut self, databases: &mut [Database]) -> Option<u64> {
+        let first = self.short.pop().or_else(|| self.long.pop())?;
+        let close = |entry: &mut Entry| entry.replace_use(false).map(|_| entry.close());
+        Some(first.visit(databases, close).flatten().map_or(0, |()| first.bytes))
     }
 
     fn long_limit_bytes(&self) -> u64 {
@@ -115,10 +104,6 @@ impl OpenValues {
         }
         let index = (hash >> 8) as usize % self.recent.len();
         std::mem::replace(&mut self.recent[index], hash as u8) == hash as u8
-    }
-
-    fn pop(&mut self) -> Option<OpenKey> {
-        self.short.pop().or_else(|| self.long.pop())
     }
 
     /// The first key of a queue that has no room for a new value of this size.
@@ -149,6 +134,7 @@ impl Queue {
 
 impl OpenKey {
     fn visit<R>(&self, databases: &mut [Database], visit: impl FnOnce(&mut Entry) -> R) -> Option<R> {
-        databases[self.database].entry_to_move(&self.key).map(|mut entry| visit(&mut entry))
+        let database = &mut databases[self.database];
+        database.find_handle(self.handle).map(|found| visit(&mut database.entry_to_reform(found)))
     }
 }

@@ -48,11 +48,10 @@ fn filled() -> Fixture {
 fn pass(fixture: &mut Fixture, seconds: u64, room_bytes: u64) {
     for _ in 0..seconds * 1_000_000 / PERIOD_US {
         fixture.now_ms += PERIOD_US / 1000;
-        let conditions = Conditions { clock: Some(fixture.now()), room_bytes };
         let keyspace = &mut fixture.keyspace;
-        keyspace.compression_mut().into_iter().for_each(|compression| compression.begin_period(PERIOD_US));
+        keyspace.begin_compression_period(PERIOD_US, room_bytes);
         while keyspace.compression().is_some_and(Compression::has_work) {
-            keyspace.compress(conditions);
+            keyspace.compress();
         }
         keyspace.compression_mut().and_then(Compression::take_training).iter().for_each(Training::run);
     }
@@ -65,7 +64,7 @@ fn compressed() -> Fixture {
 }
 
 fn usage(fixture: &Fixture) -> Usage {
-    fixture.keyspace.compression().map(Compression::usage).unwrap_or_default()
+    fixture.keyspace.compression_balance().usage
 }
 
 fn size_bytes(fixture: &Fixture) -> usize {
@@ -87,7 +86,7 @@ fn only_cold_values_are_compressed_and_an_idle_server_finishes() {
     assert_eq!(usage(&fixture).values, KEYS as u64 - 1);
     fixture.check("OBJECT IDLETIME 1:2", ":15");
     pass(&mut fixture, 15, ROOM_BYTES);
-    assert!(fixture.keyspace.compression().unwrap().is_settled());
+    assert!(!fixture.keyspace.compression_balance().is_running);
     assert!(size_bytes(&fixture) < plain_bytes * 2 / 5, "{} of {plain_bytes}", size_bytes(&fixture));
     assert_eq!(keyspace_digest(&fixture.keyspace), digest);
     assert_tally(fixture.keyspace.database(0));
@@ -142,24 +141,6 @@ fn a_scan_closes_no_popular_value() {
 
 #[test]
 #[ignore = "long"]
-fn reads_earn_the_sweep_no_work() {
-    let mut fixture = compressed();
-    for number in (0..200).step_by(2) {
-        run(&mut fixture, &["GET", &format!("1:{number}")]);
-    }
-    let compression = |fixture: &Fixture| fixture.keyspace.compression().map(|own| own.credit).unwrap();
-    for _ in 0..10 {
-        fixture.keyspace.compression_mut().unwrap().begin_period(PERIOD_US / 10);
-        let conditions = Conditions { clock: Some(fixture.now()), room_bytes: ROOM_BYTES };
-        let before = compression(&fixture);
-        fixture.keyspace.compress(conditions);
-        assert!(compression(&fixture) < before);
-    }
-    assert!(usage(&fixture).open_bytes < 100 * record(1, 0).len() as u64);
-}
-
-#[test]
-#[ignore = "long"]
 fn a_snapshot_opens_nothing_and_loads_compressed() {
     let mut fixture = compressed();
     fill(&mut fixture, 2);
@@ -182,7 +163,7 @@ fn a_snapshot_opens_nothing_and_loads_compressed() {
     let build = BuildOptions::new(&fixture.options, loaded.hasher());
     assert_eq!(Loader::new(LoadOptions::new(fixture.now(), build)).feed(&mut loaded, &file), Ok(true));
     assert_eq!(keyspace_digest(&loaded), keyspace_digest(&fixture.keyspace));
-    // Only the samples stay plain.
+    // The values before a dictionary for their shape may still wait for a review.
     assert!(loaded.compression().unwrap().usage().values > 6000);
 }
 
@@ -190,27 +171,137 @@ fn a_snapshot_opens_nothing_and_loads_compressed() {
 fn a_relief_takes_hot_values_until_none_is_left() {
     let mut fixture = filled();
     let plain_bytes = size_bytes(&fixture);
-    assert!((0..1000).any(|_| !fixture.keyspace.compress_urgently(u64::MAX)));
+    fixture.keyspace.compress_fully();
     assert_eq!(usage(&fixture).values, KEYS as u64);
     assert!(size_bytes(&fixture) < plain_bytes * 2 / 5);
 }
 
 #[test]
-#[ignore = "long"]
-fn a_relief_looks_beyond_a_large_database_of_short_values() {
-    let mut fixture = compressed();
-    fixture.check("SELECT 1", "+OK");
-    for number in 0..40_000 {
-        run(&mut fixture, &["SET", &number.to_string(), "short"]);
+fn the_work_for_a_new_value_does_not_depend_on_the_other_keys() {
+    let mut fixture = filled();
+    fixture.keyspace.compress_fully();
+    let work = |fixture: &Fixture| fixture.keyspace.compression().unwrap().treatment.work();
+    let before = work(&fixture);
+    run(&mut fixture, &["SET", "new", &record(1, 0)]);
+    let balance = fixture.keyspace.compression_balance();
+    assert_eq!(balance.waiting_bytes, record(1, 0).len() as u64);
+    assert!((1..balance.waiting_bytes).contains(&balance.freeable_bytes), "{balance:?}");
+    let need = Need { bytes: u64::MAX, awaited: Awaited::None, spared_bytes: 0 };
+    assert_eq!(fixture.keyspace.relieve(Need { spared_bytes: 1000, ..need }), Relief::Exhausted);
+    assert_eq!(usage(&fixture).values, KEYS as u64);
+    assert_eq!(fixture.keyspace.relieve(need), Relief::Exhausted);
+    assert_eq!(usage(&fixture).values, KEYS as u64 + 1);
+    assert!(work(&fixture) - before < 200, "{}", work(&fixture) - before);
+}
+
+#[test]
+fn keys_that_come_and_go_do_not_fill_the_queue() {
+    let mut fixture = Fixture::default();
+    fixture.keyspace.set_compression(Mode::On);
+    let value = record(1, 0);
+    for number in 0..9000 {
+        let key = (number % 3).to_string();
+        run(&mut fixture, &["SET", &key, &value]);
+        run(&mut fixture, &["DEL", &key]);
     }
-    fixture.check("SELECT 0", "+OK");
-    for _ in 0..4 {
-        fill(&mut fixture, 1);
-        // With this debt, 20,000 keys without a gain end the relief.
-        fixture.keyspace.compression_mut().unwrap().relief_debt = RELIEF_DEBT_MAX - 60_000;
-        assert!((0..10_000).any(|_| !fixture.keyspace.compress_urgently(u64::MAX)));
-        assert_eq!(usage(&fixture).values, KEYS as u64);
+    pass(&mut fixture, 1, ROOM_BYTES);
+    assert!(!fixture.keyspace.databases().any(has_candidates));
+}
+
+/// The requests use lists and streams of many small nodes, and small collections.
+fn random_request(rng: &mut Rng, step: u64) -> String {
+    let text = format!(
+        "{}-of-a-long-and-also-rather-repetitive-text-{}",
+        "element".repeat(rng.index(4)),
+        rng.below(9)
+    );
+    let [one, other] = [rng.below(60), rng.below(300)];
+    let [id, later] = [rng.below(step + 1), rng.below(step + 1)];
+    let many_ids = Vec::from_iter((0..70).map(|count| format!("{}-0", id + 9 * count))).join(" ");
+    match rng.below(64) {
+        0..=7 => format!("LPUSH list {text} {text}"),
+        8..=15 => format!("RPUSH list {text} {}", text.repeat(1 + 200 * rng.index(20) / 19)),
+        16 => format!("LPOP list {}", one / 8),
+        17 => format!("RPOP list {}", one / 8),
+        18 => format!("LSET list {other} {text}"),
+        19 => format!("LINSERT list BEFORE {text} new-{text}"),
+        20 => format!("LREM list {} {text}", rng.below(7).cast_signed() - 3),
+        21 => format!("LTRIM list {} -{}", one / 10, 1 + other / 50),
+        22 => format!("LRANGE list {one} {other}"),
+        23 => format!("LPOS list {text} RANK -2"),
+        24..=43 => format!("XADD stream {step}-0 field {text}"),
+        44 => format!("XDEL stream {id}-0 {later}-0"),
+        45 => format!("XDEL stream {many_ids}"),
+        46 => format!("XTRIM stream MINID {} {}", ["=", "~"][rng.index(2)], id / 3),
+        47 => format!("XTRIM stream MAXLEN {} ACKED", 200 + other),
+        48 => format!("XRANGE stream {id} + COUNT 9"),
+        49 => format!("XREVRANGE stream {id} - COUNT 9"),
+        50 => format!("XREADGROUP GROUP group consumer COUNT {one} STREAMS stream >"),
+        51 => format!("XAUTOCLAIM stream group other 0 {id} COUNT 5"),
+        52 => format!("XACK stream group {many_ids}"),
+        53 => ["COPY list copy REPLACE", "COPY stream copy REPLACE", "DUMP copy"][rng.index(3)].to_owned(),
+        54 => format!("SADD set {}", &text[text.len() - 40..]),
+        55 => format!("SADD integers {one} {other}"),
+        56 => format!("ZADD sorted {one} {}", &text[text.len() - 40..]),
+        57 => format!("LMOVE list short LEFT {}", ["LEFT", "RIGHT"][rng.index(2)]),
+        58 => "LTRIM short 0 2".to_owned(),
+        59 => format!("ZRANGE sorted 0 {one} WITHSCORES"),
+        60 => "SINTERCARD 2 set integers".to_owned(),
+        _ => format!("OBJECT ENCODING {}", ["list", "set", "integers", "sorted", "short"][rng.index(5)]),
     }
+}
+
+#[test]
+fn collections_give_the_same_replies_in_each_form() {
+    let mut rng = Rng::new(7);
+    let [mut plain, mut packed] =
+        [(); 2].map(|()| Fixture::after(&["XGROUP CREATE stream group 0 MKSTREAM"]));
+    for fixture in [&mut plain, &mut packed] {
+        fixture.options.limits.list_max_listpack_size = 4;
+        fixture.options.limits.stream_node_max_entries = 3;
+    }
+    let mut most_values = 0;
+    for step in 1..3000 {
+        let line = random_request(&mut rng, step);
+        let words = Vec::from_iter(line.split(' '));
+        assert_eq!(run(&mut packed, &words), run(&mut plain, &words), "step {step}: {line}");
+        match rng.below(200) {
+            0 => packed.keyspace.set_compression(Mode::Off),
+            1..=2 => packed.keyspace.set_compression(Mode::On),
+            3..=6 => packed.keyspace.set_compression(Mode::Eager),
+            7..=40 => pass(&mut packed, 1, ROOM_BYTES),
+            41..=50 => packed.keyspace.compress_fully(),
+            _ => continue,
+        }
+        packed.now_ms = plain.now_ms;
+        packed.keyspace.databases().for_each(assert_tally);
+        most_values = most_values.max(usage(&packed).values);
+    }
+    assert!(most_values > 150, "{most_values}");
+    let file = |fixture: &Fixture| {
+        Snapshot::new(&fixture.keyspace, &SnapshotOptions::new(fixture.now(), fixture.options)).to_vec()
+    };
+    assert!(file(&packed) == file(&plain));
+}
+
+#[test]
+fn a_long_list_is_compressed_while_it_is_built() {
+    let mut fixture = Fixture::default();
+    fixture.options.limits.list_max_listpack_size = 8;
+    (0..KEYS).for_each(|number| _ = run(&mut fixture, &["RPUSH", "list", &record(1, number)]));
+    let plain_bytes = size_bytes(&fixture);
+    let digest = keyspace_digest(&fixture.keyspace);
+    let file =
+        Snapshot::new(&fixture.keyspace, &SnapshotOptions::new(fixture.now(), fixture.options)).to_vec();
+    fixture.keyspace.clear_all();
+    let build =
+        BuildOptions { compresses: true, ..BuildOptions::new(&fixture.options, fixture.keyspace.hasher()) };
+    assert_eq!(
+        Loader::new(LoadOptions::new(fixture.now(), build)).feed(&mut fixture.keyspace, &file),
+        Ok(true)
+    );
+    assert!(size_bytes(&fixture) < plain_bytes / 2, "{} of {plain_bytes}", size_bytes(&fixture));
+    assert_eq!(keyspace_digest(&fixture.keyspace), digest);
 }
 
 #[test]
@@ -218,27 +309,25 @@ fn a_relief_looks_beyond_a_large_database_of_short_values() {
 fn a_relief_learns_each_new_shape_and_outlasts_the_setting() {
     let mut fixture = compressed();
     let first_bytes = size_bytes(&fixture);
-    let relieve =
-        |fixture: &mut Fixture| assert!((0..10_000).any(|_| !fixture.keyspace.compress_urgently(u64::MAX)));
     for shape in 2..5 {
         fill(&mut fixture, shape);
-        relieve(&mut fixture);
+        fixture.keyspace.compress_fully();
     }
     assert!(size_bytes(&fixture) < first_bytes * 9 / 2, "{} after {first_bytes}", size_bytes(&fixture));
     fixture.keyspace.set_compression(Mode::Off);
     run(&mut fixture, &["HDEL", "1:1", "absent"]);
-    relieve(&mut fixture);
+    fixture.keyspace.compress_fully();
     assert_eq!(usage(&fixture).values, 4 * KEYS as u64);
 }
 
 #[test]
 #[ignore = "long"]
-fn data_of_a_new_shape_get_a_new_dictionary() {
+fn a_new_dictionary_serves_the_old_and_the_new_shape() {
     let mut fixture = compressed();
     let first_bytes = size_bytes(&fixture);
     fill(&mut fixture, 2);
     pass(&mut fixture, 20, ROOM_BYTES);
-    assert!(size_bytes(&fixture) < first_bytes * 21 / 10, "{} after {first_bytes}", size_bytes(&fixture));
+    assert!(size_bytes(&fixture) < first_bytes * 22 / 10, "{} after {first_bytes}", size_bytes(&fixture));
 }
 
 #[test]
@@ -284,5 +373,5 @@ fn random_bytes_stay_plain() {
     }
     pass(&mut fixture, 20, ROOM_BYTES);
     assert_eq!((usage(&fixture).values, usage(&fixture).dictionaries), (0, 0));
-    assert!(fixture.keyspace.compression().unwrap().is_settled());
+    assert!(!fixture.keyspace.compression_balance().is_running);
 }

@@ -1,200 +1,228 @@
-//! Gives one entry the form that it should have.
+//! Gives one value, or one node, the form that it should have.
 
-use super::{COLD_S, Effort, Mode};
-use crate::access::lru_idle_s;
-use crate::entry::{Compressed, Compressible, Entry};
-use shoal_compression::{Codec, looks_random};
-use shoal_state_machine::Now;
+use super::Mode;
+use super::tour::Spot;
+use crate::database::{Database, Handle};
+use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Flat};
+use crate::table::Item;
+use crate::types::chain::{self, Content};
+use shoal_compression::{Block, Codec, Samples, looks_random};
+use std::borrow::Cow;
 
 /// A shorter value hardly pays for the word of its dictionary.
-const PLAIN_MIN_BYTES: usize = 64;
+pub(super) const PLAIN_MIN_BYTES: usize = 64;
 /// A compressed entry must be smaller by this part. A smaller gain is not worth the slower reads.
 const GAIN_SHARE: usize = 8;
+/// The memory that a frame needs besides its bytes, and that which any entry needs besides its key.
+const FRAME_OVERHEAD_BYTES: usize = 11;
+const ENTRY_OVERHEAD_BYTES: usize = 8;
 /// The work for the visit of a key. Its entry is seldom in the processor's cache.
-const VISIT_WORK: u64 = 3;
-/// The work for [`looks_random`], which reads up to three further parts of a value.
-const PROBE_WORK: u64 = 6;
+pub(super) const VISIT_WORK: u64 = 3;
 /// The work for a compression, besides one unit for each `BYTES_PER_WORK`. A decompression needs less.
 const CALL_WORK: u64 = 48;
-const BYTES_PER_WORK: usize = 4;
+const BYTES_PER_WORK: u64 = 6;
+const READ_BYTES_PER_WORK: u64 = 32;
+/// The estimate of what compression saves follows about this many bytes of new values.
+const RECENT_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Treatment {
     pub mode: Mode,
     pub codec: Codec,
-    /// One bit for each database that may have given samples. Several databases can share a bit.
-    sampled_databases: u64,
-    /// The number of rounds in which poor frames are still tried with a new dictionary.
-    reviews: u8,
+    /// The size that the new values have had after their treatment, and all that reviews have saved. It only
+    /// grows.
+    pub changed_bytes: u64,
+    /// The change of the size of all frames through treatments. Commands have caused the rest.
+    pub framed_bytes: i64,
+    /// The work besides that of the codec. It only grows.
+    own_work: u64,
+    /// The size of recent new values, and the part of it that their treatment has saved.
+    recent_plain_bytes: u64,
+    recent_saved_bytes: u64,
+    /// One bit for each database that the codec may have learned from. Several databases can share a bit.
+    seen_databases: u64,
+    /// It gives each node an owner of its own.
+    nodes: u64,
 }
 
-/// The conditions of a part of the sweep.
-pub(super) struct Demand {
-    /// `None` if each plain value counts as cold.
-    pub clock: Option<Now>,
-    /// The memory that values may still take in addition.
-    pub room_bytes: u64,
-    /// The server is full. Open values are closed even if they are in use, and plain ones are compressed even
-    /// while the setting is being turned off.
-    pub is_urgent: bool,
+/// The size of a value or a node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sizes {
+    pub plain_bytes: usize,
+    /// `None` if it is plain.
+    pub frame_bytes: Option<usize>,
+}
+
+impl Sizes {
+    pub fn held_bytes(self) -> usize {
+        self.frame_bytes.unwrap_or(self.plain_bytes)
+    }
 }
 
 impl Treatment {
-    /// See [`Codec::learn`].
-    pub fn learn(&mut self, waits: bool) -> bool {
-        let has_learned = self.codec.learn(waits);
-        if has_learned {
-            // The present round has passed some keys already.
-            self.reviews = 2;
-        }
-        has_learned
+    /// The work so far. Only differences have a meaning.
+    pub fn work(&self) -> u64 {
+        self.own_work + self.codec.read_bytes() / BYTES_PER_WORK
     }
 
-    /// Whether nothing can be compressed until a training ends.
-    pub fn awaits_training(&self) -> bool {
-        self.codec.awaits_dictionary() && !self.codec.is_sampling()
+    pub fn add_work(&mut self, work: u64) {
+        self.own_work += work;
     }
 
-    pub fn end_round(&mut self) {
-        self.codec.end_round();
-        self.reviews = self.reviews.saturating_sub(1);
+    /// The bytes that compression would probably save in new values of this size.
+    pub fn expected_saving(&self, plain_bytes: u64) -> u64 {
+        let saved = u128::from(plain_bytes) * u128::from(self.recent_saved_bytes);
+        saved.checked_div(self.recent_plain_bytes.into()).unwrap_or(0) as u64
     }
 
     pub fn has_learned_from(&self, database: usize) -> bool {
-        self.sampled_databases & bit_of(database) != 0
+        self.seen_databases & bit_of(database) != 0
     }
 
     /// Databases have changed their numbers.
     pub fn mix_databases(&mut self) {
-        if self.sampled_databases != 0 {
-            self.sampled_databases = u64::MAX;
+        if self.seen_databases != 0 {
+            self.seen_databases = u64::MAX;
         }
     }
 
     pub fn forget(&mut self) {
         self.codec.forget();
-        self.sampled_databases = 0;
+        self.seen_databases = 0;
     }
 
-    pub fn treat(&mut self, database: usize, entry: &mut Entry, demand: &mut Demand) -> Effort {
-        let mut effort = Effort { keys: 1, work: VISIT_WORK, ..Effort::default() };
-        let replacement = if entry.is_compressed() {
-            if let Some(was_used) = entry.replace_use(false) {
-                if was_used && !demand.is_urgent && self.mode == Mode::On {
-                    return effort;
-                }
-                let open_bytes = entry.size_bytes(0);
-                entry.close();
-                effort.closed_bytes = (open_bytes - entry.size_bytes(0)) as u64;
-            }
-            entry.compressed().and_then(|compressed| self.review(database, compressed, demand, &mut effort))
-        } else {
-            self.compress(database, entry, demand, &mut effort)
+    /// Tries a candidate. Returns the saved bytes.
+    pub fn compress_new(&mut self, databases: &mut [Database], spot: Spot, handle: Handle) -> u64 {
+        self.nodes += u64::from(spot.node.is_some());
+        let owner = if spot.node.is_some() { self.nodes } else { handle.owner() };
+        let (before, after) = self.compress(databases, spot, Some(owner));
+        let saved_bytes = before.held_bytes().saturating_sub(after.held_bytes()) as u64;
+        self.changed_bytes += after.held_bytes() as u64;
+        self.recent_plain_bytes += before.plain_bytes as u64;
+        self.recent_saved_bytes += saved_bytes;
+        if self.recent_plain_bytes > RECENT_BYTES {
+            self.recent_plain_bytes /= 2;
+            self.recent_saved_bytes /= 2;
+        }
+        saved_bytes
+    }
+
+    /// Tries a value again that is not a candidate. Returns the saved bytes.
+    pub fn review(&mut self, databases: &mut [Database], spot: Spot) -> u64 {
+        let (before, after) = self.compress(databases, spot, None);
+        let saved_bytes = before.held_bytes().saturating_sub(after.held_bytes()) as u64;
+        // A review that saves much changes the samples, so a further cycle can gain more.
+        self.changed_bytes += saved_bytes;
+        saved_bytes
+    }
+
+    /// Takes a sample. Returns the present size, and the size that a review would give.
+    pub fn sample(&mut self, databases: &[Database], spot: Spot, samples: &mut Samples) -> (Sizes, usize) {
+        let entry = databases[spot.database].entry(spot.found);
+        let sizes = sizes_of(&entry, spot);
+        let Some(plain) = bytes_of(&entry, spot).filter(|plain| self.is_promising(plain)) else {
+            return (sizes, sizes.held_bytes());
         };
-        if let Some(replacement) = replacement {
-            let [before, after] = [&*entry, &replacement].map(|entry| entry.size_bytes(0) as u64);
-            if after <= before + demand.room_bytes || self.mode == Mode::Eager {
-                demand.room_bytes = (demand.room_bytes + before).saturating_sub(after);
-                effort.compressed_bytes += before.saturating_sub(after);
-                effort.useful_work += effort.work;
-                *entry = replacement;
-            }
-        }
-        effort
+        self.begin(spot, plain.len());
+        let frame_bytes = self.codec.sample(&plain, samples);
+        let best = frame_bytes.filter(|bytes| self.is_worthwhile(&entry, plain.len(), *bytes));
+        (sizes, best.unwrap_or(usize::MAX).min(sizes.held_bytes()))
     }
 
-    fn compress(
-        &mut self,
-        database: usize,
-        entry: &Entry,
-        demand: &Demand,
-        effort: &mut Effort,
-    ) -> Option<Entry> {
-        let value = Compressible::of(entry)?;
-        let is_eager = self.mode == Mode::Eager;
-        let is_hot = demand.clock.is_some_and(|now| lru_idle_s(entry.access(), now) < COLD_S);
-        if self.mode == Mode::Off && !demand.is_urgent || !is_eager && value.bytes.len() < PLAIN_MIN_BYTES {
-            return None;
+    /// Makes a value plain. It becomes a candidate, so that a full server can take the memory back.
+    pub fn expand(&mut self, databases: &mut [Database], spot: Spot) {
+        let database = &mut databases[spot.database];
+        let sizes = sizes_of(&database.entry(spot.found), spot);
+        self.own_work += CALL_WORK + sizes.plain_bytes as u64 / READ_BYTES_PER_WORK;
+        self.framed_bytes -= sizes.frame_bytes.unwrap_or(0) as i64;
+        if let Some(node) = spot.node {
+            database.reform_chain(spot.found, |chain| chain.open(node));
+        } else {
+            let plain = database.entry(spot.found).compressed().map(|compressed| compressed.to_plain());
+            database.reform(spot.found, plain);
+            database.enlist(spot.found);
         }
-        if !is_eager && is_hot && !self.codec.is_young() {
-            return None;
-        }
-        effort.work += PROBE_WORK;
-        if !is_eager && looks_random(value.bytes) {
-            return None;
-        }
-        self.codec.see(value.bytes.len());
-        if self.codec.awaits_dictionary() {
-            self.add_sample(database, value.bytes, value.bytes.len(), effort);
-        }
-        if !is_eager && (is_hot || self.codec.awaits_dictionary()) {
-            return None;
-        }
-        let compressed = self.encode(database, value, effort)?;
-        let plain_bytes = entry.size_bytes(0);
-        (is_eager || compressed.size_bytes(0) <= plain_bytes - plain_bytes / GAIN_SHARE).then_some(compressed)
     }
 
-    /// Returns another form of a closed value, if it should have one.
-    fn review(
-        &mut self,
-        database: usize,
-        compressed: Compressed<'_>,
-        demand: &Demand,
-        effort: &mut Effort,
-    ) -> Option<Entry> {
-        let plain_bytes = compressed.image.shape.plain_bytes;
-        let frame_bytes = compressed.image.frame.len();
-        if self.mode == Mode::Off {
-            let has_room = demand.room_bytes > plain_bytes as u64;
-            effort.work += if has_room { work_for(plain_bytes) } else { 0 };
-            return has_room.then(|| compressed.to_plain());
+    /// Returns the sizes before and after.
+    fn compress(&mut self, databases: &mut [Database], spot: Spot, owner: Option<u64>) -> (Sizes, Sizes) {
+        let database = &mut databases[spot.database];
+        let before = sizes_of(&database.entry(spot.found), spot);
+        let counted_bytes = self.codec.frame_bytes();
+        if let Some(node) = spot.node {
+            let block = self.new_block(&database.entry(spot.found), spot, owner);
+            database.reform_chain(spot.found, |chain| chain.close(node, block));
+        } else {
+            let replacement = self.new_entry(&database.entry(spot.found), spot, owner);
+            database.reform(spot.found, replacement);
         }
-        self.codec.see(plain_bytes);
-        let awaits_dictionary = self.codec.awaits_dictionary();
-        let is_retired = compressed.dictionary().is_retired();
-        let is_sample = self.codec.is_sampling() && (awaits_dictionary || compressed.is_poor());
-        let is_due = !awaits_dictionary && (is_retired || self.reviews > 0 && compressed.is_poor());
-        if !is_sample && !is_due {
-            return None;
-        }
-        effort.work += work_for(plain_bytes);
-        let plain = compressed.to_plain();
-        let value = Compressible::of(&plain)?;
-        if !is_due {
-            // The first dictionaries are replaced in any case, because they have had too few samples.
-            self.add_sample(
-                database,
-                value.bytes,
-                if awaits_dictionary { plain_bytes } else { frame_bytes },
-                effort,
-            );
-            return None;
-        }
-        let new = self.encode(database, value, effort)?;
-        let is_smaller = new.compressed()?.image.frame.len() < frame_bytes - frame_bytes / GAIN_SHARE;
-        (is_retired || is_smaller).then_some(new)
+        self.framed_bytes += self.codec.frame_bytes().wrapping_sub(counted_bytes).cast_signed();
+        (before, sizes_of(&database.entry(spot.found), spot))
     }
 
-    fn encode(&mut self, database: usize, value: Compressible<'_>, effort: &mut Effort) -> Option<Entry> {
-        // The codec takes poor values as samples.
-        self.sampled_databases |= bit_of(database);
-        let frame = self.codec.compress(value.bytes)?;
-        effort.work += frame.attempts * work_for(value.bytes.len());
-        value.with_frame(frame)
+    /// Returns `None` if the node should be plain.
+    fn new_block(&mut self, entry: &Entry, spot: Spot, owner: Option<u64>) -> Option<Block> {
+        let plain = bytes_of(entry, spot).filter(|plain| self.is_promising(plain))?;
+        self.begin(spot, plain.len());
+        let block = Block::new(self.codec.compress(&plain, owner)?, plain.len());
+        self.is_worthwhile(entry, plain.len(), block.frame_bytes()).then_some(block)
     }
 
-    fn add_sample(&mut self, database: usize, plain: &[u8], frame_bytes: usize, effort: &mut Effort) {
-        if self.codec.is_sampling() {
-            self.sampled_databases |= bit_of(database);
-            self.codec.add_sample(plain, frame_bytes);
-            effort.useful_work += work_for(plain.len());
+    /// Returns `None` if the entry should stay plain.
+    fn new_entry(&mut self, entry: &Entry, spot: Spot, owner: Option<u64>) -> Option<Entry> {
+        let flat = Flat::of(entry)?;
+        let mut compressed = None;
+        if self.is_promising(&flat.bytes) {
+            self.begin(spot, flat.bytes.len());
+            compressed = self.codec.compress(&flat.bytes, owner).and_then(|frame| flat.to_compressed(frame));
         }
+        let is_worthwhile =
+            |new: &Entry| self.is_worthwhile(entry, flat.bytes.len(), sizes_of(new, spot).held_bytes());
+        compressed.filter(is_worthwhile).or_else(|| entry.is_compressed().then(|| flat.to_plain()))
+    }
+
+    fn begin(&mut self, spot: Spot, plain_bytes: usize) {
+        self.seen_databases |= bit_of(spot.database);
+        self.own_work += CALL_WORK + plain_bytes as u64 / READ_BYTES_PER_WORK;
+    }
+
+    fn is_promising(&self, plain: &[u8]) -> bool {
+        plain.len() <= COMPRESSED_MAX_BYTES && (self.mode == Mode::Eager || !looks_random(plain))
+    }
+
+    fn is_worthwhile(&self, entry: &Entry, plain_bytes: usize, frame_bytes: usize) -> bool {
+        let wanted_bytes = (plain_bytes + entry.key().len() + ENTRY_OVERHEAD_BYTES) / GAIN_SHARE;
+        let fits = frame_bytes < usize::from(u16::MAX) - FRAME_OVERHEAD_BYTES;
+        self.mode == Mode::Eager || fits && frame_bytes + FRAME_OVERHEAD_BYTES + wanted_bytes <= plain_bytes
     }
 }
 
-fn work_for(plain_bytes: usize) -> u64 {
-    CALL_WORK + (plain_bytes / BYTES_PER_WORK) as u64
+pub(super) fn sizes_of(entry: &Entry, spot: Spot) -> Sizes {
+    match content_of(entry, spot) {
+        Some(Content::Plain(bytes)) => Sizes { plain_bytes: bytes.len(), frame_bytes: None },
+        Some(Content::Compressed(block)) => {
+            Sizes { plain_bytes: block.plain_bytes(), frame_bytes: Some(block.frame_bytes()) }
+        }
+        None => sizes_of_whole(entry),
+    }
+}
+
+/// The plain size is 0 for a value without a flat form.
+pub(super) fn sizes_of_whole(entry: &Entry) -> Sizes {
+    match entry.compressed().map(|compressed| compressed.image) {
+        Some(image) => Sizes { plain_bytes: image.shape.plain_bytes, frame_bytes: Some(image.frame.len()) },
+        None => Sizes { plain_bytes: Flat::size_of(entry.value()), frame_bytes: None },
+    }
+}
+
+/// `None` for a whole value.
+pub(super) fn content_of(entry: &Entry, spot: Spot) -> Option<Content<'_>> {
+    let node = spot.node?;
+    chain::of(entry.value()).map(|chain| chain.content(node))
+}
+
+fn bytes_of(entry: &Entry, spot: Spot) -> Option<Cow<'_, [u8]>> {
+    content_of(entry, spot).map(Content::to_bytes).or_else(|| Some(Flat::of(entry)?.bytes))
 }
 
 fn bit_of(database: usize) -> u64 {

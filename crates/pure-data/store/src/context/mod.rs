@@ -446,15 +446,16 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         length: usize,
         edit: impl FnOnce(&mut [u8]) -> Edited,
     ) -> Outcome {
-        if let Some(found) = found {
-            let mut entry = self.database_mut().entry_mut(found);
-            if let Some(bytes) = entry.bytes_mut().filter(|bytes| bytes.len() >= length) {
-                let change = edit(bytes)?;
-                drop(entry);
-                self.record(key, change);
-                return Ok(());
-            }
+        let mut edit = Some(edit);
+        let in_place = |entry: &mut Entry| {
+            let bytes = entry.bytes_mut().filter(|bytes| bytes.len() >= length)?;
+            edit.take().map(|edit| edit(bytes))
+        };
+        if let Some(edited) = found.and_then(|found| self.database_mut().edit_string(found, in_place)) {
+            self.record(key, edited?);
+            return Ok(());
         }
+        let Some(edit) = edit else { return Ok(()) };
         self.edit_string(found, key, |bytes| {
             crate::growth::extend_with_zeros(bytes, length);
             edit(bytes)
@@ -473,17 +474,12 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     ) -> Outcome {
         let mut bytes = Vec::new();
         if let Some(found) = found {
-            let mut entry = self.database_mut().entry_mut(found);
-            if let Some(shared) = entry.shared_mut() {
-                let before = shared.len();
-                let edited = edit(Arc::make_mut(shared));
-                let after = shared.len();
-                drop(entry);
-                self.database_mut().record_length(before, after);
-                self.record(key, edited?);
+            if self.database_mut().edit_string(found, |entry| entry.shared_mut().is_some()) {
+                let in_place = |entry: &mut Entry| entry.shared_mut().map(|bytes| edit(Arc::make_mut(bytes)));
+                let edited = self.database_mut().edit_string(found, in_place);
+                self.record(key, edited.expect("the string is shared")?);
                 return Ok(());
             }
-            drop(entry);
             self.keyspace.string(self.database_index, found).text().with_bytes(|old| {
                 // Most edits add a few bytes.
                 bytes.reserve_exact(old.len() + 8);
@@ -632,29 +628,26 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let Some(found) = found else { return self.insert(key, value, expiry.flatten()) };
         let clock = (!self.options.lfu).then(|| crate::access::lru_clock(self.now));
         let database = self.keyspace.0.database_mut(self.database_index);
-        let mut entry = database.entry_mut(found);
-        if let Some(clock) = clock {
-            entry.set_access(clock);
-        }
+        let entry = database.entry(found);
+        let access = clock.unwrap_or_else(|| entry.access());
         let before = entry.expiry_ms();
         let after = expiry.unwrap_or(before);
         // Replace the entry of a collection completely, because the database lists or counts some
         // collections.
-        if let Some(length @ ..=LAZY_FREE_BYTES) = entry.string_length()
+        if entry.string_length().is_some_and(|length| length <= LAZY_FREE_BYTES)
             && before.is_some() == after.is_some()
             && !matches!(value, NewValue::Object(_))
         {
-            entry.set_value(value);
-            let new_length = entry.string_length().unwrap_or(0);
-            drop(entry);
-            database.record_length(length, new_length);
+            database.edit_string(found, |entry| {
+                entry.set_access(access);
+                entry.set_value(value);
+            });
             if before != after {
                 database.set_expiry(found, after);
             }
         } else {
             let mut replacement = Entry::new(key, value, after);
-            replacement.set_access(entry.access());
-            drop(entry);
+            replacement.set_access(access);
             let old = database.replace(found, replacement);
             self.keyspace.0.discard_entry(old);
         }

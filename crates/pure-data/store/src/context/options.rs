@@ -51,6 +51,8 @@ pub struct StoreOptions {
     pub sanitize_payload: bool,
     /// `rdbcompression`.
     pub compress: bool,
+    /// `value-compression`.
+    pub value_compression: bool,
     /// Lazy freeing by UNLINK and, with `lazyfree-lazy-user-del`, by DEL.
     pub lazy_user_del: bool,
     /// `lazyfree-lazy-server-del`.
@@ -104,6 +106,7 @@ impl Default for StoreOptions {
             rdb_version: 11,
             sanitize_payload: false,
             compress: true,
+            value_compression: false,
             lazy_user_del: false,
             lazy_server_del: false,
             lazy_user_flush: false,

@@ -1,6 +1,6 @@
 //! The places of keys in a database.
 
-use super::Layout;
+use super::{Handle, Layout};
 use crate::hasher::Hasher;
 use crate::table::Position;
 use shoal_protocol::slot::key_slot;
@@ -39,6 +39,10 @@ impl Found {
     #[inline]
     pub(crate) fn slot(self) -> u16 {
         self.position.label()
+    }
+
+    pub(crate) fn handle(self) -> Handle {
+        Handle::of(self.place())
     }
 
     #[inline]

@@ -6,6 +6,7 @@ use crate::entry::{Entry, Value};
 use crate::removed::Removed;
 use crate::sharing::Since;
 use crate::table::Item;
+use crate::types::Type;
 use shoal_formats::catalogue::Stored;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -224,7 +225,8 @@ impl Prefixes {
 fn is_document(entry: &Entry) -> bool {
     !entry.is_string()
         && match entry.plain_value() {
-            Some(Value::Hash(_)) | None => true,
+            Some(Value::Hash(_)) => true,
+            None => matches!(entry.kind(), Type::Hash | Type::Module),
             Some(Value::Module(module)) => module.value().is_document(),
             _ => false,
         }

@@ -35,10 +35,11 @@ impl Measure {
 
     #[inline(never)]
     fn of_other(entry: &Entry) -> Self {
-        match entry.compressed().and_then(|compressed| compressed.image.shape.fields) {
-            Some(length) => Self { kind: Type::Hash, length, feature: Features::NONE },
-            None => Self::of_value(entry.value()),
-        }
+        let Some(shape) = entry.compressed().map(|compressed| compressed.image.shape) else {
+            return Self::of_value(entry.value());
+        };
+        let feature = entry.flat_type().map_or(Features::NONE, |own| own.module_type.value_type().feature);
+        Self { kind: shape.kind(), length: shape.elements, feature }
     }
 
     fn of_value(value: Value<'_>) -> Self {
@@ -198,4 +199,5 @@ pub(crate) fn assert_tally(database: &super::Database) {
     assert_eq!(kept.memory().map(filled).unwrap_or_default(), filled(&memory), "memory");
     assert_eq!((kept.by_feature, kept.features), (counted.by_feature, counted.features), "features");
     assert_eq!(database.labels, labels, "labels");
+    database.assert_candidates();
 }

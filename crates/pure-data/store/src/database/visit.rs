@@ -4,10 +4,11 @@
 //! on another page, and most of the time of a snapshot is lost waiting for memory and for the translation of
 //! addresses. So the entries are visited in large groups, each in the order of its addresses.
 
-use super::{Database, Found, Layout};
+use super::{Database, Found, Handle, HashedKey, Layout};
 use crate::entry::Entry;
+use crate::mover::Mover;
 use crate::table::CURSOR_BITS;
-use crate::table::{ItemMut, ItemRef, prefetch_item};
+use crate::table::{Item, ItemMut, ItemRef, prefetch_item};
 use shoal_protocol::slot::SLOT_COUNT;
 
 /// The maximum number of entries in a group. Their pointers take 2 MB.
@@ -22,6 +23,9 @@ const SLOT_BITS: u32 = 14;
 
 // Some clients parse cursors as floating point numbers. These print up to 15 digits unchanged.
 const _: () = assert!(1u64 << (CURSOR_BITS + SLOT_BITS) < 10u64.pow(15));
+
+/// A slot, and a hash in its table.
+pub(crate) type SegmentPlace = (u16, u64);
 
 impl Database {
     /// Visits about `count` entries from `cursor` on. Returns the cursor for the next call, or 0 at the end.
@@ -96,32 +100,56 @@ impl Database {
         Some((slot + u16::from(next == 0), next))
     }
 
-    /// The first slot from this one on that has a table. It includes hidden keys.
-    pub(crate) fn next_table(&self, from: u16) -> Option<u16> {
-        let mut tables = (from..).zip(self.tables.get(usize::from(from)..)?);
-        tables.find(|(_, table)| table.is_some()).map(|(slot, _)| slot)
+    /// An entry whose blocks will move. Its value must stay the same, because a running snapshot does not
+    /// save it first.
+    pub(crate) fn entry_to_move(&mut self, key: &[u8]) -> Option<ItemMut<'_, Entry>> {
+        let found = self.find(key)?;
+        Some(self.entry_to_reform(found))
     }
 
-    /// Visits the segment at a slot and hash, or the next one. It includes hidden keys. `visit` may give an
-    /// entry another form, but no other value. Returns the place to continue, which is that of the same
-    /// segment if `visit` has returned false.
-    pub(crate) fn reform_segment(
+    /// Moves the first segment from a slot and hash on, and passes its entries to `visit`.
+    /// Returns the place of the next one.
+    pub(crate) fn move_segment(
         &mut self,
         from: u16,
         hash: u64,
-        visit: impl FnMut(&mut Entry) -> bool,
+        mover: &mut Mover<'_>,
+        visit: impl FnMut(&mut Entry, &mut Mover<'_>),
     ) -> Option<(u16, u64)> {
-        let mut tables = (from..).zip(self.tables.get_mut(usize::from(from)..)?);
-        let (slot, table) = tables.find_map(|(slot, table)| Some((slot, table.as_mut()?)))?;
+        let slot = self.next_visible(from.into())?;
+        let hash = if slot == usize::from(from) { hash } else { 0 };
+        let table = self.tables[slot].as_mut()?;
+        mover.boxed(table);
+        Some(table.move_segment(hash, mover, visit).map_or((slot as u16 + 1, 0), |next| (slot as u16, next)))
+    }
+
+    /// The segment at a slot and hash, or the next one, and the place behind it. It includes hidden keys.
+    pub(crate) fn next_segment(&self, (from, hash): SegmentPlace) -> Option<(SegmentPlace, SegmentPlace)> {
+        let mut tables = (from..).zip(self.tables.get(usize::from(from)..)?);
+        let (slot, table) = tables.find_map(|(slot, table)| Some((slot, table.as_ref()?)))?;
         let hash = if slot == from { hash } else { 0 };
+        Some(((slot, hash), table.segment_end(hash).map_or((slot + 1, 0), |next| (slot, next))))
+    }
+
+    /// Visits the entries of a segment. Those for which `choose` has a result are added to `chosen`.
+    pub(crate) fn choose_in_segment<T>(
+        &mut self,
+        (slot, hash): SegmentPlace,
+        chosen: &mut Vec<(Handle, T)>,
+        mut choose: impl FnMut(&Entry) -> Option<T>,
+    ) {
+        let hasher = self.hasher;
+        let table = self.table_mut(slot);
         table.prefetch_segment(hash);
-        if !table.visit_segment(hash, visit) {
-            return Some((slot, hash));
-        }
-        Some(table.segment_end(hash).map_or((slot + 1, 0), |next| (slot, next)))
+        table.visit_segment(hash, |entry| {
+            let handle = || Handle::of(HashedKey { hash: hasher.hash(entry.key()), slot });
+            chosen.extend(choose(entry).map(|choice| (handle(), choice)));
+            true
+        });
     }
 
     /// An entry that may get another form, but no other value. A running snapshot does not save it first.
+    #[inline]
     pub(crate) fn entry_to_reform(&mut self, found: Found) -> ItemMut<'_, Entry> {
         self.table_mut(found.slot()).item_mut(found.position())
     }
@@ -170,7 +198,6 @@ mod tests {
     use crate::database::Layout;
     use crate::entry::NewValue;
     use crate::hasher::Hasher;
-    use crate::table::Item;
 
     #[test]
     #[ignore = "long"]

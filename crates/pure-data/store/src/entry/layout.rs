@@ -4,6 +4,7 @@
 
 use super::Value;
 use super::compressed_word::CompressedWord;
+use crate::module::FlatType;
 use crate::types::{self, Object};
 use shoal_protocol::{SharedBytes, size_class};
 use std::mem::MaybeUninit;
@@ -21,8 +22,8 @@ pub(super) const KIND_SHARED: u8 = 2;
 pub(super) const KIND_APART: u8 = 3;
 /// The last kind of string.
 pub(super) const KIND_COMPRESSED_STRING: u8 = 4;
-pub(super) const KIND_COMPRESSED_HASH: u8 = 5;
-/// The first kind whose word is a collection.
+pub(super) const KIND_COMPRESSED_COLLECTION: u8 = 5;
+/// The first kind whose word has the size of a collection.
 pub(super) const KIND_LIST: u8 = 6;
 pub(super) const KIND_SET: u8 = 7;
 pub(super) const KIND_HASH: u8 = 8;
@@ -32,6 +33,7 @@ pub(super) const KIND_STREAM: u8 = 10;
 pub(super) const KIND_FROZEN: u8 = 11;
 pub(super) const KIND_ARRAY: u8 = 12;
 pub(super) const KIND_MODULE: u8 = 13;
+pub(super) const KIND_COMPRESSED_MODULE: u8 = 14;
 
 pub(super) const HAS_EXPIRY: u8 = 1;
 pub(super) const LONG_KEY: u8 = 2;
@@ -40,13 +42,20 @@ pub(super) const RAW: u8 = 4;
 /// The running snapshot does not need this entry any more.
 pub(super) const IS_SAVED: u8 = 8;
 
+/// The bits of [`Header::key_length_and_marks`] that have the length.
+pub(super) const KEY_LENGTH_MASK: u16 = (1 << 14) - 1;
+/// The entry is among the candidates of its database.
+pub(super) const IS_WAITING: u16 = 1 << 14;
+/// A command has used that candidate since it has joined the queue.
+pub(super) const WAS_USED: u16 = 1 << 15;
+
 #[derive(Clone, Copy)]
 #[repr(C)]
 pub(super) struct Header {
     /// Kind in the lower, flags in the upper four bits.
     pub kind_and_flags: u8,
     pub access: [u8; 3],
-    pub key_length: u16,
+    pub key_length_and_marks: u16,
     /// The length of a string that is inline or apart, that of an image, or the memory class of a collection.
     pub string_length: u16,
 }
@@ -86,7 +95,7 @@ impl Header {
     }
 
     pub fn is_compressed(self) -> bool {
-        matches!(self.kind(), KIND_COMPRESSED_STRING | KIND_COMPRESSED_HASH)
+        matches!(self.kind(), KIND_COMPRESSED_STRING | KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE)
     }
 }
 
@@ -115,8 +124,18 @@ pub(super) enum Word {
     Object(Object),
     Frozen(Frozen),
     CompressedString(CompressedWord),
-    CompressedHash(CompressedWord),
+    CompressedCollection(CompressedWord),
+    CompressedModule(ModuleWord),
 }
+
+/// It begins like the word of any other compressed value.
+#[repr(C)]
+pub(super) struct ModuleWord {
+    pub word: CompressedWord,
+    pub flat_type: &'static FlatType,
+}
+
+const _: () = assert!(size_of::<ModuleWord>() == types::WORD_BYTES);
 
 impl Word {
     /// A copy of a string of at most [`super::APART_MAX_BYTES`].
@@ -141,7 +160,8 @@ impl Word {
             Self::Object(Object::Module(_)) => KIND_MODULE,
             Self::Frozen(_) => KIND_FROZEN,
             Self::CompressedString(_) => KIND_COMPRESSED_STRING,
-            Self::CompressedHash(_) => KIND_COMPRESSED_HASH,
+            Self::CompressedCollection(_) => KIND_COMPRESSED_COLLECTION,
+            Self::CompressedModule(_) => KIND_COMPRESSED_MODULE,
         }
     }
 
@@ -166,7 +186,8 @@ impl Word {
                 Self::Object(Object::Stream(stream)) => at.cast().write(stream),
                 Self::Object(Object::Module(module)) => at.cast().write(module),
                 Self::Frozen(frozen) => at.cast().write(frozen),
-                Self::CompressedString(word) | Self::CompressedHash(word) => at.cast().write(word),
+                Self::CompressedString(word) | Self::CompressedCollection(word) => at.cast().write(word),
+                Self::CompressedModule(word) => at.cast().write(word),
             }
         }
     }
@@ -189,7 +210,8 @@ impl Word {
                     Self::Apart(Box::from_raw(block), header.string_length)
                 }
                 KIND_COMPRESSED_STRING => Self::CompressedString(at.cast().read()),
-                KIND_COMPRESSED_HASH => Self::CompressedHash(at.cast().read()),
+                KIND_COMPRESSED_COLLECTION => Self::CompressedCollection(at.cast().read()),
+                KIND_COMPRESSED_MODULE => Self::CompressedModule(at.cast().read()),
                 KIND_LIST => Self::Object(Object::List(at.cast().read())),
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),

@@ -22,6 +22,7 @@ use crate::table::{self, CACHE_LINE_BYTES};
 use shoal_protocol::Features;
 use shoal_protocol::value_types::ValueType;
 use std::any::Any;
+use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// Builds a value from the fields of this version of its encoding. The fields are not trusted.
@@ -91,6 +92,35 @@ pub trait ModuleValue: Boxed + Debug + Send + Sync {
 
     /// Follows a linked key that RENAME has renamed.
     fn rename_link(&mut self, _old: &[u8], _new: &[u8]) {}
+
+    /// The value, if `value-compression` may compress it. Such a type has neither labels nor links.
+    fn as_flat(&self) -> Option<&dyn FlatValue> {
+        None
+    }
+}
+
+/// A value that can turn into one run of bytes. These never leave the process.
+pub trait FlatValue {
+    fn flat_type(&self) -> &'static FlatType;
+
+    /// The approximate size of these bytes. It must be quick, and only an edit may change it.
+    fn flat_bytes(&self) -> usize;
+
+    fn flatten(&self) -> Cow<'_, [u8]>;
+}
+
+#[derive(Debug)]
+pub struct FlatType {
+    pub module_type: &'static ModuleType,
+    /// Builds a value from the result of [`FlatValue::flatten`].
+    pub unflatten: fn(&[u8]) -> Module,
+}
+
+impl ModuleType {
+    /// The row of the type in the table that tools use.
+    pub fn value_type(&self) -> &'static ValueType {
+        ValueType::named(self.name.as_bytes()).expect("each type has a row")
+    }
 }
 
 /// Loads a small block into the processor's cache, without waiting for it.
@@ -153,9 +183,9 @@ impl Module {
         (self.value_mut() as &mut dyn Any).downcast_mut()
     }
 
-    /// The row of the type in the table that tools use.
+    /// See [`ModuleType::value_type`].
     pub fn value_type(&self) -> &'static ValueType {
-        ValueType::named(self.value().module_type().name.as_bytes()).expect("each type has a row")
+        self.value().module_type().value_type()
     }
 
     pub(crate) fn feature(&self) -> Features {

@@ -19,6 +19,8 @@ pub struct BuildOptions {
     /// The hasher for the members of large collections.
     pub hasher: Hasher,
     pub families: &'static [&'static Family],
+    /// Long lists and streams are compressed while they are built.
+    pub compresses: bool,
 }
 
 impl BuildOptions {
@@ -28,6 +30,7 @@ impl BuildOptions {
             check_duplicates: options.sanitize_payload,
             hasher,
             families: options.families,
+            compresses: options.value_compression,
         }
     }
 

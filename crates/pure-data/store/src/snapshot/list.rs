@@ -37,14 +37,21 @@ pub(super) struct Builder {
     layout: ValueLayout,
     limits: EncodingLimits,
     list: Quicklist,
+    compresses: bool,
 }
 
 impl Builder {
     pub(super) fn new(layout: ValueLayout, options: &BuildOptions) -> Self {
-        Self { layout, limits: options.limits, list: Quicklist::new(&options.limits) }
+        Self {
+            layout,
+            limits: options.limits,
+            list: Quicklist::new(&options.limits),
+            compresses: options.compresses,
+        }
     }
 
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
+        let node_count = self.list.node_count();
         match *element {
             Element::Member(text) => self.push(text),
             Element::Node { bytes: [], .. } => return Err(EMPTY_NODE),
@@ -56,6 +63,9 @@ impl Builder {
                 self.list.push_packed(listpack_of(bytes)?);
             }
             _ => return Err(WRONG_PART),
+        }
+        if self.compresses && self.list.node_count() > node_count {
+            self.list.shrink_newest();
         }
         Ok(())
     }

@@ -443,7 +443,6 @@ impl Target {
         settling.iter().for_each(|key| key.entry.prefetch_value());
         for Key { place, mut entry, idle_s, frequency } in settling.drain(..) {
             entry.set_access(access::restored(keyspace, options.now, options.lfu, idle_s, frequency));
-            keyspace.compress_loaded(*index, &mut entry);
             let database = keyspace.database_mut(*index);
             match database.find_at(place, entry.key()) {
                 None => {
@@ -459,6 +458,7 @@ impl Target {
                 loaded.databases.push(*index);
             }
         }
+        keyspace.compress_loaded();
         Ok(())
     }
 }

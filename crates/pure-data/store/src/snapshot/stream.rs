@@ -85,7 +85,7 @@ fn emit_with(
     };
     sink.open(layout, log.node_count() as u64);
     for (id, listpack) in log.nodes() {
-        sink.element(&Element::StreamNode { id, listpack: listpack.as_bytes() });
+        sink.element(&Element::StreamNode { id, listpack: &listpack });
     }
     sink.element(&Element::StreamMeta(StreamMeta {
         length: log.len(),
@@ -152,6 +152,7 @@ pub(super) struct Builder {
     /// The window of the directives.
     default_window: Window,
     hasher: Hasher,
+    compresses: bool,
 }
 
 /// A consumer group that is not complete yet.
@@ -168,13 +169,24 @@ impl Builder {
     pub(super) fn new(options: &BuildOptions) -> Self {
         let default_window = options.limits.stream_idmp;
         let hasher = options.hasher;
-        Self { log: Log::default(), stream: None, group: None, producer: Vec::new(), default_window, hasher }
+        Self {
+            log: Log::default(),
+            stream: None,
+            group: None,
+            producer: Vec::new(),
+            default_window,
+            hasher,
+            compresses: options.compresses,
+        }
     }
 
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
         match (*element, &mut self.stream, &mut self.group) {
             (Element::StreamNode { id, listpack }, None, _) => {
                 let pushed = Listpack::from_bytes(listpack).and_then(|node| self.log.push_node(id, node));
+                if self.compresses {
+                    self.log.shrink_newest();
+                }
                 pushed.map_err(|Malformed| MALFORMED_NODE)
             }
             (Element::StreamMeta(meta), stream @ None, _) => {

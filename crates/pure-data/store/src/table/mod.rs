@@ -190,6 +190,13 @@ impl<T: Item> Table<T> {
         Some(Position::new(self.directory.place(hash)?, bucket, slot))
     }
 
+    /// Finds an item without its key. Only the upper 50 bits of `hash` matter.
+    pub fn find_where(&self, hash: u64, is_wanted: impl Fn(&T) -> bool) -> Option<Position> {
+        let place = self.directory.place(hash)?;
+        let (bucket, slot) = self.segments[place as usize].find_where(hash, is_wanted)?;
+        Some(Position::new(place, bucket, slot))
+    }
+
     /// Prefetches the table's own fields.
     #[inline]
     pub fn prefetch_itself(&self) {

@@ -311,12 +311,22 @@ impl<T: Item> Segment<T> {
         fingerprint: u32,
         is_wanted: impl Fn(&T) -> bool,
     ) -> Option<ItemRef<'_, T>> {
+        self.locate(fingerprint, is_wanted).and_then(|(bucket, slot)| self.get(bucket, slot))
+    }
+
+    /// The bucket and the slot of the first item near a hash that `is_wanted` accepts.
+    pub fn find_where(&self, hash: u64, is_wanted: impl Fn(&T) -> bool) -> Option<(u8, u8)> {
+        self.locate(self.fingerprint(hash), is_wanted)
+    }
+
+    #[inline]
+    fn locate(&self, fingerprint: u32, is_wanted: impl Fn(&T) -> bool) -> Option<(u8, u8)> {
         let home = self.home(fingerprint);
         for index in (home..self.buckets.len()).chain(0..home) {
             let bucket = &self.buckets[index];
             // SAFETY: the bucket's items are of type `T`.
             if let Some(slot) = unsafe { bucket.find_where::<T>(fingerprint, &is_wanted) } {
-                return self.get(index as u8, slot);
+                return Some((index as u8, slot));
             }
             if !bucket.has_overflowed() {
                 break;

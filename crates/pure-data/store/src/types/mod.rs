@@ -5,6 +5,7 @@
 
 pub mod array;
 mod block;
+pub(crate) mod chain;
 pub mod draft;
 pub mod hash;
 mod lead;

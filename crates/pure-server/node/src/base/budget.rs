@@ -187,7 +187,8 @@ impl Base {
     /// makes it smaller, so clients, replicas and snapshots would pay for it without end if it counted.
     fn fixed_beyond_budget_bytes(&self, snapshot_bytes: u64) -> u64 {
         let backlog_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
-        let compression_bytes = self.dataset.keys().compression().map_or(0, Compression::size_bytes);
+        let compression_bytes =
+            self.dataset.keys().compression().map_or(0, |own| own.size_bytes() + own.foreign_bytes());
         let fixed_bytes = backlog_bytes + compression_bytes + snapshot_bytes.min(SNAPSHOT_BUFFERS_BYTES);
         fixed_bytes.saturating_sub(self.budget.buffer_max_bytes())
     }
@@ -220,6 +221,7 @@ impl Below<'_> {
         self.base.dataset.options_mut().memory =
             MemoryGauge { process_bytes: self.host.memory_counter(), uncounted_bytes: used_bytes };
         let data_bytes = process_bytes.saturating_sub(used_bytes);
+        let used_bytes = used_bytes + self.dataset.keys().compression().map_or(0, Compression::foreign_bytes);
         self.budget.limit_bytes = limit_of(&self.core.config, data_bytes);
         let stalled_ms = self.snapshots().stalled_ms(now);
         let snapshot_bytes = stalled_ms.map_or(0, |_| self.dataset.keys().snapshot_memory().bytes());
@@ -323,7 +325,7 @@ impl Below<'_> {
         }
     }
 
-    fn resume_writers(&mut self) {
+    pub(super) fn resume_writers(&mut self) {
         while let Some(handle) = self.base.budget.pace.next_due(self.now.monotonic) {
             if let Some(session) = self.core.clients.session_mut(handle) {
                 session.is_deferred = false;

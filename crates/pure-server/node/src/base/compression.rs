@@ -14,10 +14,26 @@ pub(crate) struct Compressor {
 
 impl Compressor {
     pub fn begin_period(&mut self, below: &mut Below<'_>, period_us: u64) {
-        let Some(compression) = below.base.dataset.compression_mut() else { return };
-        compression.begin_period(period_us);
+        if below.dataset.keys().compression().is_none() {
+            return;
+        }
         if self.available_bytes == 0 {
             self.available_bytes = below.host.process().stats().available_bytes();
+        }
+        let limit_bytes = self.limit_bytes(below);
+        let room_bytes =
+            (limit_bytes - limit_bytes / FREE_SHARE).saturating_sub(below.host.used_memory_bytes());
+        below.base.dataset.begin_compression_period(period_us, room_bytes);
+    }
+
+    /// The memory above which values are compressed at once. Without `maxmemory`, half of the machine is left
+    /// to other programs.
+    #[inline]
+    pub fn limit_bytes(&self, base: &super::Base) -> u64 {
+        match (base.core.config.maxmemory_bytes, self.available_bytes) {
+            (0, 0) => u64::MAX / 2,
+            (0, available_bytes) => available_bytes / 2,
+            (limit_bytes, _) => limit_bytes,
         }
     }
 
@@ -30,23 +46,17 @@ impl Compressor {
     }
 
     #[inline]
-    pub fn run_slice(&self, below: &mut Below<'_>) {
+    pub fn run_slice(below: &mut Below<'_>) {
         if Self::has_work(below) {
-            let room_bytes = self.room_bytes(below);
-            below.base.dataset.compress(below.now, room_bytes);
+            below.base.dataset.compress();
         }
-        if let Some(training) = below.base.dataset.compression_mut().and_then(Compression::take_training) {
-            below.host.process().train(training);
-        }
+        start_training(below);
     }
+}
 
-    /// Without `maxmemory`, half of the machine is left to other programs.
-    fn room_bytes(&self, below: &mut Below<'_>) -> u64 {
-        let limit_bytes = match (below.core.config.maxmemory_bytes, self.available_bytes) {
-            (0, 0) => u64::MAX / 2,
-            (0, available_bytes) => available_bytes / 2,
-            (limit_bytes, _) => limit_bytes - limit_bytes / FREE_SHARE,
-        };
-        limit_bytes.saturating_sub(below.host.used_memory_bytes())
+#[inline]
+pub(super) fn start_training(below: &mut Below<'_>) {
+    if let Some(training) = below.base.dataset.compression_mut().and_then(Compression::take_training) {
+        below.host.process().train(training);
     }
 }

@@ -2,8 +2,9 @@
 //! If this takes too long, the rest is deleted between commands.
 //!
 //! ```text
-//!  command ──▶ used memory over the limit? ──▶ compress values, or else delete keys, one by one
+//!  command ──▶ used memory over the limit? ──▶ compress values (`relief.rs`), or else delete keys
 //!    ├─ enough memory ──▶ Fine: run the command
+//!    ├─ more to compress ▶ Compressing: run a read, and let a write wait
 //!    ├─ time limit ─────▶ Running: run the command, and delete more keys after it
 //!    └─ no more keys ───▶ Failed: refuse the command if it needs memory
 //! ```
@@ -11,6 +12,7 @@
 //! The memory of housekeeping, clients and Lua does not count. These owners share the budget of `budget.rs`.
 
 use super::expiry::{Deletion, delete_by_server};
+use super::relief::{Extent, Reliever};
 use super::{Base, Below, Event};
 use crate::clients::{Own, reborrow};
 use crate::host::Host;
@@ -31,9 +33,6 @@ const AHEAD_MAX_BYTES: u64 = 4096;
 
 /// Moved keys leave this part of `maxmemory` free, because their tables grow too.
 const RESERVE_SHARE: u64 = 64;
-
-/// The time for which values are compressed before a moved key arrives.
-const MOVE_COMPRESSION_US: u64 = 5000;
 
 /// The memory and the work of the subsystems above the base.
 #[derive(Clone, Copy, Debug, Default)]
@@ -68,47 +67,8 @@ impl Housekeeping {
         self.bytes(base) + of_clients + base.dataset.lua_bytes()
     }
 
-    /// The memory that moved keys can take without causing an eviction. `None` if this node evicts nothing.
-    pub fn room_bytes(&self, below: &mut Below<'_>, mut own: Own<'_>) -> Option<usize> {
-        let limit = below.core.config.maxmemory_bytes;
-        if limit == 0 || policy_of(below.core.config.maxmemory_policy).is_none() || below.is_replica() {
-            return None;
-        }
-        below.free_garbage();
-        below.base.core.measure_clients(below.now, own.as_mut());
-        // The caller would refuse a key before the limit is reached, where compression begins otherwise.
-        let usable_bytes = limit - limit / RESERVE_SHARE;
-        self.compress(below, usable_bytes - limit / RESERVE_SHARE, MOVE_COMPRESSION_US, u64::MAX);
-        usize::try_from(usable_bytes.saturating_sub(self.apparent_bytes(below))).ok()
-    }
-
-    /// Compresses values until the counted memory is within `target_bytes`, or nothing more can be gained.
-    /// After `limit_us`, an excess below `earlier_bytes` suffices.
-    /// Returns that excess if it has stopped early.
-    fn compress(
-        &self,
-        below: &mut Below<'_>,
-        target_bytes: u64,
-        limit_us: u64,
-        earlier_bytes: u64,
-    ) -> Option<u64> {
-        below.dataset.keys().compression()?;
-        let began_us = below.host.stopwatch_us();
-        let mut is_late = false;
-        loop {
-            let excess_bytes = self.apparent_bytes(below).checked_sub(target_bytes.saturating_add(1))? + 1;
-            if is_late && excess_bytes < earlier_bytes {
-                return Some(excess_bytes);
-            }
-            if !below.base.dataset.compress_urgently(excess_bytes) {
-                return None;
-            }
-            is_late = below.host.stopwatch_us().saturating_sub(began_us) > limit_us;
-        }
-    }
-
     /// The counted memory. It is too high while large values of other owners are unmeasured.
-    fn apparent_bytes(&self, below: &mut Below<'_>) -> u64 {
+    pub(super) fn apparent_bytes(&self, below: &mut Below<'_>) -> u64 {
         // Other threads claim memory before they allocate it, and free it before their claim ends.
         let uncounted =
             |below: &mut Below<'_>| below.host.process().aside_bytes() + self.uncounted_bytes(below);
@@ -151,6 +111,8 @@ const LOCKED_KEYS_MAX: usize = 16;
 pub(crate) enum Pressure {
     /// There is enough memory, or this node must not delete keys itself.
     Fine,
+    /// Compression has not freed enough yet, and writers wait for it.
+    Compressing,
     /// There is not enough memory yet. The node continues to delete keys.
     Running,
     /// There is not enough memory, and no key can be deleted.
@@ -168,13 +130,27 @@ pub(crate) struct Eviction {
     has_failed: bool,
     /// The time since which the memory has been over the limit.
     exceeded_since: Option<Monotonic>,
-    /// The bytes over the limit when a command has last run beside the compression.
-    compressing_excess: Option<u64>,
+    reliever: Reliever,
+    /// Writers wait for the compression.
+    is_compressing: bool,
 }
 
 impl Eviction {
     pub fn has_work(&self) -> bool {
+        self.is_running || self.is_compressing && self.wake_at().is_none()
+    }
+
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        if self.is_compressing { self.reliever.wake_at() } else { None }
+    }
+
+    pub fn is_running(&self) -> bool {
         self.is_running
+    }
+
+    #[inline]
+    pub fn is_compressing(&self) -> bool {
+        self.is_compressing
     }
 
     /// Whether commands that need memory are refused.
@@ -186,7 +162,7 @@ impl Eviction {
     pub fn limit_changed(&mut self, config: &Config) {
         self.is_running = config.maxmemory_bytes > 0;
         self.has_failed = false;
-        self.compressing_excess = None;
+        self.reliever.reset();
     }
 
     /// Adapts a percentage of `maxmemory` to the memory that the process may use now.
@@ -201,8 +177,9 @@ impl Eviction {
         }
     }
 
-    pub fn tick(&mut self, base: &mut Base) {
-        base.dataset.review_accounts();
+    pub fn tick(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+        below.base.dataset.review_accounts();
+        self.reliever.tick(below, housekeeping);
         self.is_running |= std::mem::take(&mut self.is_postponed);
     }
 
@@ -231,9 +208,19 @@ impl Eviction {
             housekeeping.link_bytes += own_bytes(link) as u64;
         }
         // Compression deletes nothing, so it also helps a node that must keep all keys.
-        let is_compressing = self.compress(below, reborrow(&mut own), &housekeeping);
-        if below.dataset.is_loading() || ignores || housekeeping.is_synchronising || below.pauses.holds_data()
+        if self.compress(below, reborrow(&mut own), &housekeeping) {
+            self.is_running = false;
+            self.has_failed = false;
+            return Pressure::Compressing;
+        }
+        let is_in_transit = below.dataset.is_loading() || housekeeping.is_synchronising;
+        if below.dataset.keys().compression().is_some()
+            && !is_in_transit
+            && housekeeping.excess_bytes(below, reborrow(&mut own)).is_some_and(|bytes| bytes > 0)
         {
+            self.reliever.note_full();
+        }
+        if is_in_transit || ignores || below.pauses.holds_data() {
             self.is_running = false;
             self.has_failed = false;
             return Pressure::Fine;
@@ -241,7 +228,6 @@ impl Eviction {
         let excess_bytes = self.excess_bytes(below, reborrow(&mut own), &housekeeping);
         let pressure = match policy_of(below.core.config.maxmemory_policy) {
             _ if excess_bytes == 0 => Pressure::Fine,
-            _ if is_compressing => Pressure::Running,
             _ if housekeeping.has_imported_keys => {
                 below.raise(Event::NoRoomForImport);
                 Pressure::Running
@@ -260,24 +246,61 @@ impl Eviction {
         pressure
     }
 
-    /// Returns whether the command may run before the compression has freed enough. That needs progress since
-    /// the last such command, or else writers could exceed the limit for ever.
-    pub fn compress(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> bool {
-        let config = &below.core.config;
-        let limit_bytes = config.maxmemory_bytes;
-        if limit_bytes == 0 || below.dataset.keys().compression().is_none() {
-            return false;
+    /// See [`Reliever::relieve`].
+    pub fn compress_to(
+        &mut self,
+        below: &mut Below<'_>,
+        housekeeping: &Housekeeping,
+        limit_bytes: u64,
+        extent: Extent,
+    ) {
+        let has_more = self.reliever.relieve(below, housekeeping, limit_bytes, extent);
+        // Eviction decides about the rest of the excess.
+        self.is_running |= self.is_compressing && !has_more && below.core.config.maxmemory_bytes > 0;
+        self.hold_writers(below, has_more);
+    }
+
+    /// The memory that moved keys can take without causing an eviction. `None` if this node evicts nothing.
+    pub fn room_bytes(
+        &mut self,
+        below: &mut Below<'_>,
+        housekeeping: &Housekeeping,
+        mut own: Own<'_>,
+    ) -> Option<usize> {
+        let limit = below.core.config.maxmemory_bytes;
+        if limit == 0 || policy_of(below.core.config.maxmemory_policy).is_none() || below.is_replica() {
+            return None;
         }
-        let limit_us = time_limit_us(config.maxmemory_eviction_tenacity);
-        // This measures the clients.
-        // With an older size of their buffers, eviction could find a larger excess.
-        housekeeping.excess_bytes(below, own);
-        let excess =
-            housekeeping.compress(below, limit_bytes, limit_us, self.compressing_excess.unwrap_or(u64::MAX));
-        if excess.is_some() || housekeeping.apparent_excess_bytes(below) == 0 {
-            self.compressing_excess = excess;
+        below.free_garbage();
+        below.base.core.measure_clients(below.now, own.as_mut());
+        // The caller would refuse a key before the limit is reached, where compression begins otherwise.
+        let usable_bytes = limit - limit / RESERVE_SHARE;
+        self.reliever.relieve(below, housekeeping, usable_bytes - limit / RESERVE_SHARE, Extent::Whole);
+        usize::try_from(usable_bytes.saturating_sub(housekeeping.apparent_bytes(below))).ok()
+    }
+
+    /// Returns whether writers must wait, because more can be freed.
+    fn compress(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> bool {
+        // The work between the commands continues the relief, so a reader need not.
+        if self.is_compressing {
+            return true;
         }
-        excess.is_some()
+        let limit_bytes = below.core.config.maxmemory_bytes;
+        let has_more = limit_bytes > 0 && below.dataset.keys().compression().is_some() && {
+            // This measures the clients. With an older size of their buffers, eviction could find a larger
+            // excess.
+            housekeeping.excess_bytes(below, own);
+            self.reliever.relieve(below, housekeeping, limit_bytes, Extent::Slice)
+        };
+        self.hold_writers(below, has_more);
+        has_more
+    }
+
+    fn hold_writers(&mut self, below: &mut Below<'_>, is_compressing: bool) {
+        if std::mem::replace(&mut self.is_compressing, is_compressing) != is_compressing {
+            below.base.budget.pace.awaits_compression = is_compressing;
+            below.resume_writers();
+        }
     }
 
     fn excess_bytes(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> u64 {

@@ -51,6 +51,8 @@ pub(crate) struct Pace {
     /// The price that keeps a snapshot small although memory is plentiful.
     /// The stream of a primary does not pay it.
     pub(super) of_snapshot: Option<Price>,
+    /// All writers wait, because compression can free the memory that they need.
+    pub(super) awaits_compression: bool,
     /// The clients whose write is deferred, with the end of their wait. A client has at most one entry.
     waiting: BTreeSet<(Monotonic, Handle)>,
     /// The link to the primary while its stream waits, and the end of that wait.
@@ -61,7 +63,7 @@ pub(crate) struct Pace {
 impl Pace {
     #[inline]
     pub fn is_slowing(&self) -> bool {
-        self.of_budget.is_some() || self.of_snapshot.is_some()
+        self.of_budget.is_some() || self.of_snapshot.is_some() || self.awaits_compression
     }
 
     /// Records that a command has added this much memory.
@@ -80,13 +82,18 @@ impl Pace {
     }
 
     #[inline]
+    pub fn awaits_compression(&self) -> bool {
+        self.awaits_compression
+    }
+
+    #[inline]
     pub fn holds_stream(&self, handle: Handle) -> bool {
         self.stream.is_some_and(|(link, _)| link == handle)
     }
 
-    /// The time from which the stream of the primary can continue.
-    pub fn stream_at(&self) -> Monotonic {
-        self.stream.map_or(Monotonic(0), |(_, at)| at)
+    /// The time from which the stream of the primary can continue. `None` while that is unknown.
+    pub fn stream_at(&self) -> Option<Monotonic> {
+        (!self.awaits_compression).then(|| self.stream.map_or(Monotonic(0), |(_, at)| at))
     }
 
     pub fn has_deferred(&self, handle: Handle, session: &Session) -> bool {
@@ -94,7 +101,7 @@ impl Pace {
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {
-        self.waiting.first().map(|&(at, _)| at)
+        if self.awaits_compression { None } else { self.waiting.first().map(|&(at, _)| at) }
     }
 
     /// Ends the wait of a client whose time has come. All waits end together with the shortage.

@@ -171,7 +171,7 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
         let housekeeping = context.node.housekeeping();
         let own = (context.handle, &mut *context.session);
         let below = &mut context.node.base.below(context.now, context.host);
-        housekeeping.room_bytes(below, Some(own))
+        context.node.eviction.room_bytes(below, &housekeeping, Some(own))
     } else {
         None
     };

@@ -1,5 +1,6 @@
 //! Runs the commands of the append-only file, at the start and for DEBUG LOADAOF.
 
+use crate::base::Extent;
 use crate::clients::NOBODY;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
 use crate::host::Host;
@@ -28,7 +29,7 @@ pub(crate) fn replay_piece(
         dispatch(node, now, host, caller, request.as_request());
         load.command_ended(&mut node.base.below(now, host), node.requests.take_failed_effect())?;
         // A short command can create a large value, so a piece of the file is too coarse a step.
-        node.compress_excess(now, host);
+        node.compress_excess(now, host, Extent::Whole);
     }
     Ok(is_done)
 }

@@ -2,6 +2,7 @@
 
 use super::trials;
 use crate::base::Base;
+use crate::base::Extent;
 use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
@@ -117,6 +118,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mar
         let source =
             if rest.is_fast { Source::FastTransaction(command) } else { Source::Transaction(command) };
         dispatch(node, rest.now, *host, Caller { handle: *handle, session, source }, request.as_request());
+        node.compress_excess(rest.now, *host, Extent::Whole);
         if rest.is_fast {
             // The fast path has noted its own command, but CLIENT LIST must show EXEC.
             session.last_command = Some(rest.command);
@@ -270,6 +272,7 @@ impl Server for ScriptServer<'_> {
         let caller = Caller { handle: run.caller, session, source: Source::Script(&mut run.rules) };
         dispatch(node, run.now, *host, caller, asked.request.as_request());
         std::mem::swap(&mut session.output, &mut asked.reply);
+        node.compress_excess(run.now, *host, Extent::Whole);
         if trials::has_failed(&node.base) {
             return Turn::Stop(run.stop.insert(GIVEN_BACK));
         }

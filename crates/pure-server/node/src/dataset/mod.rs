@@ -293,6 +293,7 @@ impl Dataset {
             rdb_version: self.newest_rdb_version(config),
             sanitize_payload: config.sanitize_dump_payload != SanitizePayload::No,
             compress: config.rdbcompression,
+            value_compression: config.value_compression,
             lazy_user_del: config.lazyfree_lazy_user_del,
             lazy_user_flush: config.lazyfree_lazy_user_flush,
             lazy_expire: config.lazyfree_lazy_expire,

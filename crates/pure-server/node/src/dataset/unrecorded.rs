@@ -11,7 +11,7 @@ use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Now, Rng};
 use shoal_store::Value;
 use shoal_store::batch::Batch;
-use shoal_store::compression::{Compression, Conditions};
+use shoal_store::compression::{Compression, Need, Relief};
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Victim};
 use shoal_store::excerpt::Excerpt;
@@ -222,14 +222,19 @@ impl Dataset {
         self.keyspace.compression_mut()
     }
 
-    /// Continues `value-compression` for one slice. Values may grow by `room_bytes`.
-    pub fn compress(&mut self, now: Now, room_bytes: u64) {
-        self.keyspace.compress(Conditions { clock: (!self.options.lfu).then_some(now), room_bytes });
+    /// See [`Keyspace::begin_compression_period`].
+    pub fn begin_compression_period(&mut self, period_us: u64, room_bytes: u64) {
+        self.keyspace.begin_compression_period(period_us, room_bytes);
     }
 
-    /// See [`Keyspace::compress_urgently`].
-    pub fn compress_urgently(&mut self, wanted_bytes: u64) -> bool {
-        self.keyspace.compress_urgently(wanted_bytes)
+    /// Continues `value-compression` for one slice.
+    pub fn compress(&mut self) {
+        self.keyspace.compress();
+    }
+
+    /// See [`Keyspace::relieve`].
+    pub fn relieve(&mut self, need: Need) -> Relief {
+        self.keyspace.relieve(need)
     }
 
     pub fn allow_shrinking(&mut self, is_allowed: bool) {

@@ -136,8 +136,12 @@ impl Node {
             return false;
         }
         if self.eviction.is_due(base, host)
-            && self.evict(now, host, Some((handle, session))) == Pressure::Failed
+            && matches!(
+                self.evict(now, host, Some((handle, session))),
+                Pressure::Failed | Pressure::Compressing
+            )
         {
+            self.requests.leave_short_paths();
             return false;
         }
         let base = &mut self.base;

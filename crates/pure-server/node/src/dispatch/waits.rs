@@ -32,7 +32,7 @@ pub(super) enum Wait {
     MovingSlot,
     /// A search index has all its documents, or has deleted them.
     Indexing,
-    /// The budget beside `maxmemory` allows the client's next write.
+    /// The budget beside `maxmemory` allows the client's next write, and compression has made room for it.
     Budget,
     /// A transaction across shards releases its locks.
     Locks,
@@ -117,6 +117,8 @@ fn for_moving_slot(
 fn for_budget(base: &Base, now: Now, session: &Session, needs: &Needs<'_>) -> Option<Wait> {
     let writes_now = needs.may_write && needs.runs != Runs::Nothing;
     let can_be_slowed = matches!(session.kind, ClientKind::Normal | ClientKind::Primary);
-    let is_ahead = writes_now && can_be_slowed && base.budget().pace.is_ahead(now.monotonic, session);
-    is_ahead.then_some(Wait::Budget)
+    let pace = &base.budget().pace;
+    let is_ahead = can_be_slowed && pace.is_ahead(now.monotonic, session);
+    let needs_room = pace.awaits_compression() && (can_be_slowed || session.kind == ClientKind::Import);
+    (writes_now && (is_ahead || needs_room)).then_some(Wait::Budget)
 }

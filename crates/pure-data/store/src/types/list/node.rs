@@ -4,6 +4,8 @@ use super::{NewElement, Part};
 use crate::mover::Mover;
 use crate::sharing::{self, Contents};
 use crate::types::EncodingLimits;
+use crate::types::chain::Content;
+use shoal_compression::Block;
 use shoal_formats::listpack::{HEADER_BYTES, Listpack};
 use shoal_formats::lzf;
 use shoal_formats::thin_bytes::ThinBytes;
@@ -99,8 +101,11 @@ pub enum Node {
     Packed {
         /// The number of elements. The listpack itself may need to count them.
         count: u32,
+        /// See [`crate::types::chain`].
+        is_tried: bool,
         listpack: sharing::Part<Listpack>,
     },
+    /// The result of `list-compress-depth`.
     Compressed {
         count: u32,
         /// The node is one long element, not a listpack.
@@ -108,8 +113,10 @@ pub enum Node {
         /// The number of bytes before compression (little endian), followed by the compressed bytes.
         bytes: sharing::Part<ThinBytes>,
     },
+    /// The result of `value-compression`.
+    Cold { count: u32, is_plain: bool, block: sharing::Part<Block> },
     /// One long element.
-    Plain(sharing::Part<SharedBytes>),
+    Plain { is_tried: bool, bytes: sharing::Part<SharedBytes> },
 }
 
 const _: () = assert!(size_of::<Node>() == 16);
@@ -140,11 +147,11 @@ impl Contents for SharedBytes {
 
 impl Node {
     pub(super) fn plain(bytes: SharedBytes) -> Self {
-        Self::Plain(sharing::Part::new(bytes))
+        Self::Plain { is_tried: false, bytes: sharing::Part::new(bytes) }
     }
 
     pub(super) fn packed(listpack: Listpack) -> Self {
-        Self::Packed { count: listpack.len() as u32, listpack: sharing::Part::new(listpack) }
+        Self::Packed { count: listpack.len() as u32, is_tried: false, listpack: sharing::Part::new(listpack) }
     }
 
     pub(super) fn single(element: NewElement<'_>, is_large: bool) -> Self {
@@ -159,8 +166,10 @@ impl Node {
     #[inline]
     pub fn len(&self) -> usize {
         match self {
-            Self::Packed { count, .. } | Self::Compressed { count, .. } => *count as usize,
-            Self::Plain(_) => 1,
+            Self::Packed { count, .. } | Self::Compressed { count, .. } | Self::Cold { count, .. } => {
+                *count as usize
+            }
+            Self::Plain { .. } => 1,
         }
     }
 
@@ -174,7 +183,8 @@ impl Node {
         match self {
             Self::Packed { listpack, .. } => listpack.byte_len(),
             Self::Compressed { bytes, .. } => content_bytes(bytes),
-            Self::Plain(bytes) => bytes.len(),
+            Self::Cold { block, .. } => block.plain_bytes(),
+            Self::Plain { bytes, .. } => bytes.len(),
         }
     }
 
@@ -182,7 +192,8 @@ impl Node {
         match self {
             Self::Packed { listpack, .. } => listpack.clone_bytes(),
             Self::Compressed { bytes, .. } => bytes.clone_bytes(),
-            Self::Plain(bytes) => bytes.clone_bytes(),
+            Self::Cold { block, .. } => block.clone_bytes(),
+            Self::Plain { bytes, .. } => bytes.clone_bytes(),
         }
     }
 
@@ -197,7 +208,11 @@ impl Node {
                 mover.part(bytes);
                 bytes.unshared().into_iter().for_each(|own| mover.flat(own, |own| own));
             }
-            Self::Plain(bytes) => {
+            Self::Cold { block, .. } => {
+                mover.part(block);
+                block.unshared().into_iter().for_each(|own| mover.flat(own.frame_mut(), |frame| frame));
+            }
+            Self::Plain { bytes, .. } => {
                 mover.part(bytes);
                 bytes.unshared().into_iter().for_each(|own| mover.shared(own));
             }
@@ -206,16 +221,50 @@ impl Node {
 
     /// Whether the node is a listpack, compressed or not.
     pub fn is_packed(&self) -> bool {
-        !matches!(self, Self::Plain(_) | Self::Compressed { is_plain: true, .. })
+        !matches!(
+            self,
+            Self::Plain { .. } | Self::Compressed { is_plain: true, .. } | Self::Cold { is_plain: true, .. }
+        )
     }
 
     pub fn is_compressed(&self) -> bool {
         matches!(self, Self::Compressed { .. })
     }
 
+    /// See [`crate::types::chain`].
+    pub(super) fn is_tried(&self) -> bool {
+        match self {
+            Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } => *is_tried,
+            Self::Cold { block, .. } => !block.is_provisional(),
+            Self::Compressed { .. } => false,
+        }
+    }
+
+    pub(super) fn content(&self) -> Content<'_> {
+        match self {
+            Self::Packed { listpack, .. } => Content::Plain(listpack.as_bytes()),
+            Self::Plain { bytes, .. } => Content::Plain(bytes),
+            Self::Cold { block, .. } => Content::Compressed(block),
+            Self::Compressed { .. } => unreachable!("a list with a compress depth is not a chain"),
+        }
+    }
+
+    /// See [`crate::types::chain::Chain::close`].
+    pub(super) fn close(&mut self, block: Option<Block>) {
+        if let Some(block) = block {
+            let block = sharing::Part::new(block);
+            *self = Self::Cold { count: self.len() as u32, is_plain: !self.is_packed(), block };
+            return;
+        }
+        self.decompress();
+        if let Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } = self {
+            *is_tried = true;
+        }
+    }
+
     /// Whether one more element of `bytes` bytes fits into the node. Decompress the node first.
     pub(super) fn takes(&self, shape: &Shape, bytes: usize) -> bool {
-        matches!(self, Self::Packed { count, listpack } if shape.fill.takes(listpack, *count, bytes))
+        matches!(self, Self::Packed { count, listpack, .. } if shape.fill.takes(listpack, *count, bytes))
     }
 
     /// Whether both nodes are listpacks (compressed or not) that fit into one node.
@@ -229,7 +278,7 @@ impl Node {
     pub(super) fn absorb(&mut self, mut next: Self) {
         self.decompress();
         next.decompress();
-        if let (Self::Packed { count, listpack }, Self::Packed { count: more, listpack: other }) =
+        if let (Self::Packed { count, listpack, .. }, Self::Packed { count: more, listpack: other, .. }) =
             (self, next)
         {
             listpack.edit().append(&other);
@@ -239,31 +288,33 @@ impl Node {
 
     /// The node as files keep it.
     pub fn part(&self) -> Part<'_> {
-        match self {
-            Self::Packed { listpack, .. } => Part::Packed(Cow::Borrowed(listpack)),
-            Self::Plain(bytes) => Part::Plain(Cow::Borrowed(bytes)),
-            Self::Compressed { is_plain, bytes, .. } => {
-                let content = decompressed(bytes);
-                if *is_plain {
-                    Part::Plain(Cow::Owned(content))
-                } else {
-                    Part::Packed(Cow::Owned(listpack_of(&content)))
-                }
-            }
+        let content = match self {
+            Self::Packed { listpack, .. } => return Part::Packed(Cow::Borrowed(listpack)),
+            Self::Plain { bytes, .. } => return Part::Plain(Cow::Borrowed(bytes)),
+            Self::Compressed { bytes, .. } => decompressed(bytes),
+            Self::Cold { block, .. } => block.decompress(),
+        };
+        if self.is_packed() {
+            Part::Packed(Cow::Owned(listpack_of(&content)))
+        } else {
+            Part::Plain(Cow::Owned(content))
         }
     }
 
-    /// Decompresses the node if it is compressed.
+    /// Makes the node plain and untried.
     pub(super) fn decompress(&mut self) {
-        if let Self::Compressed { count, is_plain, bytes } = self {
-            let mut content = decompressed(bytes);
-            *self = if *is_plain {
+        if let Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } = self {
+            *is_tried = false;
+            return;
+        }
+        *self = match self.part() {
+            Part::Packed(listpack) => Self::packed(listpack.into_owned()),
+            Part::Plain(content) => {
+                let mut content = content.into_owned();
                 content.shrink_to_fit();
                 Self::plain(Arc::new(content))
-            } else {
-                Self::Packed { count: *count, listpack: sharing::Part::new(listpack_of(&content)) }
-            };
-        }
+            }
+        };
     }
 
     /// Compresses the node if this saves enough memory.
@@ -275,9 +326,9 @@ impl Node {
         /// The minimum number of bytes that compression must save.
         const SAVED_MIN_BYTES: usize = 8;
         let (content, count, is_plain) = match self {
-            Self::Compressed { .. } => return,
-            Self::Packed { count, listpack } => (listpack.as_bytes(), *count, false),
-            Self::Plain(bytes) => (bytes.as_slice(), 1, true),
+            Self::Compressed { .. } | Self::Cold { .. } => return,
+            Self::Packed { count, listpack, .. } => (listpack.as_bytes(), *count, false),
+            Self::Plain { bytes, .. } => (bytes.as_slice(), 1, true),
         };
         if !(CONTENT_MIN_BYTES..=CONTENT_MAX_BYTES).contains(&content.len()) {
             return;

@@ -11,7 +11,7 @@
 //! A ring buffer holds the nodes, with 16 bytes for each. So pushes and pops at both ends are cheap, and a
 //! search for an index reads several nodes per cache line. No node is empty. With a compress depth, that
 //! number of nodes at each end is never compressed. [`Quicklist::settle`] ensures this after every change of
-//! the nodes.
+//! the nodes. Without one, `value-compression` can compress all nodes but the two ends.
 //!
 //! A clone has its own ring and shares the bytes of the nodes.
 //! A change copies only the nodes that it touches.
@@ -24,6 +24,8 @@ use crate::mover::Mover;
 use crate::removal::Removal;
 use crate::removed::Removed;
 use crate::types::EncodingLimits;
+use crate::types::chain::{Chain, Content, PLAIN_NODES_MAX, Place, provisional_block};
+use shoal_compression::Block;
 use shoal_formats::listpack::Listpack;
 use shoal_formats::lzf;
 use shoal_protocol::SharedBytes;
@@ -40,6 +42,11 @@ pub struct Quicklist {
     nodes: VecDeque<Node>,
     count: usize,
     shape: Shape,
+    /// The number of tried nodes, the size of the last full one, and the place where the search for an
+    /// untried one has ended. See [`Chain`].
+    tried: u32,
+    node_bytes: u32,
+    search_at: u32,
 }
 
 /// The properties of a quicklist that `DEBUG OBJECT` prints.
@@ -57,7 +64,14 @@ pub struct Statistics {
 
 impl Quicklist {
     pub fn new(limits: &EncodingLimits) -> Self {
-        Self { nodes: VecDeque::new(), count: 0, shape: Shape::new(limits) }
+        Self {
+            nodes: VecDeque::new(),
+            count: 0,
+            shape: Shape::new(limits),
+            tried: 0,
+            node_bytes: 0,
+            search_at: 0,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -103,9 +117,14 @@ impl Quicklist {
 
     /// The number of heap bytes, estimated from the first `samples` nodes. 0 gives the exact number.
     pub fn size_bytes(&self, samples: usize) -> usize {
-        let looked_at = if samples == 0 { self.nodes.len() } else { samples.min(self.nodes.len()) };
-        let bytes: usize = self.nodes.iter().take(looked_at).map(Node::size_bytes).sum();
-        crate::types::scaled(bytes, looked_at, self.nodes.len())
+        // Plain ends say nothing about compressed inner nodes.
+        let end_count = usize::from(self.tried > 0);
+        let rest = self.nodes.range(end_count..self.nodes.len() - end_count);
+        let ends = self.nodes.iter().take(end_count).chain(self.nodes.iter().rev().take(end_count));
+        let looked_at = if samples == 0 { rest.len() } else { samples.min(rest.len()) };
+        let bytes: usize = rest.clone().take(looked_at).map(Node::size_bytes).sum();
+        crate::types::scaled(bytes, looked_at, rest.len())
+            + ends.map(Node::size_bytes).sum::<usize>()
             + size_of::<Self>()
             + size_class(self.nodes.capacity() * size_of::<Node>())
     }
@@ -122,11 +141,18 @@ impl Quicklist {
         self.push_node(End::Tail, Node::plain(bytes));
     }
 
+    /// Compresses the newest inner node of a long list that is being built.
+    pub(crate) fn shrink_newest(&mut self) {
+        if self.nodes.len() > PLAIN_NODES_MAX && self.shape.compress_depth == 0 {
+            self.close_provisionally(self.nodes.len() as Place - 2);
+        }
+    }
+
     /// Removes and returns the listpack, if it is the only node and within the limit.
     pub(super) fn take_only_node(&mut self, fill: Fill) -> Option<Listpack> {
         let is_only = self.nodes.len() == 1;
         match self.nodes.front_mut() {
-            Some(Node::Packed { count, listpack })
+            Some(Node::Packed { count, listpack, .. })
                 if is_only && !fill.is_exceeded(listpack.byte_len(), *count as usize) =>
             {
                 listpack.edit().compact();
@@ -145,6 +171,7 @@ impl Quicklist {
 
     fn push_node(&mut self, end: End, node: Node) {
         self.count += node.len();
+        self.node_bytes = self.end_node_mut(end).map_or(0, |full| full.content_bytes() as u32);
         if let Some(Node::Packed { listpack, .. }) = self.end_node_mut(end) {
             listpack.edit().compact();
         }
@@ -160,7 +187,7 @@ impl Quicklist {
         let is_large = shape.is_large(element.bytes.len(), limits);
         match self.end_node_mut(end) {
             Some(node) if !is_large && node.takes(&shape, element.bytes.len()) => {
-                let Node::Packed { count, listpack } = node else { return };
+                let Node::Packed { count, listpack, .. } = node else { return };
                 let listpack = listpack.edit();
                 listpack.make_roomy();
                 match end {
@@ -176,7 +203,7 @@ impl Quicklist {
 
     /// Removes the element at an end and passes it to `use_text`. Returns `None` if the list is empty.
     pub fn pop<R>(&mut self, end: End, use_text: impl FnOnce(Text<'_>) -> R) -> Option<R> {
-        if let Some(Node::Packed { count, listpack }) = self.end_node_mut(end)
+        if let Some(Node::Packed { count, listpack, .. }) = self.end_node_mut(end)
             && *count > 1
         {
             *count -= 1;
@@ -194,8 +221,10 @@ impl Quicklist {
         self.settle(0);
         match &node {
             Node::Packed { listpack, .. } => listpack.iter().next().map(|element| use_text(element.into())),
-            Node::Plain(bytes) => Some(use_text(Text::Shared(bytes))),
-            Node::Compressed { .. } => unreachable!("the first and the last node are not compressed"),
+            Node::Plain { bytes, .. } => Some(use_text(Text::Shared(bytes))),
+            Node::Compressed { .. } | Node::Cold { .. } => {
+                unreachable!("the first and the last node are not compressed")
+            }
         }
     }
 
@@ -258,10 +287,10 @@ impl Quicklist {
         let is_large = shape.is_large(element.bytes.len(), limits);
         let takes = |node: &Node| !is_large && node.takes(&shape, element.bytes.len());
         let (position, offset) = self.locate(index);
-        self.nodes[position].decompress();
+        self.open_node(position);
         if offset == 0 {
             // The position is between two nodes. Either node may take the element.
-            self.nodes[position - 1].decompress();
+            self.open_node(position - 1);
         }
         if takes(&self.nodes[position]) {
             self.insert_into(position, offset, element.bytes);
@@ -286,7 +315,7 @@ impl Quicklist {
 
     /// Inserts a string into a listpack, before the element at `offset` or at the end.
     fn insert_into(&mut self, position: usize, offset: usize, text: &[u8]) {
-        if let Some(Node::Packed { count, listpack }) = self.nodes.get_mut(position) {
+        if let Some(Node::Packed { count, listpack, .. }) = self.nodes.get_mut(position) {
             packed::insert(listpack.edit(), offset, text);
             *count += 1;
         }
@@ -294,7 +323,7 @@ impl Quicklist {
 
     /// Splits a node in two. The second node begins with the element at `offset`.
     fn split(&mut self, position: usize, offset: usize) {
-        if let Some(Node::Packed { count, listpack }) = self.nodes.get_mut(position)
+        if let Some(Node::Packed { count, listpack, .. }) = self.nodes.get_mut(position)
             && let Some(at) = listpack.seek(offset as i64)
         {
             let second = Node::packed(listpack.edit().split_off(at));
@@ -316,9 +345,12 @@ impl Quicklist {
     }
 
     fn merge_with_next(&mut self, left: usize) {
-        if self.nodes[left].can_absorb(&self.nodes[left + 1], &self.shape)
-            && let Some(next) = self.nodes.remove(left + 1)
-        {
+        if !self.nodes[left].can_absorb(&self.nodes[left + 1], &self.shape) {
+            return;
+        }
+        self.open_node(left);
+        self.open_node(left + 1);
+        if let Some(next) = self.nodes.remove(left + 1) {
             self.nodes[left].absorb(next);
         }
     }
@@ -328,10 +360,10 @@ impl Quicklist {
         let shape = self.shape;
         let is_large = shape.is_large(element.bytes.len(), limits);
         let (position, offset) = self.locate(index);
+        self.open_node(position);
         let node = &mut self.nodes[position];
-        node.decompress();
         match node {
-            Node::Packed { count, listpack } if !is_large => {
+            Node::Packed { count, listpack, .. } if !is_large => {
                 let before = packed::text_length(listpack, offset);
                 let grows_to = (listpack.byte_len() + element.bytes.len()).saturating_sub(before);
                 let grows = element.bytes.len() > before;
@@ -340,7 +372,7 @@ impl Quicklist {
                     return self.settle(position);
                 }
             }
-            Node::Plain(_) if is_large => {
+            Node::Plain { .. } if is_large => {
                 *node = Node::plain(element.to_shared());
                 return self.settle(position);
             }
@@ -372,7 +404,10 @@ impl Quicklist {
             end += 1;
         }
         let mut removal = Removal::default();
-        self.nodes.drain(first..end).for_each(|node| removal.add(node, |node| (1, node.size_bytes())));
+        for node in self.nodes.drain(first..end) {
+            self.tried -= u32::from(node.is_tried());
+            removal.add(node, |node| (1, node.size_bytes()));
+        }
         if left > 0 {
             self.remove_within(first, 0, left);
         }
@@ -383,8 +418,8 @@ impl Quicklist {
 
     /// Removes some of the elements of a node. At least one element remains.
     fn remove_within(&mut self, position: usize, offset: usize, removed: usize) {
-        self.nodes[position].decompress();
-        if let Some(Node::Packed { count, listpack }) = self.nodes.get_mut(position) {
+        self.open_node(position);
+        if let Some(Node::Packed { count, listpack, .. }) = self.nodes.get_mut(position) {
             packed::remove_range(listpack.edit(), offset, removed);
             *count -= removed as u32;
         }
@@ -402,7 +437,9 @@ impl Quicklist {
         let mut nodes = self.nodes.split_off(first);
         nodes.retain_mut(|node| {
             if removed < limit {
+                self.tried -= u32::from(node.is_tried());
                 removed += remove_equal_in_node(node, needle, &mut skip, limit - removed, &mut compressor);
+                self.tried += u32::from(node.is_tried());
             }
             !node.is_empty()
         });
@@ -427,6 +464,12 @@ impl Quicklist {
         (0, 0)
     }
 
+    /// Each change of an inner node begins with this.
+    fn open_node(&mut self, position: usize) {
+        self.tried -= u32::from(self.nodes[position].is_tried());
+        self.nodes[position].decompress();
+    }
+
     /// Restores the compression after a change of the nodes at `position`. Decompresses the nodes near the
     /// ends. Compresses the nodes around `position` and those that have just moved away from an end.
     fn settle(&mut self, position: usize) {
@@ -437,14 +480,11 @@ impl Quicklist {
             self.nodes.shrink_to(length * 2);
         }
         let depth = self.shape.compress_depth as usize;
-        if depth == 0 {
-            return;
+        for near in 0..depth.max(1).min(length) {
+            self.open_node(near);
+            self.open_node(length - 1 - near);
         }
-        for near in 0..depth.min(length) {
-            self.nodes[near].decompress();
-            self.nodes[length - 1 - near].decompress();
-        }
-        if length <= 2 * depth {
+        if depth == 0 || length <= 2 * depth {
             return;
         }
         let mut compressor = lzf::Compressor::new();
@@ -459,6 +499,57 @@ impl Quicklist {
     }
 }
 
+impl Chain for Quicklist {
+    fn inner_len(&self) -> usize {
+        self.nodes.len().saturating_sub(2)
+    }
+
+    fn untried_len(&self) -> usize {
+        self.inner_len() - self.tried as usize
+    }
+
+    fn node_bytes(&self) -> usize {
+        self.node_bytes as usize
+    }
+
+    /// Untried nodes are mostly near an end, or near the previous one.
+    fn next_untried(&mut self) -> Option<Place> {
+        let inner = 1..=self.inner_len();
+        let previous = self.search_at as usize;
+        let at_distance = |distance| {
+            [previous + distance, previous.wrapping_sub(distance), 1 + distance, inner.end() - distance]
+        };
+        let mut positions =
+            (0..*inner.end()).flat_map(at_distance).filter(|position| inner.contains(position));
+        let position = positions.find(|position| !self.nodes[*position].is_tried())?;
+        self.search_at = position as u32;
+        Some(position as Place)
+    }
+
+    fn place_from(&self, place: Place, skipped: usize) -> Option<Place> {
+        Some(place.max(1) + skipped as Place).filter(|place| *place <= self.inner_len() as Place)
+    }
+
+    fn content(&self, place: Place) -> Content<'_> {
+        self.nodes[place as usize].content()
+    }
+
+    fn is_tried(&self, place: Place) -> bool {
+        self.nodes[place as usize].is_tried()
+    }
+
+    fn close(&mut self, place: Place, block: Option<Block>) {
+        let node = &mut self.nodes[place as usize];
+        self.tried -= u32::from(node.is_tried());
+        node.close(block);
+        self.tried += u32::from(node.is_tried());
+    }
+
+    fn open(&mut self, place: Place) {
+        self.open_node(place as usize);
+    }
+}
+
 fn walk_node(
     node: &Node,
     offset: usize,
@@ -467,8 +558,8 @@ fn walk_node(
 ) -> ControlFlow<()> {
     match node {
         Node::Packed { listpack, .. } => packed::walk(listpack, offset, towards, visit),
-        Node::Plain(bytes) => visit(Text::Shared(bytes)),
-        Node::Compressed { .. } => match node.part() {
+        Node::Plain { bytes, .. } => visit(Text::Shared(bytes)),
+        Node::Compressed { .. } | Node::Cold { .. } => match node.part() {
             Part::Packed(listpack) => packed::walk(&listpack, offset, towards, visit),
             Part::Plain(bytes) => visit(Text::Bytes(&bytes)),
         },
@@ -495,18 +586,20 @@ fn remove_equal_in_node(
     let was_compressed = node.is_compressed();
     let is_shared =
         if let Node::Packed { listpack, .. } = node { listpack.unshared().is_none() } else { false };
-    if (was_compressed || is_shared) && count_equal_in_node(node, needle) == 0 {
+    let was_cold = matches!(node, Node::Cold { .. });
+    if (was_compressed || was_cold || is_shared || node.is_tried()) && count_equal_in_node(node, needle) == 0
+    {
         return 0;
     }
     node.decompress();
     let skipped = std::mem::take(skip);
     let removed = match node {
-        Node::Packed { count, listpack } => {
+        Node::Packed { count, listpack, .. } => {
             let removed = packed::remove_equal(listpack.edit(), needle, skipped, limit);
             *count -= removed as u32;
             removed
         }
-        Node::Plain(bytes) if skipped == 0 && needle.is(Text::Shared(bytes)) => {
+        Node::Plain { bytes, .. } if skipped == 0 && needle.is(Text::Shared(bytes)) => {
             *node = Node::packed(Listpack::new());
             1
         }
@@ -514,6 +607,14 @@ fn remove_equal_in_node(
     };
     if was_compressed && !node.is_empty() {
         node.compress(compressor);
+    }
+    // One command can change all nodes, and these may not fit plain.
+    if was_cold
+        && !node.is_empty()
+        && let Content::Plain(bytes) = node.content()
+        && let Some(block) = provisional_block(bytes)
+    {
+        node.close(Some(block));
     }
     removed
 }

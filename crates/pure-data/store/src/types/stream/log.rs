@@ -3,15 +3,22 @@
 use super::id_map::Range;
 use super::node::{Choice, EntryStart, Node, StreamEntry, Walk};
 use super::packing::Packing;
+use super::stored::StoredNode;
 use super::tree::Tree;
 use crate::mover::Mover;
 use crate::removal::Removal;
 use crate::removed::Removed;
 use crate::sharing::{Contents, Part};
 use crate::types::EncodingLimits;
+use crate::types::chain::Chain;
+use crate::types::scaled;
 use shoal_formats::listpack::{Listpack, MAX_BYTES, Malformed};
 use shoal_formats::rdb::StreamHistory;
 use shoal_formats::stream_id::StreamId;
+use std::borrow::Cow;
+
+/// A deletion of more entries compresses their nodes again at once.
+const OPENED_NODES_MAX: usize = 64;
 
 /// Entries with ascending ids. Deleted entries may stay in their nodes with a mark.
 #[derive(Clone, Debug, Default)]
@@ -55,11 +62,11 @@ impl TrimTo {
     fn choose(
         self,
         base: StreamId,
-        node: &Node,
+        node: &StoredNode,
         mut length: u64,
         mut may_delete: impl FnMut(StreamId) -> bool,
     ) -> Vec<EntryStart> {
-        node.choose(base, |id| match self.wants(id, length) {
+        node.read().choose(base, |id| match self.wants(id, length) {
             false => Choice::Stop,
             true if may_delete(id) => {
                 length -= 1;
@@ -70,9 +77,9 @@ impl TrimTo {
     }
 
     /// Whether all entries of the first node must be deleted from a log of this length.
-    fn includes(self, base: StreamId, node: &Node, length: u64) -> bool {
+    fn includes(self, base: StreamId, node: &StoredNode, length: u64) -> bool {
         match self {
-            Self::Length(wanted) => length - node.counts().0 >= wanted,
+            Self::Length(wanted) => length - node.live_len() >= wanted,
             Self::Id(first) => node.last_id(base).is_none_or(|last| last < first),
         }
     }
@@ -91,9 +98,9 @@ pub struct Trim {
 impl Trim {
     /// Whether the trim continues with the first node, after it has shortened the log from `before` to
     /// `length`.
-    fn reaches(self, node: &Node, before: u64, length: u64) -> bool {
+    fn reaches(self, node: &StoredNode, before: u64, length: u64) -> bool {
         let is_done = matches!(self.to, TrimTo::Length(wanted) if length <= wanted);
-        !is_done && (self.limit == 0 || before - length + node.counts().0 <= self.limit)
+        !is_done && (self.limit == 0 || before - length + node.live_len() <= self.limit)
     }
 }
 
@@ -126,8 +133,27 @@ impl Log {
     }
 
     /// The nodes in the format of files. Each has its base and a listpack of entries.
-    pub fn nodes(&self) -> impl Iterator<Item = (StreamId, &Listpack)> {
-        self.tree.iter().map(|(base, node)| (base, node.listpack()))
+    pub fn nodes(&self) -> impl Iterator<Item = (StreamId, Cow<'_, [u8]>)> {
+        self.tree.iter().map(|(base, node)| (base, node.content().to_bytes()))
+    }
+
+    /// The number of nodes in common blocks.
+    #[cfg(test)]
+    pub(super) fn packed_len(&self) -> usize {
+        self.tree.iter().filter(|(_, node)| node.read().listpack().is_packed()).count()
+    }
+
+    pub(crate) fn chain(&self) -> &dyn Chain {
+        &self.tree
+    }
+
+    pub(crate) fn chain_mut(&mut self) -> &mut dyn Chain {
+        &mut self.tree
+    }
+
+    /// See [`Tree::shrink_newest`].
+    pub(crate) fn shrink_newest(&mut self) {
+        self.tree.shrink_newest();
     }
 
     /// Appends a node from a file or from the network. Checks every element.
@@ -230,14 +256,14 @@ impl Log {
 
     /// The first id in the nodes. Its entry may be deleted. [`StreamId::MAX`] if the log has no nodes.
     pub fn first_kept_id(&self) -> StreamId {
-        let first = self.tree.first().and_then(|(base, node)| Walk::forward(node, base).next_entry());
+        let first = self.tree.first().and_then(|(base, node)| Walk::forward(node.read(), base).next_entry());
         first.map_or(StreamId::MAX, |entry| entry.id)
     }
 
     /// Deletes an entry without an update of the history. Returns false if the entry does not exist.
-    fn delete_one(&mut self, id: StreamId) -> bool {
+    fn delete_one(&mut self, id: StreamId, is_among_many: bool) -> bool {
         let Some((base, node)) = self.tree.around(id) else { return false };
-        let mut walk = Walk::forward(node, base);
+        let mut walk = Walk::forward(node.read(), base);
         let entry = loop {
             match walk.next_entry() {
                 Some(entry) if entry.is_deleted || entry.id < id => {}
@@ -246,8 +272,11 @@ impl Log {
             }
         };
         let place = entry.place();
-        if node.counts().0 == 1 {
+        drop((entry, walk));
+        if node.live_len() == 1 {
             self.tree.remove(base, &mut Removal::default());
+        } else if is_among_many {
+            self.tree.edit_among_many(base, |node| node.delete_all(&[place]));
         } else if let Some((_, node)) = self.tree.around_mut(base) {
             node.delete_all(&[place]);
         }
@@ -260,7 +289,7 @@ impl Log {
         let before = self.length;
         let mut first_is_gone = false;
         for &id in ids {
-            if self.delete_one(id) {
+            if self.delete_one(id, ids.len() > OPENED_NODES_MAX) {
                 first_is_gone |= id == self.history.first_id;
                 self.history.max_deleted_id = self.history.max_deleted_id.max(id);
             }
@@ -311,7 +340,7 @@ impl Log {
             && trim.to.includes(base, node, length)
         {
             count += 1;
-            length -= node.counts().0;
+            length -= node.live_len();
             if count == 2 + self.tree.len() / FORWARD_PART
                 && trim.limit == 0
                 && let Some((start, skipped, kept)) = self.search_from_end(trim.to)
@@ -330,7 +359,7 @@ impl Log {
     fn search_from_end(&self, to: TrimTo) -> Option<(StreamId, usize, u64)> {
         let mut kept = 0;
         self.tree.iter().rev().zip((0..self.tree.len()).rev()).find_map(|((base, node), index)| {
-            kept += node.counts().0;
+            kept += node.live_len();
             let is_found = match to {
                 TrimTo::Length(wanted) => kept > wanted,
                 TrimTo::Id(first) => base <= first && !self.has_overlap,
@@ -354,12 +383,10 @@ impl Log {
             let is_whole = to.includes(base, node, self.length);
             let places = to.choose(base, node, self.length, &mut may_delete);
             self.length -= places.len() as u64;
-            if is_whole && places.len() as u64 == node.counts().0 {
+            if is_whole && places.len() as u64 == node.live_len() {
                 self.tree.remove(base, &mut removal);
-            } else if !places.is_empty()
-                && let Some((_, node)) = self.tree.around_mut(base)
-            {
-                node.delete_all(&places);
+            } else if !places.is_empty() {
+                self.tree.edit_among_many(base, |node| node.delete_all(&places));
             }
             next = if is_whole { base.next() } else { None };
         }
@@ -414,16 +441,14 @@ impl Log {
 
     /// The number of heap bytes, estimated from `samples` nodes. 0 measures all.
     pub(super) fn size_bytes(&self, samples: usize) -> usize {
-        let count = self.tree.len();
+        // The last node is not full yet, and a plain first one says nothing about compressed others.
+        let is_compressed = self.tree.untried_len() < self.tree.inner_len();
+        let mut sizes = self.tree.iter().map(|(_, node)| node.clone_bytes());
+        let ends = [sizes.next_back(), if is_compressed { sizes.next() } else { None }];
+        let count = self.tree.len() - ends.iter().flatten().count();
         let looked_at = if samples == 0 { count } else { samples.min(count) };
-        let sample: usize = self.tree.iter().take(looked_at).map(|(_, node)| node.clone_bytes()).sum();
-        let last = self.tree.last().map_or(0, |(_, node)| node.clone_bytes());
-        let listpacks = if looked_at < count {
-            // The last node is not full yet, so the estimate for the other nodes excludes it.
-            (sample as f64 / looked_at as f64 * (count - 1) as f64) as usize + last
-        } else {
-            sample
-        };
+        let listpacks =
+            scaled(sizes.take(looked_at).sum(), looked_at, count) + ends.iter().flatten().sum::<usize>();
         listpacks + self.tree.size_bytes()
     }
 
@@ -446,7 +471,7 @@ fn has_room(node: &Node, words: usize, bytes: usize, limits: &EncodingLimits) ->
 /// The entries of a part of a log, in order.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
-    nodes: Range<'a, Part<Node>>,
+    nodes: Range<'a, Part<StoredNode>>,
     walk: Option<Walk<'a>>,
     start: StreamId,
     end: StreamId,
@@ -464,11 +489,11 @@ impl<'a> Entries<'a> {
                 Some(walk) => walk,
                 None if backwards => {
                     let (base, node) = self.nodes.next_back()?;
-                    self.walk.insert(Walk::backward(node, base))
+                    self.walk.insert(Walk::backward(node.read(), base))
                 }
                 None => {
                     let (base, node) = self.nodes.next()?;
-                    self.walk.insert(Walk::forward_near(node, base, self.start))
+                    self.walk.insert(Walk::forward_near(node.read(), base, self.start))
                 }
             };
             let entry = if backwards { walk.previous_entry() } else { walk.next_entry() };

@@ -17,6 +17,7 @@ mod node;
 mod packing;
 mod references;
 mod seeker;
+mod stored;
 mod tree;
 
 pub use group::{Consumer, ConsumerId, Group, Pending};

@@ -11,8 +11,7 @@
 //! it, so that the node can be read backwards. The 0 at the end of the master stops such a read. Source of
 //! the layout: Redis 7.0 uses it in memory and in files.
 
-use crate::mover::Mover;
-use crate::sharing::{Contents, Part};
+use super::stored::NodeRef;
 use shoal_formats::listpack::{At, ELEMENT_OVERHEAD_MAX_BYTES, Element, Listpack, MAX_BYTES, Malformed};
 use shoal_formats::stream_id::StreamId;
 use shoal_formats::thin_bytes::Pack;
@@ -27,12 +26,6 @@ const EXTRA_ELEMENTS_MAX: usize = 5;
 /// A listpack with a master and at least one entry, which may be deleted.
 #[derive(Clone, Debug)]
 pub(super) struct Node(Listpack);
-
-impl Contents for Node {
-    fn clone_bytes(&self) -> usize {
-        self.0.clone_bytes()
-    }
-}
 
 /// A decision of [`Node::choose`] about an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +67,11 @@ impl Node {
         let node = Self(listpack);
         let last = node.check(base).ok_or(Malformed)?;
         Ok((node, last))
+    }
+
+    /// Copies the listpack of another node.
+    pub(super) fn of_checked(bytes: &[u8]) -> Self {
+        Self(Listpack::from_bytes(bytes).expect("the bytes are those of a node"))
     }
 
     pub(super) fn listpack(&self) -> &Listpack {
@@ -135,7 +133,7 @@ impl Node {
 
     /// The id of the last entry, which may be deleted.
     pub(super) fn last_id(&self, base: StreamId) -> Option<StreamId> {
-        Walk::backward(self, base).previous_entry().map(|entry| entry.id)
+        Walk::backward(NodeRef::Borrowed(self), base).previous_entry().map(|entry| entry.id)
     }
 
     /// The entries that `choose` wants to delete, from the first one on.
@@ -145,7 +143,7 @@ impl Node {
         base: StreamId,
         mut choose: impl FnMut(StreamId) -> Choice,
     ) -> Vec<EntryStart> {
-        let mut walk = Walk::forward(self, base);
+        let mut walk = Walk::forward(NodeRef::Borrowed(self), base);
         let mut places = Vec::new();
         while let Some(entry) = walk.next_entry() {
             if entry.is_deleted {
@@ -252,14 +250,6 @@ impl Node {
         let is_whole = live == seen_live && deleted == seen_deleted && live + deleted > 0;
         is_whole.then_some(last.unwrap_or(base))
     }
-
-    /// Moves a node that has a block of its own and is not shared.
-    pub(super) fn move_block(node: &mut Part<Self>, mover: &mut Mover<'_>) {
-        if !node.0.is_packed() {
-            mover.part(node);
-            node.unshared().into_iter().for_each(|node| mover.flat(&mut node.0, Listpack::as_bytes));
-        }
-    }
 }
 
 fn integer(element: Option<Element<'_>>) -> Option<i64> {
@@ -277,11 +267,11 @@ fn natural(element: Option<Element<'_>>) -> Option<usize> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryStart(At);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct StreamEntry<'a> {
     pub id: StreamId,
     pub(super) is_deleted: bool,
-    node: &'a Node,
+    node: NodeRef<'a>,
     flags: At,
     /// The first word. It is a value if the entry uses the fields of the master.
     words: At,
@@ -289,7 +279,7 @@ pub struct StreamEntry<'a> {
     master_fields: Option<At>,
 }
 
-impl<'a> StreamEntry<'a> {
+impl StreamEntry<'_> {
     pub(super) fn place(&self) -> EntryStart {
         EntryStart(self.flags)
     }
@@ -299,7 +289,7 @@ impl<'a> StreamEntry<'a> {
     }
 
     /// The alternating fields and values.
-    pub fn words(&self) -> impl Iterator<Item = Element<'a>> + use<'a> {
+    pub fn words(&self) -> impl Iterator<Item = Element<'_>> {
         let listpack = &self.node.0;
         let mut own = listpack.iter_from(self.words);
         let mut shared = self.master_fields.map(|at| listpack.iter_from(at));
@@ -311,9 +301,9 @@ impl<'a> StreamEntry<'a> {
 }
 
 /// An iterator over the entries of a node, including deleted ones.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Walk<'a> {
-    node: &'a Node,
+    node: NodeRef<'a>,
     base: StreamId,
     master: Option<Master>,
     /// The next element to read. Forwards, these are the flags of the next entry.
@@ -323,7 +313,7 @@ pub(super) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Starts at the first entry.
-    pub(super) fn forward(node: &'a Node, base: StreamId) -> Self {
+    pub(super) fn forward(node: NodeRef<'a>, base: StreamId) -> Self {
         let master = node.master();
         let at = master.and_then(|master| node.0.next(master.end));
         Self { node, base, master, at }
@@ -331,9 +321,9 @@ impl<'a> Walk<'a> {
 
     /// Starts at or before the first entry from `start` on. A consumer that follows a stream wants one of the
     /// last entries, so the search begins at the nearer end.
-    pub(super) fn forward_near(node: &'a Node, base: StreamId, start: StreamId) -> Self {
+    pub(super) fn forward_near(node: NodeRef<'a>, base: StreamId, start: StreamId) -> Self {
         let forward = Self::forward(node, base);
-        let mut backward = Self { at: node.0.last(), ..forward };
+        let mut backward = Self { at: forward.node.0.last(), ..forward.clone() };
         let distance = |from: StreamId, to: StreamId| {
             to.ms.checked_sub(from.ms).map(|ms| (ms, to.sequence.wrapping_sub(from.sequence)))
         };
@@ -354,8 +344,8 @@ impl<'a> Walk<'a> {
     }
 
     /// Starts at the last entry.
-    pub(super) fn backward(node: &'a Node, base: StreamId) -> Self {
-        Self { node, base, master: node.master(), at: node.0.last() }
+    pub(super) fn backward(node: NodeRef<'a>, base: StreamId) -> Self {
+        Self { base, master: node.master(), at: node.0.last(), node }
     }
 
     pub(super) fn next_entry(&mut self) -> Option<StreamEntry<'a>> {
@@ -395,6 +385,14 @@ impl<'a> Walk<'a> {
             (listpack.next(after)?, self.node.integer(Some(after)) as usize, None)
         };
         let is_deleted = bits & DELETED != 0;
-        Some(StreamEntry { id, is_deleted, node: self.node, flags, words, field_count, master_fields })
+        Some(StreamEntry {
+            id,
+            is_deleted,
+            node: self.node.clone(),
+            flags,
+            words,
+            field_count,
+            master_fields,
+        })
     }
 }

@@ -32,7 +32,8 @@ impl Packing {
 fn pack(tree: &mut Tree) -> usize {
     // The last node is not full yet.
     let full = tree.iter().rev().skip(1).take(NODES_MAX);
-    let loose = full.map(|(base, node)| (base, node.listpack())).take_while(|(_, node)| !node.is_packed());
+    let fresh = full.map_while(|(base, node)| Some((base, node.fresh()?.listpack())));
+    let loose = fresh.take_while(|(_, node)| !node.is_packed());
     let mut nodes: Vec<(StreamId, usize, usize)> =
         loose.map(|(base, node)| (base, node.packed_bytes(), node.size_bytes())).collect();
     nodes.reverse();

@@ -31,8 +31,9 @@ impl<'a> Seeker<'a> {
             let mut rest = self.log.entries(id, StreamId::MAX);
             Some((rest.next()?, rest))
         })?;
+        let found = (entry.id == id).then(|| entry.clone());
         self.place = Some((id, entry, rest));
-        (entry.id == id).then_some(entry)
+        found
     }
 }
 

@@ -35,7 +35,7 @@ fn check(log: &Log, model: &Model, rng: &mut Rng) {
 fn reloaded(log: &Log) -> Log {
     let mut copy = Log::default();
     for (base, node) in log.nodes() {
-        let listpack = Listpack::from_bytes(node.as_bytes()).expect("a listpack");
+        let listpack = Listpack::from_bytes(&node).expect("a listpack");
         copy.push_node(base, listpack).expect("a node");
     }
     copy.complete(log.len(), log.last_id(), Some(log.history())).expect("it is complete");
@@ -241,7 +241,7 @@ fn full_nodes_share_blocks() {
     for number in 0..3000 {
         log.append(StreamId::new(number + 1, 0), &[b"field", b"value:000000"], &limits).unwrap();
     }
-    let packed = |log: &Log| log.nodes().filter(|(_, node)| node.is_packed()).count();
+    let packed = |log: &Log| log.packed_len();
     assert_eq!(log.node_count(), 30);
     assert!(packed(&log) >= 18, "{}", packed(&log));
     assert_eq!(packed(&reloaded(&log)), packed(&log), "nodes of files are packed too");

@@ -6,27 +6,44 @@
 
 use super::id_map::{IdMap, Range};
 use super::node::Node;
+use super::stored::StoredNode;
 use crate::keyspace::LAZY_FREE_EFFORT;
 use crate::mover::Mover;
 use crate::removal::Removal;
 use crate::removed::Removed;
 use crate::sharing::{Contents, Part};
+use crate::types::chain::{Chain, Content, PLAIN_NODES_MAX, Place};
 use crate::types::scaled;
+use shoal_compression::Block;
 use shoal_formats::stream_id::StreamId;
 
 const KEY_BYTES: u32 = 16;
 
 /// Nodes in the order of their bases. Clones share them, and the functions that return `&mut Node` copy a
-/// shared node.
+/// shared node. The first and the last node are plain and untried, see [`Chain`].
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
-    nodes: IdMap<Part<Node>>,
+    nodes: IdMap<Part<StoredNode>>,
     radix_nodes: u64,
+    tried: usize,
+    /// No untried inner node has a lower base.
+    untried_from: StreamId,
+    /// The size of the last full node.
+    node_bytes: u32,
+    /// A node has been compressed. So the others must not keep a common block alive.
+    has_cold: bool,
 }
 
 impl Default for Tree {
     fn default() -> Self {
-        Self { nodes: IdMap::default(), radix_nodes: 1 }
+        Self {
+            nodes: IdMap::default(),
+            radix_nodes: 1,
+            tried: 0,
+            untried_from: StreamId::MIN,
+            node_bytes: 0,
+            has_cold: false,
+        }
     }
 }
 
@@ -45,56 +62,124 @@ impl Tree {
         self.nodes.size_bytes()
     }
 
-    pub(super) fn iter(&self) -> Range<'_, Part<Node>> {
+    pub(super) fn iter(&self) -> Range<'_, Part<StoredNode>> {
         self.nodes.from(StreamId::MIN)
     }
 
-    pub(super) fn first(&self) -> Option<(StreamId, &Part<Node>)> {
+    pub(super) fn first(&self) -> Option<(StreamId, &Part<StoredNode>)> {
         self.nodes.first_item()
     }
 
     pub(super) fn first_mut(&mut self) -> Option<(StreamId, &mut Node)> {
-        self.nodes.first_mut().map(|(base, node)| (base, node.edit()))
+        self.nodes.first_mut().map(|(base, node)| (base, node.edit().open()))
     }
 
-    pub(super) fn last(&self) -> Option<(StreamId, &Part<Node>)> {
+    pub(super) fn last(&self) -> Option<(StreamId, &Part<StoredNode>)> {
         self.iter().next_back()
     }
 
     pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut Node)> {
-        self.nodes.last_mut().map(|(base, node)| (base, node.edit()))
+        self.nodes.last_mut().map(|(base, node)| (base, node.edit().open()))
     }
 
     /// The nodes in which ids from `start` to `end` may be.
-    pub(super) fn range(&self, start: StreamId, end: StreamId) -> Range<'_, Part<Node>> {
+    pub(super) fn range(&self, start: StreamId, end: StreamId) -> Range<'_, Part<StoredNode>> {
         let base = self.nodes.at_or_before(start).map_or(start, |(base, _)| base);
         self.nodes.range(base, end.max(base))
     }
 
-    pub(super) fn around(&self, id: StreamId) -> Option<(StreamId, &Part<Node>)> {
+    pub(super) fn around(&self, id: StreamId) -> Option<(StreamId, &Part<StoredNode>)> {
         self.nodes.at_or_before(id)
     }
 
     pub(super) fn around_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Node)> {
-        self.nodes.at_or_before_mut(id).map(|(base, node)| (base, node.edit()))
+        let (base, node) = self.nodes.at_or_before_mut(id)?;
+        if node.is_tried() {
+            self.tried -= 1;
+            self.untried_from = self.untried_from.min(base);
+        }
+        Some((base, node.edit().open()))
+    }
+
+    /// Changes one of many nodes. A compressed one stays compressed, because all of them may not fit plain.
+    pub(super) fn edit_among_many(&mut self, base: StreamId, edit: impl FnOnce(&mut Node)) {
+        let was_cold = self.nodes.get(base).is_some_and(|node| matches!(**node, StoredNode::Cold(_)));
+        let Some((_, node)) = self.around_mut(base) else { return };
+        edit(node);
+        if was_cold {
+            self.close_provisionally(base.as_number());
+        }
+    }
+
+    /// Compresses the newest inner node of a long stream that is being built.
+    pub(super) fn shrink_newest(&mut self) {
+        if self.len() > PLAIN_NODES_MAX
+            && let Some((base, _)) = self.iter().nth_back(1)
+        {
+            self.close_provisionally(base.as_number());
+        }
     }
 
     /// The nodes whose bases are not below `start`.
-    pub(super) fn from(&self, start: StreamId) -> Range<'_, Part<Node>> {
+    pub(super) fn from(&self, start: StreamId) -> Range<'_, Part<StoredNode>> {
         self.nodes.from(start)
     }
 
     /// Inserts a node. Its base must be new.
     pub(super) fn insert(&mut self, base: StreamId, node: Node) {
         self.radix_nodes += self.radix_growth(base);
-        self.nodes.insert(base, Part::new(node));
+        self.untried_from = self.untried_from.min(base);
+        if let Some(full) = self.last().and_then(|(_, last)| last.fresh()) {
+            self.node_bytes = full.listpack().byte_len() as u32;
+        }
+        self.nodes.insert(base, Part::new(StoredNode::new(node)));
     }
 
-    pub(super) fn remove(&mut self, base: StreamId, removal: &mut Removal<Part<Node>>) {
+    pub(super) fn remove(&mut self, base: StreamId, removal: &mut Removal<Part<StoredNode>>) {
+        self.take(base, removal);
+        self.open_ends();
+    }
+
+    fn take(&mut self, base: StreamId, removal: &mut Removal<Part<StoredNode>>) {
         if let Some(node) = self.nodes.remove(base) {
             self.radix_nodes -= self.radix_growth(base);
+            self.tried -= usize::from(node.is_tried());
             removal.add(node, |node| (1, node.clone_bytes()));
         }
+    }
+
+    fn open_ends(&mut self) {
+        if let Some((base, _)) = self.first().filter(|(_, node)| node.fresh().is_none()) {
+            // The first node never becomes an inner one, unless `insert` lowers this bound.
+            let untried_from = self.untried_from;
+            self.around_mut(base);
+            self.untried_from = untried_from;
+        }
+        if let Some((base, node)) = self.last() {
+            if node.fresh().is_none() {
+                self.around_mut(base);
+            }
+            self.untried_from = self.untried_from.min(base);
+        }
+    }
+
+    /// Gives a plain node a block of its own.
+    fn unpack(&mut self, base: StreamId) {
+        if let Some((_, stored)) = self.nodes.at_or_before_mut(base)
+            && let Some(node) = stored.fresh().filter(|node| node.listpack().is_packed())
+        {
+            *stored = Part::new(StoredNode::new(node.clone()));
+        }
+    }
+
+    fn at(&self, place: Place) -> &StoredNode {
+        self.nodes.get(StreamId::of_number(place)).expect("the chain has returned this place")
+    }
+
+    /// The nodes from a base on, without the two ends.
+    fn inner_from(&self, start: StreamId) -> impl Iterator<Item = (StreamId, &Part<StoredNode>)> {
+        let ends = [self.nodes.first(), self.nodes.last()];
+        self.from(start).filter(move |(base, _)| !ends.contains(&Some(*base)))
     }
 
     /// Removes the first `count` nodes. Returns those that take long to free.
@@ -104,13 +189,18 @@ impl Tree {
         if count <= LAZY_FREE_EFFORT.max(self.len() / KEYS_PER_REMOVAL) {
             let mut removal = Removal::default();
             for _ in 0..count {
-                self.remove(self.nodes.first()?, &mut removal);
+                self.take(self.nodes.first()?, &mut removal);
             }
+            self.open_ends();
             return removal.finish();
         }
         let sample = self.iter().take(LAZY_FREE_EFFORT).map(|(_, node)| node.clone_bytes()).sum();
         let removed = self.nodes.take_first(count);
         self.radix_nodes = self.count_radix_nodes();
+        if self.tried > 0 {
+            self.tried -= removed.from(StreamId::MIN).filter(|(_, node)| node.is_tried()).count();
+        }
+        self.open_ends();
         let size_bytes = scaled(sample, LAZY_FREE_EFFORT, count) + removed.size_bytes();
         Some(Removed::new(removed, count, size_bytes))
     }
@@ -180,7 +270,64 @@ impl Tree {
     }
 
     pub(super) fn move_blocks(&mut self, at: u64, mover: &mut Mover<'_>) -> Option<u64> {
-        self.nodes.move_run(at, mover, Node::move_block)
+        self.nodes.move_run(at, mover, StoredNode::move_block)
+    }
+}
+
+impl Chain for Tree {
+    fn inner_len(&self) -> usize {
+        self.len().saturating_sub(2)
+    }
+
+    fn untried_len(&self) -> usize {
+        self.inner_len() - self.tried
+    }
+
+    fn node_bytes(&self) -> usize {
+        self.node_bytes as usize
+    }
+
+    fn next_untried(&mut self) -> Option<Place> {
+        let (base, _) = self.inner_from(self.untried_from).find(|(_, node)| !node.is_tried())?;
+        self.untried_from = base;
+        Some(base.as_number())
+    }
+
+    fn place_from(&self, place: Place, skipped: usize) -> Option<Place> {
+        self.inner_from(StreamId::of_number(place)).nth(skipped).map(|(base, _)| base.as_number())
+    }
+
+    fn content(&self, place: Place) -> Content<'_> {
+        self.at(place).content()
+    }
+
+    fn is_tried(&self, place: Place) -> bool {
+        self.at(place).is_tried()
+    }
+
+    fn close(&mut self, place: Place, block: Option<Block>) {
+        let base = StreamId::of_number(place);
+        self.has_cold |= block.is_some();
+        if self.has_cold {
+            self.nodes.first().into_iter().for_each(|first| self.unpack(first));
+        }
+        let Some((_, node)) = self.nodes.at_or_before_mut(base) else { return };
+        self.tried -= usize::from(node.is_tried());
+        match block {
+            Some(block) => *node = Part::new(node.to_cold(base, block)),
+            None if self.has_cold => {
+                *node = Part::new(StoredNode::Plain { node: Node::clone(&node.read()), is_tried: true });
+            }
+            None => node.edit().give_up(),
+        }
+        self.tried += usize::from(node.is_tried());
+        if !node.is_tried() {
+            self.untried_from = self.untried_from.min(base);
+        }
+    }
+
+    fn open(&mut self, place: Place) {
+        self.around_mut(StreamId::of_number(place));
     }
 }
 

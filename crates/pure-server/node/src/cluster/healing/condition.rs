@@ -44,7 +44,8 @@ impl ConditionWatch {
         view: &ClusterView,
     ) -> Condition {
         let now = below.now.monotonic;
-        let used_bytes = below.host.used_memory_bytes();
+        let balance = below.keys().compression_balance();
+        let used_bytes = below.host.used_memory_bytes().saturating_sub(balance.freeable_bytes);
         let config = below.config();
         let level = match config.durability {
             Durability::Async => Level::Async,
@@ -74,7 +75,7 @@ impl ConditionWatch {
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
             compresses: config.value_compression,
-            saved_bytes: coarse(below.keys().compression().map_or(0, |own| own.usage().saved_bytes())),
+            saved_bytes: coarse(balance.usage.saved_bytes() + balance.freeable_bytes),
             databases: config.database_count().into(),
             needed_databases: used.last().map_or(0, |(count, _)| count),
             logins,

@@ -9,7 +9,7 @@ use crate::replication::PrimaryConnection;
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 use shoal_state_machine::Now;
-use shoal_store::compression::Compression;
+use shoal_store::compression::Balance;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -181,7 +181,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_overhead_db_hashtable_rehashing", 0);
     lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);
     lines.field("compression_enabled", u8::from(node.base.config().value_compression));
-    write_compression(node.base.keys().compression(), lines);
+    write_compression(node.base.keys().compression_balance(), lines);
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(
         "lazyfreed_objects",
@@ -189,15 +189,19 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     );
 }
 
-fn write_compression(compression: Option<&Compression>, lines: &mut Lines) {
-    let usage = compression.map(Compression::usage).unwrap_or_default();
+fn write_compression(balance: Balance, lines: &mut Lines) {
+    let usage = balance.usage;
     lines.field("compressed_values", usage.values);
     lines.field("compressed_plain_bytes", usage.plain_bytes);
     lines.field("compression_saved_bytes", usage.saved_bytes());
+    lines.field("compression_held_bytes", usage.held_bytes());
+    lines.field("compression_waiting_bytes", balance.waiting_bytes);
+    lines.field("compression_freeable_bytes", balance.freeable_bytes);
     lines.field("compression_open_bytes", usage.open_bytes);
     lines.field("compression_dictionaries", usage.dictionaries);
     lines.field("compression_dictionary_bytes", usage.dictionary_bytes);
-    lines.field("compression_running", u8::from(compression.is_some_and(|own| !own.is_settled())));
+    lines.field("compression_exemplars", usage.exemplars);
+    lines.field("compression_running", u8::from(balance.is_running));
 }
 
 fn write_limit(base: &Base, lines: &mut Lines) {

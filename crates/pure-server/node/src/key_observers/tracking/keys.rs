@@ -56,7 +56,7 @@ impl TrackedKeys {
         ids.push(id);
         self.item_count += ids.len();
         let bytes: Vec<u8> = ids.iter().flat_map(|id| id.to_le_bytes()).collect();
-        self.keys.entry_mut(found).set_value(NewValue::Bytes(&bytes));
+        self.keys.edit_string(found, |entry| entry.set_value(NewValue::Bytes(&bytes)));
     }
 
     /// Removes a key. Returns the ids of its clients. `recent` is the database in which the key was probably

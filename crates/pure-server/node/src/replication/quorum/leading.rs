@@ -329,10 +329,10 @@ impl Leading {
         }
         let is_unrivalled = members.is_blocking(is_caught_up) && !reads_need_majority(below);
         let can_read = !is_full && unconfirmed_bytes == Some(0) && self.has_slots && is_unrivalled;
-        let patience_ms =
+        let extent_ms =
             if self.has_majority { below.config().durability_timeout_ms.into() } else { PATIENCE_MS };
         let refuses =
-            now.ms_since(self.excused_until.max(*self.stopped_since.get_or_insert(now))) >= patience_ms;
+            now.ms_since(self.excused_until.max(*self.stopped_since.get_or_insert(now))) >= extent_ms;
         below.set_gate(Some(Gate { stops: if can_read { Hold::Writes } else { Hold::All }, refuses }));
     }
 }

@@ -1,0 +1,96 @@
+//! Frees memory by compression, before the server evicts a key or refuses a write.
+//!
+//! ```text
+//!  over the limit ──▶ relief ──┬─ enough is free ──────────▶ all commands run
+//!                              ├─ more can be freed ───────▶ writers wait, and readers run
+//!                              └─ nothing is left to free ─▶ the server is full: `maxmemory-policy` applies
+//! ```
+
+use super::compression::start_training;
+use super::{Below, Housekeeping};
+use shoal_state_machine::Monotonic;
+use shoal_store::compression::{Awaited, Compression, Need, Relief};
+
+/// The values in use may stay plain in this part of a full cache.
+const SPARED_SHARE: u64 = 64;
+/// A full server has room again when this part of its limit is free, or can be freed.
+const ROOM_SHARE: u64 = 16;
+/// The time between two looks at a training for which writers wait.
+const TRAINING_POLL_MS: u64 = 2;
+
+/// The part of a relief that runs at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// Other clients get their turn after a slice.
+    Slice,
+    /// The caller cannot be deferred, so it also waits for a training.
+    Whole,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reliever {
+    /// The limit was exceeded although nothing was left to free, and the server has not had room since.
+    is_full: bool,
+    /// The time at which to look at the training for which writers wait.
+    poll_at: Option<Monotonic>,
+}
+
+impl Reliever {
+    pub fn wake_at(&self) -> Option<Monotonic> {
+        self.poll_at
+    }
+
+    pub fn note_full(&mut self) {
+        self.is_full = true;
+    }
+
+    pub fn reset(&mut self) {
+        *self = Self::default();
+    }
+
+    pub fn tick(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+        if self.is_full {
+            let limit_bytes = below.core.config.maxmemory_bytes;
+            let freeable_bytes = below.dataset.keys().compression_balance().freeable_bytes;
+            let needed_bytes = housekeeping.apparent_bytes(below).saturating_sub(freeable_bytes);
+            self.is_full = needed_bytes > limit_bytes - limit_bytes / ROOM_SHARE;
+        }
+    }
+
+    /// Compresses values until the counted memory is within `target_bytes`. Returns whether it has stopped
+    /// although more can be freed.
+    pub fn relieve(
+        &mut self,
+        below: &mut Below<'_>,
+        housekeeping: &Housekeeping,
+        target_bytes: u64,
+        extent: Extent,
+    ) -> bool {
+        self.poll_at = None;
+        let config = &below.core.config;
+        let spared_bytes = if self.is_full && config.may_evict() { target_bytes / SPARED_SHARE } else { 0 };
+        let refuses = config.maxmemory_bytes > 0 && !config.may_evict() && !below.is_replica();
+        let awaited = match (self.is_full, refuses) {
+            // Without `maxmemory` nothing would be lost.
+            (false, _) if config.maxmemory_bytes > 0 => Awaited::All,
+            (_, true) => Awaited::Overdue,
+            (_, false) => Awaited::None,
+        };
+        while let bytes @ 1.. = housekeeping.apparent_bytes(below).saturating_sub(target_bytes) {
+            match below.base.dataset.relieve(Need { bytes, awaited, spared_bytes }) {
+                Relief::Continues if extent == Extent::Slice => return true,
+                Relief::Enough | Relief::Continues => {}
+                Relief::AwaitsTraining if extent == Extent::Slice => {
+                    start_training(below);
+                    self.poll_at = Some(below.now.monotonic.plus_ms(TRAINING_POLL_MS));
+                    return true;
+                }
+                Relief::AwaitsTraining => {
+                    below.dataset.keys().compression().into_iter().for_each(Compression::finish_training);
+                }
+                Relief::Exhausted => break,
+            }
+        }
+        false
+    }
+}
