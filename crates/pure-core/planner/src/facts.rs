@@ -71,9 +71,11 @@ pub struct Facts {
     pub counted_memory_bytes: u64,
     /// 0 means no limit.
     pub memory_max_bytes: u64,
-    /// Whether `value-compression` is on, and the memory that it has saved.
+    /// Whether `value-compression` is on, the memory that it has saved, and the memory that it can still
+    /// free.
     pub compresses: bool,
     pub compression_saved_bytes: u64,
+    pub freeable_bytes: u64,
     /// The value of `maxmemory-policy`. Empty for a Sentinel.
     pub memory_policy: String,
     pub evicts: bool,
@@ -400,6 +402,7 @@ impl Facts {
             memory_max_bytes: number("maxmemory"),
             compresses: number("compression_enabled") == 1,
             compression_saved_bytes: number("compression_saved_bytes"),
+            freeable_bytes: number("compression_freeable_bytes"),
             memory_policy: text("maxmemory_policy").to_owned(),
             evicts: text("maxmemory_policy") != "noeviction",
             durability: Durability::read(info),
@@ -527,6 +530,17 @@ impl Facts {
         // Its own reading is often newer, so the greater offset counts.
         let follower = primary.followers.iter().find(|follower| follower.address == address);
         Some(primary.offset.saturating_sub(self.offset.max(follower.map_or(0, |follower| follower.offset))))
+    }
+
+    /// The counted memory that the server cannot free without deleting keys.
+    pub fn needed_memory_bytes(&self) -> u64 {
+        self.counted_memory_bytes.saturating_sub(self.freeable_bytes)
+    }
+
+    /// The counted memory that the data would take without compression. A snapshot has at most about this
+    /// size.
+    pub fn plain_memory_bytes(&self) -> u64 {
+        self.counted_memory_bytes.saturating_add(self.compression_saved_bytes)
     }
 
     pub fn has_full_disk(&self) -> bool {

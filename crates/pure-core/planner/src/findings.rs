@@ -343,7 +343,8 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     };
     let faults = facts.faults.iter().map(move |fault| Problem::Fault(node, *fault).at(Level::Critical));
     let can_fill_up = !facts.evicts && !facts.faults.contains(&NodeFault::Full);
-    let memory = if can_fill_up { percent(facts.counted_memory_bytes, facts.memory_max_bytes) } else { None };
+    let memory =
+        if can_fill_up { percent(facts.needed_memory_bytes(), facts.memory_max_bytes) } else { None };
     let memory = memory.map(|share| Problem::MemoryNear(node, share).at(Level::critical_if(share >= 100)));
     let clients = percent(facts.limited_clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
@@ -366,7 +367,7 @@ fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {
     if facts.has_full_disk() {
         return Some(Problem::DiskFull(node).at(Level::Warning));
     }
-    (free_bytes < facts.counted_memory_bytes).then(|| Problem::DiskNear(node, free_bytes).at(Level::Note))
+    (free_bytes < facts.plain_memory_bytes()).then(|| Problem::DiskNear(node, free_bytes).at(Level::Note))
 }
 
 fn may_run(node: &Node) -> bool {

@@ -111,10 +111,8 @@ pub(super) fn show(
         operator.print(&format!("Only the keys of database {} are copied.", numbers.join(" and ")));
     }
     writer.destination.require_database(last_database(source, choice)?)?;
-    let [needed_bytes, limit_bytes] =
-        [(&sides[0], "used_memory_dataset"), (&sides[1], "maxmemory")].map(|(primaries, field)| {
-            primaries.iter().map(|(_, info)| info_count(info, field)).fold(0, u64::saturating_add)
-        });
+    let limit_bytes = sum_of(&sides[1], "maxmemory");
+    let needed_bytes = needed_memory_bytes(&sides[0], &sides[1]);
     if choice.is_everything() && (1..needed_bytes).contains(&limit_bytes) {
         let needed = size_text(needed_bytes);
         let limit = size_text(limit_bytes);
@@ -137,6 +135,21 @@ pub(super) fn show(
     }
     operator.print(&action(start, options));
     Ok(settings)
+}
+
+/// The memory that the keys of the source will take in the destination.
+fn needed_memory_bytes<S>(source: &[(S, String)], destination: &[(S, String)]) -> u64 {
+    let used_bytes = sum_of(source, "used_memory_dataset");
+    if destination.iter().all(|(_, info)| info_count(info, "compression_enabled") == 1) {
+        used_bytes.saturating_sub(sum_of(source, "compression_freeable_bytes"))
+    } else {
+        used_bytes.saturating_add(sum_of(source, "compression_saved_bytes"))
+    }
+}
+
+/// The sum of a field of INFO over the primaries of one side.
+fn sum_of<S>(primaries: &[(S, String)], field: &str) -> u64 {
+    primaries.iter().map(|(_, info)| info_count(info, field)).fold(0, u64::saturating_add)
 }
 
 fn warn_about_clocks(source: &mut Side, destination: &mut Side, operator: &Operator) {

@@ -75,7 +75,7 @@ impl Held {
             let limit_bytes = (facts.memory_max_bytes / self.nodes as u64).saturating_mul(self.shares as u64);
             // A cache fills any limit.
             is_settled
-                && (facts.counted_memory_bytes < limit_bytes / 100 * percent || facts.evicts && overlaps)
+                && (facts.needed_memory_bytes() < limit_bytes / 100 * percent || facts.evicts && overlaps)
         })
     }
 }
