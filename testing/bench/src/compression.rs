@@ -1,11 +1,12 @@
-//! The command `cargo xtask compression`. It measures `value-compression` with data that real libraries have written.
+//! The command `cargo xtask compression`. It measures `value-compression` with data that real libraries have
+//! written.
 //!
 //! ```text
 //! libraries ──▶ Redis ──▶ datasets: files of commands ──▶ memory, cache, queues ──▶ tables
 //! ```
 //!
-//! All figures are the memory or the CPU time of a server. The speed of this client does not count, so the command
-//! does not need a release build of itself.
+//! All figures are the memory or the CPU time of a server. The speed of this client does not count, so the
+//! command does not need a release build of itself.
 
 mod cache;
 mod datasets;
@@ -98,7 +99,8 @@ fn count_keys(server: &Server) -> Outcome<i64> {
     connect(server.port)?.run(&["DBSIZE"])?.as_integer().ok_or_else(|| "DBSIZE gives no number".to_owned())
 }
 
-/// Waits until none of these Shoal servers compresses. All get the same requests, so the wait costs each the same CPU time.
+/// Waits until none of these Shoal servers compresses. All get the same requests, so the wait costs each the
+/// same CPU time.
 fn settle<'a>(servers: impl IntoIterator<Item = &'a Server>) -> Outcome<()> {
     let servers = Vec::from_iter(servers);
     let began = Instant::now();
@@ -124,8 +126,8 @@ impl<'a> CpuMeter<'a> {
         Self { server, living_threads: server.cpu(), all_threads: server.cpu_with_ended_threads() }
     }
 
-    /// The time since the start. The exact count lacks threads that have ended, such as that of a training. So the
-    /// coarse count replaces it if the difference is larger than the error.
+    /// The time since the start. The exact count lacks threads that have ended, such as that of a training.
+    /// So the coarse count replaces it if the difference is larger than the error.
     fn elapsed_us(&self) -> f64 {
         let exact = self.server.cpu().saturating_sub(self.living_threads);
         let coarse = self.server.cpu_with_ended_threads().saturating_sub(self.all_threads);

@@ -1,6 +1,7 @@
 //! Resident bytes per element of each data type.
 //!
-//! The figure is the growth of resident memory after the first 1000 elements, divided by the number of further ones.
+//! The figure is the growth of resident memory after the first 1000 elements, divided by the number of
+//! further ones.
 
 use super::loader::load;
 use super::report::Row;
@@ -13,7 +14,8 @@ use std::time::{Duration, Instant};
 /// Elements that are added, and left, before the measurement begins.
 const WARM: u64 = 1000;
 
-/// The memory has settled if it has not become smaller for this time. Allocators return unused pages in steps.
+/// The memory has settled if it has not become smaller for this time. Allocators return unused pages in
+/// steps.
 const SETTLED_AFTER: Duration = Duration::from_millis(2500);
 const SETTLING_LIMIT: Duration = Duration::from_secs(60);
 
@@ -138,7 +140,8 @@ fn bytes_per_element(kind: Kind, binary: &str, case: &Case, count: u64) -> Outco
     let add = |numbers| {
         load(server.port, numbers, case.request).map_err(|error| format!("{}, {kind:?}: {error}", case.name))
     };
-    // The first elements also load code, buffers and data of the allocator into memory. This memory must not count.
+    // The first elements also load code, buffers and data of the allocator into memory. This memory must not
+    // count.
     add(0..WARM)?;
     let before = server.resident_bytes();
     add(WARM..count)?;

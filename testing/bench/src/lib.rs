@@ -1,11 +1,13 @@
-//! The command `cargo xtask bench`. It compares Shoal with other servers, on the same machine in the same run.
+//! The command `cargo xtask bench`. It compares Shoal with other servers, on the same machine in the same
+//! run.
 //!
 //! ```text
 //! parts ──▶ report: rows ──▶ results: the data file ──▶ page, chart: documents and charts
 //! ```
 //!
-//! Absolute times depend on the machine, so only the ratio is significant. Rounds alternate between the servers, and medians
-//! are compared. The load generator runs on one core and the servers on another. The module of each part describes its method.
+//! Absolute times depend on the machine, so only the ratio is significant. Rounds alternate between the
+//! servers, and medians are compared. The load generator runs on one core and the servers on another. The
+//! module of each part describes its method.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
@@ -186,7 +188,8 @@ enum Measure {
     Long(fn(&str, Size) -> Outcome<Vec<Row>>),
     /// Takes the path of Shoal's program, followed by that of `--baseline` if there is one.
     Compared(fn(&[&str], Size) -> Outcome<Vec<Row>>),
-    /// Takes the programs of the profiles `release` and `dist`. The second build is slow, so only `--only` runs the part.
+    /// Takes the programs of the profiles `release` and `dist`. The second build is slow, so only `--only`
+    /// runs the part.
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
@@ -242,13 +245,16 @@ pub struct Options {
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
-    /// Run only these parts, and renew only their rows. The parts `churn`, `profiles`, `records` and `series` run only if they are named here.
+    /// Run only these parts, and renew only their rows. The parts `churn`, `profiles`, `records` and `series`
+    /// run only if they are named here.
     #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
-    /// Measure only these commands in the parts `commands`, `stalls` and `workloads`. Does not change the documents.
+    /// Measure only these commands in the parts `commands`, `stalls` and `workloads`. Does not change the
+    /// documents.
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     commands: Vec<String>,
-    /// The sizes of the datasets in the part `snapshots` [default: 1]. The machine needs twice as much memory.
+    /// The sizes of the datasets in the part `snapshots` [default: 1]. The machine needs twice as much
+    /// memory.
     #[arg(long, value_name = "GIB,GIB", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_gib: Vec<u16>,
     /// The numbers of elements in the part `stalls` [default: 1000000,10000000]
@@ -269,7 +275,8 @@ pub struct Options {
     /// The program to measure instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// An older program that the parts `pipelines` and `queues` measure in alternating rounds, and print as the peer
+    /// An older program that the parts `pipelines` and `queues` measure in alternating rounds, and print as
+    /// the peer
     #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
     /// The second program of the part `profiles`, instead of a new build with the profile `dist`
@@ -280,7 +287,8 @@ pub struct Options {
     render: bool,
 }
 
-/// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the documents.
+/// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the
+/// documents.
 pub fn run(options: Options) -> Outcome<()> {
     let (size, renews_documents) = (options.size(), !options.quick && options.commands.is_empty());
     let Options { json, only, profile, binary, baseline, dist_binary, render, .. } = options;
@@ -372,7 +380,8 @@ impl Peers {
     }
 }
 
-/// The program that the user has named, or a new build. The path is absolute, because some parts change the directory.
+/// The program that the user has named, or a new build. The path is absolute, because some parts change the
+/// directory.
 fn program(named: Option<PathBuf>, profile: &str) -> Outcome<String> {
     let path = if named.is_some() { workspace::program_or(named)? } else { workspace::program_of(profile)? };
     Ok(path.to_string_lossy().into_owned())

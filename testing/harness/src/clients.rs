@@ -1,4 +1,5 @@
-//! Client programs in other languages, with their packages. Installed packages stay in the build directory for the next run.
+//! Client programs in other languages, with their packages. Installed packages stay in the build directory
+//! for the next run.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -36,7 +37,8 @@ pub fn python_packages(name: &str, requirements: &Path) -> PathBuf {
     })
 }
 
-/// Unpacks the source package that a requirements file names. `packages` has what pip needs to read it. Returns its directory.
+/// Unpacks the source package that a requirements file names. `packages` has what pip needs to read it.
+/// Returns its directory.
 pub fn python_source(name: &str, requirements: &Path, packages: &Path) -> PathBuf {
     installed(name, &[requirements.to_path_buf()], |directory| {
         let path = format!("PYTHONPATH={}", packages.display());
@@ -64,7 +66,8 @@ pub fn node_program(project: &str, program: &str) -> PathBuf {
     node_project(&project.replace('/', "-"), &source(project)).join(program)
 }
 
-/// Installs the files of the directory `source` with the packages of its lock file. Returns the new directory.
+/// Installs the files of the directory `source` with the packages of its lock file. Returns the new
+/// directory.
 pub fn node_project(name: &str, source: &Path) -> PathBuf {
     let files = files(source);
     installed(name, &files, |directory| {
@@ -106,7 +109,8 @@ fn cache() -> PathBuf {
     directory
 }
 
-/// The directory with this name in the cache. `install` fills it when it is missing, or when `files` have changed.
+/// The directory with this name in the cache. `install` fills it when it is missing, or when `files` have
+/// changed.
 fn installed(name: &str, files: &[PathBuf], install: impl FnOnce(&Path)) -> PathBuf {
     let directory = cache().join(outside(name));
     let lock = File::create(cache().join(format!("{name}.lock"))).unwrap();

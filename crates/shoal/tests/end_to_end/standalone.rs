@@ -1,10 +1,13 @@
-//! Tests with a single server: configuration, supervisor, normal and abnormal ends, and output for other programs.
+//! Tests with a single server: configuration, supervisor, normal and abnormal ends, and output for other
+//! programs.
 
 mod check_tools;
 #[cfg(feature = "long-tests")]
 mod compression;
 mod configuration;
 mod existing_data;
+#[cfg(feature = "long-tests")]
+mod fitting;
 mod garbage;
 #[cfg(feature = "long-tests")]
 mod long_reads;

@@ -1,9 +1,10 @@
 //! The CPU time of a write to a full cache, against that of a write to a cache with room.
 //!
-//! Three servers with `value-compression` begin with the same compressed values. One is then limited to the memory that it
-//! uses, and one keeps its room. Both get the same writes at the same pace. A round lasts until compression has
-//! finished, so each figure includes the compression of its values. The third server gets no writes. Its CPU time is
-//! subtracted from that of the others, because the cost of the wait would otherwise move the ratio towards 1.
+//! Three servers with `value-compression` begin with the same compressed values. One is then limited to the
+//! memory that it uses, and one keeps its room. Both get the same writes at the same pace. A round lasts
+//! until compression has finished, so each figure includes the compression of its values. The third server
+//! gets no writes. Its CPU time is subtracted from that of the others, because the cost of the wait would
+//! otherwise move the ratio towards 1.
 
 use super::datasets::{DJANGO, Datasets, PAGES, Request};
 use super::{CpuMeter, count_keys, settle, start_shoal};

@@ -1,7 +1,8 @@
 //! The datasets, as files of commands in the build directory.
 //!
-//! The programs in `testing/bench/libraries` write into Redis, whose append-only file records the commands. That file has
-//! the effects of scripts instead of their calls, and the IDs of stream entries, so each replay gives the same data.
+//! The programs in `testing/bench/libraries` write into Redis, whose append-only file records the commands.
+//! That file has the effects of scripts instead of their calls, and the IDs of stream entries, so each replay
+//! gives the same data.
 
 use crate::loader::connect;
 use crate::server::{Core, Server};
@@ -61,7 +62,8 @@ enum Writer {
     Ruby,
     Php,
     Node,
-    /// The commands are made from those of [`ORDERS`], because the Redis of conda-forge lacks the JSON module.
+    /// The commands are made from those of [`ORDERS`], because the Redis of conda-forge lacks the JSON
+    /// module.
     Documents,
 }
 
@@ -175,8 +177,8 @@ fn all() -> impl Iterator<Item = Dataset> {
     MIX.into_iter().chain([PAGES])
 }
 
-/// Makes a time of expiry relative to `began_ms`, because the keys must not have expired in a later run. Drops the
-/// commands around a transaction, whose reply would hide an error.
+/// Makes a time of expiry relative to `began_ms`, because the keys must not have expired in a later run.
+/// Drops the commands around a transaction, whose reply would hide an error.
 fn replayable(mut request: Request, began_ms: u128) -> Option<Request> {
     if ["SELECT", "MULTI", "EXEC"].iter().any(|command| is_call(&request, command)) {
         return None;

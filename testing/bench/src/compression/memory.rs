@@ -1,6 +1,7 @@
 //! The memory of each dataset, above that of the empty server.
 //!
-//! Each dataset has its own servers. All of them run side by side, because compression waits for values to become idle.
+//! Each dataset has its own servers. All of them run side by side, because compression waits for values to
+//! become idle.
 
 use super::datasets::{CELERY_JOBS, DOCUMENTS, Dataset, Datasets, MIX, STREAMS};
 use super::{count_keys, send_all, settle, start_shoal};
@@ -111,7 +112,8 @@ impl Memory {
         })
     }
 
-    /// The first `INFO` allocates memory that does not belong to the data, such as a histogram of its latency.
+    /// The first `INFO` allocates memory that does not belong to the data, such as a histogram of its
+    /// latency.
     fn of_empty(server: &Server) -> Outcome<Self> {
         Self::of(server).and_then(|_| Self::of(server))
     }

@@ -1,7 +1,8 @@
 //! The CPU time of a short queue and of a consumer group that keeps up, with and without `value-compression`.
 //!
-//! Both servers first get a dataset of the same kind under other keys, so that compression has its dictionaries. Then each
-//! pipeline goes to both servers in turn, so a change of the machine's speed affects them equally.
+//! Both servers first get a dataset of the same kind under other keys, so that compression has its
+//! dictionaries. Then each pipeline goes to both servers in turn, so a change of the machine's speed affects
+//! them equally.
 
 use super::datasets::{CELERY_JOBS, Datasets, Request, STREAMS};
 use super::{CpuMeter, send_all, settle, start_shoal};

@@ -1,5 +1,5 @@
-//! Generates random commands from the command table. Its syntax gives valid commands. A change of one or two words gives
-//! invalid ones.
+//! Generates random commands from the command table. Its syntax gives valid commands. A change of one or two
+//! words gives invalid ones.
 //!
 //! ```text
 //!   families (which command) -> syntax (which arguments) -> values (which words) -> special (what belongs together)
@@ -100,8 +100,8 @@ pub struct Choice {
     #[arg(long, value_name = "PATH")]
     pub peer_binary: Option<PathBuf>,
     /// Draw only commands of these groups. The default is all groups, but `script` only with --forwarding.
-    /// The group `vectors` must be named, and needs `--peer redis8`. With `--peer previous`, the groups are `core`,
-    /// `script`, `json`, `sketches`, `timeseries`, `vectors`, `search` and `scans`.
+    /// The group `vectors` must be named, and needs `--peer redis8`. With `--peer previous`, the groups are
+    /// `core`, `script`, `json`, `sketches`, `timeseries`, `vectors`, `search` and `scans`.
     #[arg(long = "group", value_name = "G,G", value_delimiter = ',')]
     pub groups: Vec<String>,
     /// Do not draw these commands
@@ -122,7 +122,7 @@ pub struct Choice {
     /// The value of reply-slice-size for Shoal. A few bytes make most reads long.
     #[arg(long, value_name = "BYTES")]
     pub reply_slice_size: Option<u32>,
-    /// Shoal compresses each string and small hash after each use
+    /// Shoal compresses each value after each use
     #[arg(long = "compressed")]
     pub is_compressed: bool,
 }
@@ -151,12 +151,14 @@ impl Choice {
         if self.is_cluster { "{t}" } else { "" }
     }
 
-    /// Whether all connections use the first database. With users, the test corrects data on a connection of its own.
+    /// Whether all connections use the first database. With users, the test corrects data on a connection of
+    /// its own.
     fn has_one_database(&self) -> bool {
         self.is_cluster || self.has_users
     }
 
-    /// Whether a number of keys must always be right, because a server extracts the keys before it runs the command.
+    /// Whether a number of keys must always be right, because a server extracts the keys before it runs the
+    /// command.
     fn needs_exact_keys(&self) -> bool {
         self.has_one_database() || self.is_forwarded
     }
@@ -354,7 +356,8 @@ impl Generator {
         }
     }
 
-    /// The number of times that an argument is repeated. Keys and weights are repeated as often as the command has announced.
+    /// The number of times that an argument is repeated. Keys and weights are repeated as often as the
+    /// command has announced.
     fn repeats(&mut self, command: &str, argument: &Argument) -> u64 {
         if !argument.multiple {
             return 1;
@@ -388,8 +391,8 @@ impl Generator {
             ArgumentKind::Pattern => self.pick(values::PATTERNS),
             _ if name == "numkeys" => {
                 self.key_count = 1 + self.rng.below(3);
-                // The extraction of keys accepts any number in any form. So the number must be right where only the keys are
-                // extracted.
+                // The extraction of keys accepts any number in any form. So the number must be right where
+                // only the keys are extracted.
                 if !self.is_exact && self.rng.chance(1, 20) {
                     self.pick(values::INTEGERS)
                 } else {
@@ -418,7 +421,8 @@ impl Generator {
             ArgumentKind::UnixTime => self.pick(values::UNIX_SECONDS),
             _ if name == "serialized-value" => self.payload(),
             _ if name == "seconds" && command != "restore" => self.pick(values::SECONDS),
-            // Redis adds this time to the current time without an overflow check. The result of an overflow is undefined.
+            // Redis adds this time to the current time without an overflow check. The result of an overflow
+            // is undefined.
             _ if name == "ttl" => self.pick(&["0", "0", "1", "50000000", "5000000", "-1", "x"]),
             _ if name.contains("milliseconds") => self.milliseconds(),
             _ if name.contains("db") || name == "index" && command == "select" => self.database(),
@@ -518,7 +522,8 @@ impl Generator {
         payload
     }
 
-    /// Changes one or two words. A word is removed, duplicated, replaced or added, or the command gets an unknown name.
+    /// Changes one or two words. A word is removed, duplicated, replaced or added, or the command gets an
+    /// unknown name.
     fn spoil(&mut self, words: &mut Vec<Vec<u8>>) {
         for _ in 0..=self.rng.below(2) {
             let at = self.rng.index(words.len());

@@ -167,7 +167,8 @@ pub(super) enum Step {
     Leave(Who),
 }
 
-/// A node, by its role at the begin of an episode. The primary has rank 0. The Sentinels count as the shard after the last one.
+/// A node, by its role at the begin of an episode. The primary has rank 0. The Sentinels count as the shard
+/// after the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Who {
     pub shard: usize,
@@ -245,6 +246,9 @@ impl Plan {
         let compression = &mut Rng::new(seed ^ 0x7a73_7464);
         settings.directives.push(("value-compression", pick(compression, &["no", "yes"])));
         settings.directives.push(("value-compression-eager", pick(compression, &["no", "yes", "yes"])));
+        // Small nodes give even short lists and streams inner nodes to compress.
+        settings.directives.push(("list-max-listpack-size", pick(compression, &["-2", "1", "3"])));
+        settings.directives.push(("stream-node-max-entries", pick(compression, &["100", "1", "3"])));
         if rng.chance(1, 2) {
             settings.directives.push(TWO_DATABASES);
         }
@@ -338,7 +342,8 @@ impl Settings {
 }
 
 impl Episode {
-    /// The time of the first fault since the begin of the episode. Moving slots and coordinated failovers are not faults.
+    /// The time of the first fault since the begin of the episode. Moving slots and coordinated failovers are
+    /// not faults.
     pub fn first_fault_us(&self) -> Option<u64> {
         let is_fault = |step: &Step| match step {
             Step::Command(_, line) => line.ends_with("FORCE") || line.ends_with("TAKEOVER"),
@@ -402,7 +407,8 @@ impl<'a> Dice<'a> {
     fn mixture(&mut self) -> Vec<Step> {
         let mut faults: Vec<Step> =
             (0..pick(self.rng, &[0, 1, 1, 1, 2, 2, 3])).map(|_| self.fault()).collect();
-        // Data survive only if the other nodes of the shard keep them. So a node that loses writes is the only fault.
+        // Data survive only if the other nodes of the shard keep them. So a node that loses writes is the
+        // only fault.
         let storage = self.settings.storage;
         let is_lossy =
             |step: &Step| matches!(step, Step::Fault { fault, .. } if storage.loses_writes(*fault));
@@ -410,7 +416,8 @@ impl<'a> Dice<'a> {
         let mut steps = lossy.map(|index| vec![faults.swap_remove(index)]).unwrap_or(faults);
         let moves_slot = self.rng.chance(1, 2);
         steps.extend(moves_slot.then(|| self.move_of_slot()));
-        // TAKEOVER asks no other node. So it may take back a slot that has just moved, and no quorum can make it safe.
+        // TAKEOVER asks no other node. So it may take back a slot that has just moved, and no quorum can make
+        // it safe.
         let may_take_over = lossy.is_none() && !moves_slot;
         let primary = Who { shard: self.shard, rank: 0 };
         steps.extend(match self.rng.index(12) {
@@ -477,7 +484,8 @@ impl<'a> Dice<'a> {
         Who { shard: self.settings.shards, rank: self.rng.index(SENTINELS) }
     }
 
-    /// A migration takes about 60 ms. It begins early, so that most other steps hit it in the middle or soon after its end.
+    /// A migration takes about 60 ms. It begins early, so that most other steps hit it in the middle or soon
+    /// after its end.
     fn time_us(&mut self, step: &Step) -> u64 {
         let is_move = matches!(step, Step::MoveSlot { .. } | Step::MoveKeys { .. });
         let scale_us = if is_move { 10_000 } else { pick(self.rng, &[80_000, 80_000, 150_000, 300_000]) };
