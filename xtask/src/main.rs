@@ -37,7 +37,8 @@ enum Verb {
     Tidy,
     /// Kill servers under load, also on a disk that loses what was not synced, and compare their data
     Crash(crash::Options),
-    /// Run a cluster in network namespaces under faults and load, and check its data. Needs the rights of root.
+    /// Run a cluster in network namespaces under faults and load, and check its data. Needs the rights of
+    /// root.
     Chaos(chaos::Options),
     /// Lose each of three machines with `shoal up --join` in turn, while a client writes
     Machines(machines::Options),
@@ -53,7 +54,8 @@ enum Verb {
     Hostile(hostile::Options),
     /// Measure speed, memory and latency beside an installed redis-server
     Bench(bench::Options),
-    /// Measure the memory and CPU of value-compression with the data of real libraries, beside Redis and Valkey
+    /// Measure the memory and CPU of value-compression with the data of real libraries, beside Redis and
+    /// Valkey
     Compression(compression::Options),
     /// Make a Debian package, an archive and a container image
     Package(package::Options),
