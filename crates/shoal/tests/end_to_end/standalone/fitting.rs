@@ -127,7 +127,6 @@ impl Case {
         assert_eq!(target.call(&["DEBUG", "DIGEST"]), digest, "{name}");
         let percent = 100 * first_bytes.abs_diff(later_bytes).saturating_sub(OWN_STATE_BYTES)
             / first_bytes.min(later_bytes);
-        eprintln!("{percent} % apart: {name}");
         assert!(percent < DIFFERENCE_MAX_PERCENT, "{name}");
     }
 
