@@ -349,7 +349,10 @@ impl Below<'_> {
         self.budget.excess = None;
         match holder {
             Holder::Clients => self.evict_clients_for_budget(used_bytes - limit_bytes),
-            Holder::Snapshot => self.cancel_snapshot(),
+            Holder::Snapshot => {
+                self.base.snapshots.note_given_up();
+                self.cancel_snapshot();
+            }
             Holder::Replica | Holder::Export => {}
         }
     }

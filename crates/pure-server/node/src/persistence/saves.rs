@@ -170,7 +170,9 @@ impl Saves {
             }
             (SnapshotTarget::File, Err(reason)) => {
                 below.warn(&format!("Background saving error: {reason}"));
-                if !snapshot.is_cancelled {
+                if snapshot.is_given_up {
+                    self.record_failure("the snapshot has exceeded the memory budget");
+                } else if !snapshot.is_cancelled {
                     self.record_failure(reason);
                 }
                 self.was_stopped = snapshot.is_cancelled;

@@ -25,6 +25,8 @@ pub(crate) struct RunningSnapshot {
     pub rdb_version: u16,
     /// The node has stopped the snapshot, so its end is not a failure.
     pub is_cancelled: bool,
+    /// The memory budget has cancelled it, so it counts as failed.
+    pub is_given_up: bool,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +84,7 @@ impl Snapshots {
             keys: dataset.keys().len() as u64,
             rdb_version,
             is_cancelled: false,
+            is_given_up: false,
         });
         Ok(start)
     }
@@ -105,8 +108,13 @@ impl Snapshots {
         keys.continue_walk(u64::MAX, &mut |batch| shell.write(batch));
         shell.close();
         let rdb_version = version_to_write(context.options.store.rdb_version, keys.features());
-        self.running =
-            Some(RunningSnapshot { target, keys: keys.len() as u64, rdb_version, is_cancelled: false });
+        self.running = Some(RunningSnapshot {
+            target,
+            keys: keys.len() as u64,
+            rdb_version,
+            is_cancelled: false,
+            is_given_up: false,
+        });
         Ok(start)
     }
 
@@ -134,6 +142,10 @@ impl Snapshots {
         dataset.abandon_walk();
         self.walk = None;
         self.has_marks = true;
+    }
+
+    pub fn note_given_up(&mut self) {
+        self.running.iter_mut().for_each(|snapshot| snapshot.is_given_up = true);
     }
 
     /// Stops a snapshot that is no longer needed. The shell still reports its end.
