@@ -92,6 +92,8 @@ pub struct Facts {
     pub has_append_only_file: bool,
     /// The free space of the disk with the node's files.
     pub disk_free_bytes: Option<u64>,
+    /// The same for a server with compression that writes files only on request.
+    pub unused_disk_free_bytes: Option<u64>,
     /// A search index is incomplete, because its scan lacks memory.
     pub has_paused_index: bool,
     /// The losses of data that are neither recovered nor dismissed.
@@ -408,6 +410,8 @@ impl Facts {
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
+            unused_disk_free_bytes: info_field(info, "unused_disk_free_bytes")
+                .and_then(|text| text.parse().ok()),
             has_paused_index: number("search_indexes_without_memory") > 0,
             losses: Loss::all_in(info),
             kept_file: words("rdb_kept_file"),

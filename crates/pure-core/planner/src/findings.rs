@@ -363,7 +363,7 @@ fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {
     if has_failed {
         return None;
     }
-    let free_bytes = facts.disk_free_bytes?;
+    let free_bytes = facts.disk_free_bytes.or(facts.unused_disk_free_bytes)?;
     if facts.has_full_disk() {
         return Some(Problem::DiskFull(node).at(Level::Warning));
     }

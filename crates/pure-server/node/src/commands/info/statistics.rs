@@ -22,6 +22,13 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     if let Some(bytes) = writes_files.then(|| host.process().disk_free_bytes()).flatten() {
         lines.field("disk_free_bytes", bytes);
     }
+    // A snapshot on request can be much larger than the memory of such a server suggests.
+    if !writes_files
+        && config.value_compression
+        && let Some(bytes) = host.process().disk_free_bytes()
+    {
+        lines.field("unused_disk_free_bytes", bytes);
+    }
     if writes_files && host.process().is_directory_deleted() {
         lines.field("dir_deleted", 1);
     }
