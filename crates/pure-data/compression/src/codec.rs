@@ -98,7 +98,7 @@ impl Codec {
                 self.try_new(number, plain)?;
             } else if let Some(owner) = owner {
                 let share = self.best.frame.len() as f32 / Exemplar::cost_bytes(plain) as f32;
-                if self.rents.pay(&features, owner as u16, share) && self.exemplars.has_room() {
+                if self.exemplars.has_room() && self.rents.pay(&features, owner as u16, share) {
                     self.exemplars.add(Exemplar::new(plain, &self.ledger), &features, &self.tables);
                 }
             }
@@ -130,8 +130,9 @@ impl Codec {
     }
 
     /// Retires the next exemplar if it saves less than it costs. `next` begins at 0.
-    /// Returns whether values still use a retired one, or `None` behind the last exemplar.
-    pub fn prune(&mut self, next: &mut u64) -> Option<bool> {
+    /// Returns its size if it is retired and values still use it, or else 0. Returns `None` behind the last
+    /// one.
+    pub fn prune(&mut self, next: &mut u64) -> Option<u64> {
         let number = self.exemplars.next_from(*next)?;
         *next = number + 1;
         let exemplar = Arc::clone(&self.exemplars.member(number).exemplar);
@@ -140,18 +141,18 @@ impl Codec {
         if frame_bytes >= NEGLIGIBLE_FACTOR * cost_bytes
             || self.encode(&exemplar.bytes, Some(number)).is_none()
         {
-            return Some(false);
+            return Some(0);
         }
         // Without the exemplar, its values would shrink as much as it does itself.
         let share = self.best.frame.len() as f32 / exemplar.bytes.len() as f32;
         let earned_share =
             (exemplar.plain_bytes.read() as f32 * share - frame_bytes as f32) / cost_bytes as f32;
         if earned_share >= 1.0 {
-            return Some(false);
+            return Some(0);
         }
         self.rents.refund(&self.exemplars.member(number).features, earned_share);
         self.exemplars.retire(number);
-        Some(frame_bytes > 0)
+        Some(if frame_bytes > 0 { cost_bytes } else { 0 })
     }
 
     /// Retires the dictionary and all exemplars. Each is freed with its last value.
@@ -216,13 +217,16 @@ impl Codec {
         features
     }
 
-    /// Gives `other` the difference to an exemplar.
+    /// Gives `other` the difference to an exemplar. For a rather short value it must be small, because the
+    /// dictionary serves a loose likeness better.
     fn is_shorter_with(&mut self, number: u64, plain: &[u8]) -> bool {
         let exemplar = &self.exemplars.member(number).exemplar.bytes;
         self.differ.compare(number, exemplar, plain, &mut self.other.delta);
         self.other.exemplar = Some(number);
         self.read_bytes += plain.len() as u64 / 4;
-        is_smaller(&self.other.delta.bytes, self.best.input(plain))
+        let max_bytes = if plain.len() < 2 * LONG_BYTES { plain.len() / 2 } else { plain.len() };
+        self.other.delta.bytes.len() < max_bytes
+            && is_smaller(&self.other.delta.bytes, self.best.input(plain))
     }
 
     /// The first value that resembles a new exemplar decides whether it stays.

@@ -1,6 +1,7 @@
 //! All that is needed to read a frame, on any thread. Each compressed value owns a share of it.
 
 use crate::delta;
+use crate::header;
 use crate::ledger::{Counter, Ledger};
 use std::cell::RefCell;
 use std::fmt;
@@ -8,8 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use zstd::zstd_safe::{DCtx, DDict};
 
-/// The first bytes of each frame of zstd. A stored frame lacks them.
-pub(crate) const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// With this much room behind its output, zstd can copy in whole vectors up to the last byte.
 const SLACK_BYTES: usize = 64;
 /// The memory of an exemplar besides its bytes. Most of it is in the index of features.
@@ -162,7 +161,7 @@ impl fmt::Debug for Dictionary {
 
 /// Undoes zstd. The result has at most `max_bytes`.
 pub(crate) fn decode(tables: Option<&DDict<'_>>, frame: &[u8], max_bytes: usize) -> Vec<u8> {
-    let whole = [&MAGIC, frame].concat();
+    let whole = header::restore(frame);
     let mut output = Vec::with_capacity(max_bytes + SLACK_BYTES);
     let result = CONTEXT.with_borrow_mut(|context| match tables {
         Some(tables) => context.decompress_using_ddict(&mut output, &whole, tables),

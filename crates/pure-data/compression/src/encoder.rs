@@ -1,6 +1,6 @@
 //! The step of zstd, with one trained dictionary or with none.
 
-use crate::dictionary::MAGIC;
+use crate::header;
 use zstd::zstd_safe::{CCtx, CDict, CParameter, compress_bound};
 
 pub(crate) const LEVEL: i32 = 3;
@@ -30,7 +30,7 @@ impl Encoder {
             self.context.ref_cdict(tables).ok()?;
         }
         self.context.compress2(frame, input).ok()?;
-        frame.drain(..MAGIC.len());
+        header::shorten(frame);
         Some(())
     }
 

@@ -5,8 +5,9 @@ use crate::features::Features;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Further templates are compressed without an exemplar.
-const EXEMPLARS_MAX: usize = 16_384;
+/// Further templates are compressed without an exemplar. The rents find this many in any order of the values,
+/// but many more only if similar values follow each other. The memory would then depend on that order.
+const EXEMPLARS_MAX: usize = 512;
 /// One common feature can be an accident.
 const VOTES_MIN: usize = 2;
 /// A value tests a new exemplar if they have this part of its features in common.

@@ -15,6 +15,7 @@ mod dictionary;
 mod encoder;
 mod exemplars;
 mod features;
+mod header;
 mod ledger;
 mod rents;
 mod training;

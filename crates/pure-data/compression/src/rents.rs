@@ -7,6 +7,8 @@
 use crate::features::Features;
 
 const PLACES: usize = 1 << 15;
+/// Only one in this many features gets a place. So the places reach about 2,000 values back.
+const REMEMBERED_SHARE: u16 = 2;
 /// The rent that equals the price of an exemplar.
 const PRICE: f32 = u16::MAX as f32;
 /// One common feature can be an accident.
@@ -31,18 +33,18 @@ impl Rents {
     /// Records a value whose frame has this share of an exemplar's price. Returns whether to buy one.
     pub fn pay(&mut self, features: &Features, owner: u16, frame_share: f32) -> bool {
         self.0.resize(PLACES, Place::default());
-        let places = features.iter().map(|feature| (self.0[place_of(feature)], tag_of(feature)));
+        let places = remembered(features).map(|feature| (self.0[place_of(feature)], tag_of(feature)));
         let known = places.filter(|(place, tag)| place.tag == *tag && place.owner != owner);
         let mut rents = Vec::from_iter(known.map(|(place, _)| place.rent));
         rents.sort_unstable();
         let total = (rents.len() >= KNOWN_MIN).then(|| {
-            let common_share = BYTES_PER_PIECE * rents.len() as f32 / features.iter().len() as f32;
+            let common_share = BYTES_PER_PIECE * rents.len() as f32 / remembered(features).count() as f32;
             let own = PRICE * frame_share * common_share.min(1.0);
             // The first value of a kind could not know that it was paying.
             f32::from(rents[rents.len() / 2]).max(own) + own
         });
         let is_bought = total.is_some_and(|total| total >= PRICE);
-        for feature in features.iter() {
+        for feature in remembered(features) {
             let place = &mut self.0[place_of(feature)];
             if place.tag == tag_of(feature) {
                 place.owner = owner;
@@ -60,7 +62,7 @@ impl Rents {
     /// Keeps the share of its price that an exemplar had earned when it was given up.
     pub fn refund(&mut self, features: &Features, earned_share: f32) {
         self.0.resize(PLACES, Place::default());
-        for feature in features.iter() {
+        for feature in remembered(features) {
             let rent = (PRICE * earned_share) as u16;
             self.0[place_of(feature)] = Place { tag: tag_of(feature), owner: 0, rent };
         }
@@ -69,6 +71,10 @@ impl Rents {
     pub fn size_bytes(&self) -> usize {
         self.0.capacity() * size_of::<Place>()
     }
+}
+
+fn remembered(features: &Features) -> impl Iterator<Item = u32> {
+    features.iter().filter(|feature| tag_of(*feature).is_multiple_of(REMEMBERED_SHARE))
 }
 
 fn place_of(feature: u32) -> usize {

@@ -105,6 +105,15 @@ impl FlatValue for Document {
     fn flatten(&self) -> Cow<'_, [u8]> {
         self.0.flatten()
     }
+
+    fn owners(&self) -> usize {
+        match &self.0 {
+            Value::Packed(_) => 1,
+            Value::Text(text) => text.owners(),
+            Value::Array(array) => array.owners(),
+            Value::Object(object) => object.owners(),
+        }
+    }
 }
 
 /// The order of members does not count. After the same deletion, Redis has another order than Shoal.

@@ -81,6 +81,10 @@ impl<T: Contents> Part<T> {
         &mut Arc::make_mut(&mut self.0).0
     }
 
+    pub fn owners(&self) -> usize {
+        Arc::count(&self.0)
+    }
+
     /// The contents, unless they are shared.
     #[inline]
     pub fn unshared(&mut self) -> Option<&mut T> {

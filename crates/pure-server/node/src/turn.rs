@@ -64,6 +64,10 @@ impl Service for Node {
         if self.eviction.is_running() && !below.is_script_running() {
             self.evict(now, host, None);
         }
+        if self.eviction.is_full() {
+            let housekeeping = self.housekeeping();
+            self.eviction.look_for_room(&mut self.base.below(now, host), &housekeeping);
+        }
         self.compress_excess(now, host, Extent::Slice);
         self.coordinate(now, host);
         let below = &mut self.base.below(now, host);
@@ -659,8 +663,7 @@ impl Node {
             host.process().tick(now.monotonic);
             let period_us = 1_000_000 / u64::from(self.config().hz.max(1));
             self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
-            let housekeeping = self.housekeeping();
-            self.eviction.tick(&mut self.base.below(now, host), &housekeeping);
+            self.eviction.tick(&mut self.base);
             self.expiry.begin_period(self.base.config(), period_us);
             let below = &mut self.base.below(now, host);
             self.defragmentation.begin_period(below, period_us);

@@ -36,6 +36,8 @@ const IDLE_PERCENT: u64 = 90;
 /// A candidate waits between once and twice this time. If no command uses any key for that long, all are
 /// ripe.
 const RIPENING_US: u64 = 5_000_000;
+/// A full cache frees this much at once.
+const BATCH_BYTES: u64 = 64 << 10;
 /// A load spends up to this many times the work for its new values on the upkeep.
 const LOAD_UPKEEP_FACTOR: u64 = 4;
 
@@ -207,9 +209,13 @@ impl Compression {
     /// Candidates need not be ripe.
     pub(crate) fn relieve(&mut self, databases: &mut [Database], need: Need) -> Relief {
         let began = self.treatment.work();
+        let waiting_bytes: u64 = candidates(databases).map(Candidates::waiting_bytes).sum();
+        let takes_candidates = need.spared_bytes == 0 || waiting_bytes > need.spared_bytes;
+        // Several values in a row find the dictionary in the processor's cache.
+        let wanted_bytes = need.bytes.max(need.spared_bytes.min(BATCH_BYTES));
         let mut freed_bytes = 0;
-        while freed_bytes < need.bytes && self.treatment.work() - began < SLICE_WORK {
-            match self.free_some(databases, need) {
+        while freed_bytes < wanted_bytes && self.treatment.work() - began < SLICE_WORK {
+            match self.free_some(databases, need, takes_candidates) {
                 Progress::Step(bytes) => freed_bytes += bytes,
                 Progress::AwaitsTraining => return Relief::AwaitsTraining,
                 Progress::Done => return Relief::Exhausted,
@@ -292,13 +298,11 @@ impl Compression {
     }
 
     /// Takes the cheapest step that frees memory.
-    fn free_some(&mut self, databases: &mut [Database], need: Need) -> Progress {
+    fn free_some(&mut self, databases: &mut [Database], need: Need, takes_candidates: bool) -> Progress {
         let waiting_bytes =
             |index: &usize| databases[*index].candidates().map_or(0, Candidates::waiting_bytes);
         let indexes = (0..databases.len()).filter(|index| has_candidates(&databases[*index]));
-        let is_spared = need.spared_bytes > 0
-            && indexes.clone().map(|index| waiting_bytes(&index)).sum::<u64>() <= need.spared_bytes;
-        if !is_spared && let Some(index) = indexes.max_by_key(waiting_bytes) {
+        if takes_candidates && let Some(index) = indexes.max_by_key(waiting_bytes) {
             return Progress::Step(self.take_candidate(databases, index, true));
         }
         if self.open_values.bytes() > need.spared_bytes
@@ -334,7 +338,7 @@ impl Compression {
             let node =
                 has_nodes.then(|| database.reform_chain(found, |chain| chain.next_untried())).flatten();
             let spot = Spot { database: index, found, node: node.flatten() };
-            saved_bytes = self.treatment.compress_new(databases, spot, handle);
+            saved_bytes = self.treatment.compress_new(databases, spot);
         }
         if found.is_none_or(|found| !databases[index].entry(found).is_waiting()) {
             databases[index].candidates_mut().into_iter().for_each(Candidates::pop);

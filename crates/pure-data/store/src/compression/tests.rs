@@ -375,3 +375,50 @@ fn random_bytes_stay_plain() {
     assert_eq!((usage(&fixture).values, usage(&fixture).dictionaries), (0, 0));
     assert!(!fixture.keyspace.compression_balance().is_running);
 }
+
+#[test]
+fn copies_that_share_their_nodes_do_not_grow() {
+    let mut fixture = Fixture::default();
+    fixture.keyspace.set_compression(Mode::On);
+    for number in 0..200 {
+        run(&mut fixture, &["RPUSH", "list", &record(1, number)]);
+        run(&mut fixture, &["XADD", "stream", "*", "field", &record(1, number)]);
+    }
+    for copy in 0..20 {
+        fixture.check_all(&[
+            (&format!("COPY list list{copy}"), ":1"),
+            (&format!("COPY stream stream{copy}"), ":1"),
+        ]);
+    }
+    fixture.keyspace.compress_fully();
+    // The 21 frames of a node may replace its one plain block only if they are smaller.
+    let Balance { usage, waiting_bytes, .. } = fixture.keyspace.compression_balance();
+    assert!(usage.held_bytes() <= usage.plain_bytes / 21 && waiting_bytes == 0, "{usage:?}");
+    assert_tally(fixture.keyspace.database(0));
+}
+
+#[test]
+#[ignore = "long"]
+fn the_flush_of_another_database_takes_no_memory_that_is_not_free() {
+    for room_bytes in [0, ROOM_BYTES] {
+        let mut fixture = Fixture::default();
+        fixture.keyspace.set_compression(Mode::On);
+        for number in 0..1000 {
+            let page = String::from_iter((0..10).map(|part| record(number % 50 * 10 + part, 0)))
+                + &record(1, number as usize);
+            run(&mut fixture, &["SET", &number.to_string(), &page]);
+        }
+        fixture.check("SELECT 1", "+OK");
+        run(&mut fixture, &["SET", "other", &record(1, 0)]);
+        pass(&mut fixture, 10, ROOM_BYTES);
+        let before = usage(&fixture);
+        fixture.check("FLUSHDB SYNC", "+OK");
+        pass(&mut fixture, 10, room_bytes);
+        assert!(
+            usage(&fixture).held_bytes() < before.held_bytes() * 11 / 10,
+            "{before:?}, {:?}",
+            usage(&fixture)
+        );
+        assert!(!fixture.keyspace.compression_balance().is_running);
+    }
+}

@@ -2,12 +2,14 @@
 
 use super::Mode;
 use super::tour::Spot;
-use crate::database::{Database, Handle};
-use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Flat};
+use crate::database::Database;
+use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Flat, Text, Value};
+use crate::module::FlatValue;
 use crate::table::Item;
 use crate::types::chain::{self, Content};
 use shoal_compression::{Block, Codec, Samples, looks_random};
 use std::borrow::Cow;
+use std::sync::Arc;
 
 /// A shorter value hardly pays for the word of its dictionary.
 pub(super) const PLAIN_MIN_BYTES: usize = 64;
@@ -92,10 +94,9 @@ impl Treatment {
     }
 
     /// Tries a candidate. Returns the saved bytes.
-    pub fn compress_new(&mut self, databases: &mut [Database], spot: Spot, handle: Handle) -> u64 {
-        self.nodes += u64::from(spot.node.is_some());
-        let owner = if spot.node.is_some() { self.nodes } else { handle.owner() };
-        let (before, after) = self.compress(databases, spot, Some(owner));
+    pub fn compress_new(&mut self, databases: &mut [Database], spot: Spot) -> u64 {
+        let owner = self.owner_of(spot);
+        let (before, after) = self.compress(databases, spot, Some(owner), 0);
         let saved_bytes = before.held_bytes().saturating_sub(after.held_bytes()) as u64;
         self.changed_bytes += after.held_bytes() as u64;
         self.recent_plain_bytes += before.plain_bytes as u64;
@@ -107,13 +108,17 @@ impl Treatment {
         saved_bytes
     }
 
-    /// Tries a value again that is not a candidate. Returns the saved bytes.
-    pub fn review(&mut self, databases: &mut [Database], spot: Spot) -> u64 {
-        let (before, after) = self.compress(databases, spot, None);
-        let saved_bytes = before.held_bytes().saturating_sub(after.held_bytes()) as u64;
+    /// Tries a value again that is not a candidate. The memory may grow by `room_bytes`, so that a retired
+    /// dictionary or exemplar becomes free. With `learns`, the value can become an exemplar.
+    /// Returns the saved bytes, which can be negative.
+    pub fn review(&mut self, databases: &mut [Database], spot: Spot, room_bytes: u64, learns: bool) -> i64 {
+        let owner = (learns && room_bytes > 2 * COMPRESSED_MAX_BYTES as u64).then(|| self.owner_of(spot));
+        let exemplar_bytes = self.codec.usage().exemplar_bytes;
+        let (before, after) = self.compress(databases, spot, owner, room_bytes / 2);
+        let bought_bytes = self.codec.usage().exemplar_bytes.saturating_sub(exemplar_bytes);
         // A review that saves much changes the samples, so a further cycle can gain more.
-        self.changed_bytes += saved_bytes;
-        saved_bytes
+        self.changed_bytes += before.held_bytes().saturating_sub(after.held_bytes()) as u64;
+        before.held_bytes() as i64 - after.held_bytes() as i64 - bought_bytes as i64
     }
 
     /// Takes a sample. Returns the present size, and the size that a review would give.
@@ -125,7 +130,10 @@ impl Treatment {
         };
         self.begin(spot, plain.len());
         let frame_bytes = self.codec.sample(&plain, samples);
-        let best = frame_bytes.filter(|bytes| self.is_worthwhile(&entry, plain.len(), *bytes));
+        let owners = owners_of(&entry, spot);
+        let best = frame_bytes
+            .map(|bytes| total_bytes(bytes, owners))
+            .filter(|bytes| self.is_worthwhile(&entry, plain.len(), *bytes));
         (sizes, best.unwrap_or(usize::MAX).min(sizes.held_bytes()))
     }
 
@@ -144,17 +152,39 @@ impl Treatment {
         }
     }
 
-    /// Returns the sizes before and after.
-    fn compress(&mut self, databases: &mut [Database], spot: Spot, owner: Option<u64>) -> (Sizes, Sizes) {
+    fn owner_of(&mut self, spot: Spot) -> u64 {
+        self.nodes += u64::from(spot.node.is_some());
+        if spot.node.is_some() { self.nodes } else { spot.found.handle().owner() }
+    }
+
+    /// A value keeps its form if the new one would take more than `room_bytes` in addition. Returns the sizes
+    /// before and after.
+    fn compress(
+        &mut self,
+        databases: &mut [Database],
+        spot: Spot,
+        owner: Option<u64>,
+        room_bytes: u64,
+    ) -> (Sizes, Sizes) {
         let database = &mut databases[spot.database];
         let before = sizes_of(&database.entry(spot.found), spot);
         let counted_bytes = self.codec.frame_bytes();
+        // Each copy of a shared value would get a new form of its own.
+        let owners = owners_of(&database.entry(spot.found), spot);
+        let (owner, room_bytes) = if owners > 1 { (None, 0) } else { (owner, room_bytes) };
+        let is_eager = self.mode == Mode::Eager;
+        let fits = |bytes: usize| {
+            is_eager || total_bytes(bytes, owners).saturating_sub(before.held_bytes()) as u64 <= room_bytes
+        };
         if let Some(node) = spot.node {
             let block = self.new_block(&database.entry(spot.found), spot, owner);
-            database.reform_chain(spot.found, |chain| chain.close(node, block));
+            let is_taken = fits(block.as_ref().map_or(before.plain_bytes, Block::frame_bytes));
+            database.reform_chain(spot.found, |chain| {
+                if is_taken { chain.close(node, block) } else { chain.keep(node) }
+            });
         } else {
             let replacement = self.new_entry(&database.entry(spot.found), spot, owner);
-            database.reform(spot.found, replacement);
+            database.reform(spot.found, replacement.filter(|new| fits(sizes_of_whole(new).held_bytes())));
         }
         self.framed_bytes += self.codec.frame_bytes().wrapping_sub(counted_bytes).cast_signed();
         (before, sizes_of(&database.entry(spot.found), spot))
@@ -219,6 +249,23 @@ pub(super) fn sizes_of_whole(entry: &Entry) -> Sizes {
 pub(super) fn content_of(entry: &Entry, spot: Spot) -> Option<Content<'_>> {
     let node = spot.node?;
     chain::of(entry.value()).map(|chain| chain.content(node))
+}
+
+/// The number of keys, replies and views that share the memory of a value or a node.
+pub(super) fn owners_of(entry: &Entry, spot: Spot) -> usize {
+    match (entry.plain_value(), spot.node) {
+        (Some(value), Some(node)) => chain::of(value).map_or(1, |chain| chain.owners(node)),
+        (Some(Value::String(Text::Shared(bytes))), None) => Arc::strong_count(bytes),
+        (Some(Value::Module(module)), None) => module.value().as_flat().map_or(1, FlatValue::owners),
+        _ => 1,
+    }
+}
+
+/// The memory if each owner has a form of this size.
+fn total_bytes(bytes: usize, owners: usize) -> usize {
+    /// The memory that a node needs besides its frame.
+    const NODE_OVERHEAD_BYTES: usize = 96;
+    bytes + (owners - 1) * (bytes + NODE_OVERHEAD_BYTES)
 }
 
 fn bytes_of(entry: &Entry, spot: Spot) -> Option<Cow<'_, [u8]>> {

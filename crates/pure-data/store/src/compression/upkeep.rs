@@ -45,6 +45,10 @@ pub(super) struct Upkeep {
     rested_us: u64,
     /// Values may still use a dictionary or an exemplar that is retired.
     has_outdated: bool,
+    /// The codec has forgotten its exemplars, so the next review must find them again.
+    must_learn: bool,
+    /// The memory that this cycle has freed or is about to free. Outdated values may grow by it.
+    credit_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -142,6 +146,7 @@ impl Upkeep {
     /// The codec has forgotten all that it had learned. Samples must not outlast that either.
     pub fn note_forgotten(&mut self) {
         self.has_outdated = true;
+        self.must_learn = true;
         self.cost = 0;
         self.fruitless = 0;
         if !self.is_enlisting() {
@@ -179,10 +184,11 @@ impl Upkeep {
 
     pub fn begin_cycle(&mut self, databases: &[Database], treatment: &Treatment, stray_bytes: u64) {
         self.start = Start::of(treatment, stray_bytes);
+        self.credit_bytes = 0;
         self.phase = Phase::Survey(Box::new(Survey::new(databases)));
     }
 
-    /// Expanding values may take `room_bytes`.
+    /// Values may grow by `room_bytes`.
     pub fn step(
         &mut self,
         databases: &mut [Database],
@@ -217,14 +223,23 @@ impl Upkeep {
             Phase::Review(tour, scope) => {
                 let scope = *scope;
                 match next(tour, databases, treatment, |entry| scope.may_include(entry).then_some(1)) {
-                    Step::Visit(spot) => return Progress::Step(review(databases, treatment, spot, scope)),
-                    Step::Moved(_) => {}
+                    Step::Visit(spot) if is_wanted(databases, spot, scope) => {
+                        return Progress::Step(self.review(databases, treatment, spot, room_bytes));
+                    }
+                    Step::Visit(_) | Step::Moved(_) => {}
+                    // The values before each new exemplar have not got it yet.
+                    Step::End if std::mem::take(&mut self.must_learn) => {
+                        self.phase = Phase::Review(Tour::new(1), Scope::Long);
+                    }
                     Step::End if scope == Scope::Outdated => self.rest(treatment),
                     Step::End => self.phase = Phase::Pruning(0),
                 }
             }
             Phase::Pruning(next) => match treatment.codec.prune(next) {
-                Some(has_outdated) => self.has_outdated |= has_outdated,
+                Some(pinned_bytes) => {
+                    self.has_outdated |= pinned_bytes > 0;
+                    self.credit_bytes += 2 * pinned_bytes;
+                }
                 None if std::mem::take(&mut self.has_outdated) => {
                     self.phase = Phase::Review(Tour::new(1), Scope::Outdated);
                 }
@@ -242,6 +257,21 @@ impl Upkeep {
         }
         treatment.add_work(1);
         Progress::Step(0)
+    }
+
+    /// Returns the saved bytes.
+    fn review(
+        &mut self,
+        databases: &mut [Database],
+        treatment: &mut Treatment,
+        spot: Spot,
+        room_bytes: &mut u64,
+    ) -> u64 {
+        let saved_bytes = treatment.review(databases, spot, self.credit_bytes + *room_bytes, self.must_learn);
+        let debt_bytes = (-saved_bytes).max(0).cast_unsigned().saturating_sub(self.credit_bytes);
+        self.credit_bytes = self.credit_bytes.saturating_add_signed(saved_bytes);
+        *room_bytes = room_bytes.saturating_sub(debt_bytes);
+        saved_bytes.max(0).cast_unsigned()
     }
 
     /// A cycle that does not reach its end is due again.
@@ -267,7 +297,7 @@ impl Upkeep {
 
     fn begin_review(&mut self, has_learned: bool, promises_gain: bool) {
         self.fruitless = if has_learned || promises_gain { 0 } else { self.fruitless.saturating_add(1) };
-        self.phase = match (has_learned, promises_gain) {
+        self.phase = match (has_learned || self.must_learn, promises_gain) {
             (true, _) => Phase::Review(Tour::new(1), Scope::All),
             (false, true) => Phase::Review(Tour::new(1), Scope::Long),
             (false, false) => Phase::Pruning(0),
@@ -343,8 +373,8 @@ fn has_nodes(entry: &Entry) -> bool {
     entry.plain_value().and_then(chain::of).is_some_and(|chain| chain.inner_len() > 0)
 }
 
-/// Returns the saved bytes.
-fn review(databases: &mut [Database], treatment: &mut Treatment, spot: Spot, scope: Scope) -> u64 {
+/// Closes the value. Returns whether a review should compress it again.
+fn is_wanted(databases: &mut [Database], spot: Spot, scope: Scope) -> bool {
     let mut entry = databases[spot.database].entry_to_reform(spot.found);
     entry.close();
     let is_outdated = match content_of(&entry, spot) {
@@ -354,9 +384,7 @@ fn review(databases: &mut [Database], treatment: &mut Treatment, spot: Spot, sco
     // A candidate gets its turn in the queue. A value may have become one since the tour has chosen it.
     let node = spot.node.zip(entry.plain_value().and_then(chain::of));
     let is_tried = node.map_or(!entry.is_waiting(), |(node, chain)| chain.is_tried(node));
-    let is_wanted = is_tried && (is_outdated || scope.includes(sizes_of(&entry, spot).plain_bytes));
-    drop(entry);
-    if is_wanted { treatment.review(databases, spot) } else { 0 }
+    is_tried && (is_outdated || scope.includes(sizes_of(&entry, spot).plain_bytes))
 }
 
 /// Returns false without room.

@@ -107,6 +107,9 @@ pub trait FlatValue {
     fn flat_bytes(&self) -> usize;
 
     fn flatten(&self) -> Cow<'_, [u8]>;
+
+    /// The number of values that share their memory with this one, including itself.
+    fn owners(&self) -> usize;
 }
 
 #[derive(Debug)]

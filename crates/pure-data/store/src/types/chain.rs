@@ -42,6 +42,12 @@ pub(crate) trait Chain {
 
     fn is_tried(&self, place: Place) -> bool;
 
+    /// The number of collections that share a node, such as copies and the view of a snapshot.
+    fn owners(&self, place: Place) -> usize;
+
+    /// Marks a node as tried, and leaves its memory as it is.
+    fn keep(&mut self, place: Place);
+
     /// Gives a node its form, which is plain without a block. It then counts as tried, unless the block is
     /// provisional.
     fn close(&mut self, place: Place, block: Option<Block>);

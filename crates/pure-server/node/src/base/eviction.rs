@@ -12,7 +12,7 @@
 //! The memory of housekeeping, clients and Lua does not count. These owners share the budget of `budget.rs`.
 
 use super::expiry::{Deletion, delete_by_server};
-use super::relief::{Extent, Reliever};
+use super::relief::{Extent, Outcome, Reliever};
 use super::{Base, Below, Event};
 use crate::clients::{Own, reborrow};
 use crate::host::Host;
@@ -177,9 +177,19 @@ impl Eviction {
         }
     }
 
-    pub fn tick(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
-        below.base.dataset.review_accounts();
-        self.reliever.tick(below, housekeeping);
+    /// Whether the limit was exceeded although compression had nothing left to free.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.reliever.is_full()
+    }
+
+    /// Notes if a full server has room again. A client can empty it and fill it again between two ticks.
+    pub fn look_for_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+        self.reliever.look_for_room(below, housekeeping);
+    }
+
+    pub fn tick(&mut self, base: &mut Base) {
+        base.dataset.review_accounts();
         self.is_running |= std::mem::take(&mut self.is_postponed);
     }
 
@@ -208,16 +218,14 @@ impl Eviction {
             housekeeping.link_bytes += own_bytes(link) as u64;
         }
         // Compression deletes nothing, so it also helps a node that must keep all keys.
-        if self.compress(below, reborrow(&mut own), &housekeeping) {
+        let outcome = self.compress(below, reborrow(&mut own), &housekeeping);
+        if outcome == Outcome::Pending {
             self.is_running = false;
             self.has_failed = false;
             return Pressure::Compressing;
         }
         let is_in_transit = below.dataset.is_loading() || housekeeping.is_synchronising;
-        if below.dataset.keys().compression().is_some()
-            && !is_in_transit
-            && housekeeping.excess_bytes(below, reborrow(&mut own)).is_some_and(|bytes| bytes > 0)
-        {
+        if outcome == Outcome::Exhausted && !is_in_transit && below.dataset.keys().compression().is_some() {
             self.reliever.note_full();
         }
         if is_in_transit || ignores || below.pauses.holds_data() {
@@ -225,7 +233,12 @@ impl Eviction {
             self.has_failed = false;
             return Pressure::Fine;
         }
-        let excess_bytes = self.excess_bytes(below, reborrow(&mut own), &housekeeping);
+        // A second measurement can find a few bytes more. They must not cost a key while compression can free
+        // them.
+        let excess_bytes = match outcome {
+            Outcome::Exhausted => self.excess_bytes(below, reborrow(&mut own), &housekeeping),
+            Outcome::Fits | Outcome::Pending => 0,
+        };
         let pressure = match policy_of(below.core.config.maxmemory_policy) {
             _ if excess_bytes == 0 => Pressure::Fine,
             _ if housekeeping.has_imported_keys => {
@@ -254,7 +267,7 @@ impl Eviction {
         limit_bytes: u64,
         extent: Extent,
     ) {
-        let has_more = self.reliever.relieve(below, housekeeping, limit_bytes, extent);
+        let has_more = self.reliever.relieve(below, housekeeping, limit_bytes, extent) == Outcome::Pending;
         // Eviction decides about the rest of the excess.
         self.is_running |= self.is_compressing && !has_more && below.core.config.maxmemory_bytes > 0;
         self.hold_writers(below, has_more);
@@ -279,21 +292,20 @@ impl Eviction {
         usize::try_from(usable_bytes.saturating_sub(housekeeping.apparent_bytes(below))).ok()
     }
 
-    /// Returns whether writers must wait, because more can be freed.
-    fn compress(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> bool {
+    fn compress(&mut self, below: &mut Below<'_>, own: Own<'_>, housekeeping: &Housekeeping) -> Outcome {
         // The work between the commands continues the relief, so a reader need not.
         if self.is_compressing {
-            return true;
+            return Outcome::Pending;
         }
         let limit_bytes = below.core.config.maxmemory_bytes;
-        let has_more = limit_bytes > 0 && below.dataset.keys().compression().is_some() && {
-            // This measures the clients. With an older size of their buffers, eviction could find a larger
-            // excess.
-            housekeeping.excess_bytes(below, own);
-            self.reliever.relieve(below, housekeeping, limit_bytes, Extent::Slice)
-        };
-        self.hold_writers(below, has_more);
-        has_more
+        if limit_bytes == 0 || below.dataset.keys().compression().is_none() {
+            return Outcome::Exhausted;
+        }
+        // This measures the clients. With an older size of their buffers, they could seem to be data.
+        housekeeping.excess_bytes(below, own);
+        let outcome = self.reliever.relieve(below, housekeeping, limit_bytes, Extent::Slice);
+        self.hold_writers(below, outcome == Outcome::Pending);
+        outcome
     }
 
     fn hold_writers(&mut self, below: &mut Below<'_>, is_compressing: bool) {

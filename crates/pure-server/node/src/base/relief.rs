@@ -27,6 +27,14 @@ pub(crate) enum Extent {
     Whole,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Fits,
+    /// More can be freed in later turns.
+    Pending,
+    Exhausted,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Reliever {
     /// The limit was exceeded although nothing was left to free, and the server has not had room since.
@@ -48,7 +56,11 @@ impl Reliever {
         *self = Self::default();
     }
 
-    pub fn tick(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    pub fn look_for_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
         if self.is_full {
             let limit_bytes = below.core.config.maxmemory_bytes;
             let freeable_bytes = below.dataset.keys().compression_balance().freeable_bytes;
@@ -57,15 +69,14 @@ impl Reliever {
         }
     }
 
-    /// Compresses values until the counted memory is within `target_bytes`. Returns whether it has stopped
-    /// although more can be freed.
+    /// Compresses values until the counted memory is within `target_bytes`.
     pub fn relieve(
         &mut self,
         below: &mut Below<'_>,
         housekeeping: &Housekeeping,
         target_bytes: u64,
         extent: Extent,
-    ) -> bool {
+    ) -> Outcome {
         self.poll_at = None;
         let config = &below.core.config;
         let spared_bytes = if self.is_full && config.may_evict() { target_bytes / SPARED_SHARE } else { 0 };
@@ -76,21 +87,23 @@ impl Reliever {
             (_, true) => Awaited::Overdue,
             (_, false) => Awaited::None,
         };
+        let mut last = Relief::Enough;
         while let bytes @ 1.. = housekeeping.apparent_bytes(below).saturating_sub(target_bytes) {
-            match below.base.dataset.relieve(Need { bytes, awaited, spared_bytes }) {
-                Relief::Continues if extent == Extent::Slice => return true,
+            match last {
+                Relief::Continues if extent == Extent::Slice => return Outcome::Pending,
                 Relief::Enough | Relief::Continues => {}
                 Relief::AwaitsTraining if extent == Extent::Slice => {
                     start_training(below);
                     self.poll_at = Some(below.now.monotonic.plus_ms(TRAINING_POLL_MS));
-                    return true;
+                    return Outcome::Pending;
                 }
                 Relief::AwaitsTraining => {
                     below.dataset.keys().compression().into_iter().for_each(Compression::finish_training);
                 }
-                Relief::Exhausted => break,
+                Relief::Exhausted => return Outcome::Exhausted,
             }
+            last = below.base.dataset.relieve(Need { bytes, awaited, spared_bytes });
         }
-        false
+        Outcome::Fits
     }
 }

@@ -183,13 +183,23 @@ impl Case {
         if self.route == Route::LaterWrites {
             let others = Dataset::draw(&mut self.rng, "other", DATASET_BYTES / 2);
             assert_eq!(target.call(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]), "OK");
-            // These need not fit. A flush would let the server forget them.
+            // These need not fit.
             send(&mut target.connect(), &others.keys);
             let deletions = others.keys.iter().map(|key| vec!["DEL".to_owned(), key.touch[1].clone()]);
-            target.connect().pipeline(&Vec::from_iter(deletions));
+            let removal =
+                if self.rng.chance(1, 3) { vec![vec!["FLUSHALL".to_owned()]] } else { deletions.collect() };
+            target.connect().pipeline(&removal);
+        }
+        let is_saving = self.route == Route::Writes && self.rng.chance(1, 2);
+        if is_saving {
+            assert_eq!(target.call(&["CONFIG", "SET", "save", "1 1", "rdb-key-save-delay", "20"]), "OK");
         }
         let keys = self.keys_in_some_order();
         write(target, &keys, name);
+        if is_saving {
+            assert_eq!(target.call(&["CONFIG", "SET", "save", "", "rdb-key-save-delay", "0"]), "OK");
+            target.wait_for_info("persistence", "rdb_bgsave_in_progress", "0");
+        }
         if self.route == Route::Script {
             let script =
                 "for _, line in ipairs(ARGV) do redis.call(unpack(cjson.decode(line))) end return 'done'";

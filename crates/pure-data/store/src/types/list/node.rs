@@ -114,7 +114,7 @@ pub enum Node {
         bytes: sharing::Part<ThinBytes>,
     },
     /// The result of `value-compression`.
-    Cold { count: u32, is_plain: bool, block: sharing::Part<Block> },
+    Cold { count: u32, is_plain: bool, is_tried: bool, block: sharing::Part<Block> },
     /// One long element.
     Plain { is_tried: bool, bytes: sharing::Part<SharedBytes> },
 }
@@ -234,8 +234,9 @@ impl Node {
     /// See [`crate::types::chain`].
     pub(super) fn is_tried(&self) -> bool {
         match self {
-            Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } => *is_tried,
-            Self::Cold { block, .. } => !block.is_provisional(),
+            Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } | Self::Cold { is_tried, .. } => {
+                *is_tried
+            }
             Self::Compressed { .. } => false,
         }
     }
@@ -252,13 +253,29 @@ impl Node {
     /// See [`crate::types::chain::Chain::close`].
     pub(super) fn close(&mut self, block: Option<Block>) {
         if let Some(block) = block {
+            let is_tried = !block.is_provisional();
             let block = sharing::Part::new(block);
-            *self = Self::Cold { count: self.len() as u32, is_plain: !self.is_packed(), block };
+            *self = Self::Cold { count: self.len() as u32, is_plain: !self.is_packed(), is_tried, block };
             return;
         }
         self.decompress();
-        if let Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } = self {
+        self.keep();
+    }
+
+    pub(super) fn keep(&mut self) {
+        if let Self::Packed { is_tried, .. } | Self::Plain { is_tried, .. } | Self::Cold { is_tried, .. } =
+            self
+        {
             *is_tried = true;
+        }
+    }
+
+    pub(super) fn owners(&self) -> usize {
+        match self {
+            Self::Packed { listpack, .. } => listpack.owners(),
+            Self::Compressed { bytes, .. } => bytes.owners(),
+            Self::Cold { block, .. } => block.owners(),
+            Self::Plain { bytes, .. } => bytes.owners(),
         }
     }
 

@@ -538,6 +538,15 @@ impl Chain for Quicklist {
         self.nodes[place as usize].is_tried()
     }
 
+    fn owners(&self, place: Place) -> usize {
+        self.nodes[place as usize].owners()
+    }
+
+    fn keep(&mut self, place: Place) {
+        self.tried += u32::from(!self.is_tried(place));
+        self.nodes[place as usize].keep();
+    }
+
     fn close(&mut self, place: Place, block: Option<Block>) {
         let node = &mut self.nodes[place as usize];
         self.tried -= u32::from(node.is_tried());

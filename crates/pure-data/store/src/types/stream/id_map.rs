@@ -67,6 +67,11 @@ impl<V: Clone> IdMap<V> {
         items.get(index).map(|item| &item.1)
     }
 
+    /// The number of maps that share the run of an id.
+    pub(super) fn run_owners(&self, id: StreamId) -> usize {
+        self.run_of(id).map_or(1, |index| self.runs[index].items.owners())
+    }
+
     pub(super) fn first(&self) -> Option<StreamId> {
         self.first_item().map(|(id, _)| id)
     }

@@ -8,7 +8,6 @@ use super::tree::Tree;
 use crate::mover::Mover;
 use crate::removal::Removal;
 use crate::removed::Removed;
-use crate::sharing::{Contents, Part};
 use crate::types::EncodingLimits;
 use crate::types::chain::Chain;
 use crate::types::scaled;
@@ -471,7 +470,7 @@ fn has_room(node: &Node, words: usize, bytes: usize, limits: &EncodingLimits) ->
 /// The entries of a part of a log, in order.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
-    nodes: Range<'a, Part<StoredNode>>,
+    nodes: Range<'a, StoredNode>,
     walk: Option<Walk<'a>>,
     start: StreamId,
     end: StreamId,

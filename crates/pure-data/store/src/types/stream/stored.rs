@@ -9,19 +9,23 @@ use shoal_formats::stream_id::StreamId;
 use std::ops::Deref;
 use std::rc::Rc;
 
+/// Its clones share the form.
 #[derive(Clone, Debug)]
-pub(super) enum StoredNode {
-    /// See [`crate::types::chain`] for `is_tried`.
-    Plain {
-        node: Node,
-        is_tried: bool,
-    },
+pub(super) struct StoredNode {
+    form: Part<Form>,
+    /// See [`crate::types::chain`].
+    pub is_tried: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Form {
+    Plain(Node),
     Cold(Box<Cold>),
 }
 
 /// A compressed node, with the facts that a trim needs.
 #[derive(Clone, Debug)]
-pub(super) struct Cold {
+struct Cold {
     block: Block,
     live: u64,
     last_id: Option<StreamId>,
@@ -36,84 +40,84 @@ pub(super) enum NodeRef<'a> {
 
 impl StoredNode {
     pub fn new(node: Node) -> Self {
-        Self::Plain { node, is_tried: false }
+        Self { form: Part::new(Form::Plain(node)), is_tried: false }
     }
 
     #[inline]
     pub fn read(&self) -> NodeRef<'_> {
-        match self {
-            Self::Plain { node, .. } => NodeRef::Borrowed(node),
-            Self::Cold(cold) => NodeRef::Copy(Rc::new(cold.decompress())),
+        match &*self.form {
+            Form::Plain(node) => NodeRef::Borrowed(node),
+            Form::Cold(cold) => NodeRef::Copy(Rc::new(cold.decompress())),
         }
     }
 
-    /// Makes the node plain and untried, for a change.
+    /// Makes the node plain, untried and unshared, for a change.
     #[inline]
     pub fn open(&mut self) -> &mut Node {
-        if let Self::Cold(cold) = self {
+        if let Form::Cold(cold) = &*self.form {
             *self = Self::new(cold.decompress());
         }
-        let Self::Plain { node, is_tried } = self else { unreachable!("the node was just decompressed") };
-        *is_tried = false;
+        self.is_tried = false;
+        let Form::Plain(node) = self.form.edit() else { unreachable!("the node was just decompressed") };
         node
     }
 
     /// The same node with this block of its listpack.
     pub fn to_cold(&self, base: StreamId, block: Block) -> Self {
-        Self::Cold(Box::new(Cold { block, live: self.live_len(), last_id: self.last_id(base) }))
+        let is_tried = !block.is_provisional();
+        let cold = Cold { block, live: self.live_len(), last_id: self.last_id(base) };
+        Self { form: Part::new(Form::Cold(Box::new(cold))), is_tried }
     }
 
-    /// Marks a plain node as tried.
-    pub fn give_up(&mut self) {
-        if let Self::Plain { is_tried, .. } = self {
-            *is_tried = true;
-        }
+    pub fn plain(&self) -> Option<&Node> {
+        if let Form::Plain(node) = &*self.form { Some(node) } else { None }
     }
 
     /// The node, if it is plain and untried.
     pub fn fresh(&self) -> Option<&Node> {
-        if let Self::Plain { node, is_tried: false } = self { Some(node) } else { None }
+        if self.is_tried { None } else { self.plain() }
     }
 
-    pub fn is_tried(&self) -> bool {
-        match self {
-            Self::Plain { is_tried, .. } => *is_tried,
-            Self::Cold(cold) => !cold.block.is_provisional(),
-        }
+    pub fn owners(&self) -> usize {
+        self.form.owners()
     }
 
     pub fn content(&self) -> Content<'_> {
-        match self {
-            Self::Plain { node, .. } => Content::Plain(node.listpack().as_bytes()),
-            Self::Cold(cold) => Content::Compressed(&cold.block),
+        match &*self.form {
+            Form::Plain(node) => Content::Plain(node.listpack().as_bytes()),
+            Form::Cold(cold) => Content::Compressed(&cold.block),
         }
     }
 
     /// The number of entries that are not deleted.
     pub fn live_len(&self) -> u64 {
-        match self {
-            Self::Plain { node, .. } => node.counts().0,
-            Self::Cold(cold) => cold.live,
+        match &*self.form {
+            Form::Plain(node) => node.counts().0,
+            Form::Cold(cold) => cold.live,
         }
     }
 
     /// See [`Node::last_id`].
     pub fn last_id(&self, base: StreamId) -> Option<StreamId> {
-        match self {
-            Self::Plain { node, .. } => node.last_id(base),
-            Self::Cold(cold) => cold.last_id,
+        match &*self.form {
+            Form::Plain(node) => node.last_id(base),
+            Form::Cold(cold) => cold.last_id,
         }
     }
 
+    pub fn clone_bytes(&self) -> usize {
+        self.form.clone_bytes()
+    }
+
     /// Moves a node that has a block of its own and is not shared.
-    pub fn move_block(stored: &mut Part<Self>, mover: &mut Mover<'_>) {
-        if matches!(&**stored, Self::Plain { node, .. } if node.listpack().is_packed()) {
+    pub fn move_block(&mut self, mover: &mut Mover<'_>) {
+        if self.plain().is_some_and(|node| node.listpack().is_packed()) {
             return;
         }
-        mover.part(stored);
-        match stored.unshared() {
-            Some(Self::Plain { node, .. }) => mover.flat(node, |node| node.listpack().as_bytes()),
-            Some(Self::Cold(cold)) => {
+        mover.part(&mut self.form);
+        match self.form.unshared() {
+            Some(Form::Plain(node)) => mover.flat(node, |node| node.listpack().as_bytes()),
+            Some(Form::Cold(cold)) => {
                 mover.boxed(cold);
                 mover.flat(cold.block.frame_mut(), |frame| frame);
             }
@@ -122,10 +126,10 @@ impl StoredNode {
     }
 }
 
-impl Contents for StoredNode {
+impl Contents for Form {
     fn clone_bytes(&self) -> usize {
         match self {
-            Self::Plain { node, .. } => node.listpack().clone_bytes() + size_of::<Self>() - size_of::<Node>(),
+            Self::Plain(node) => node.listpack().clone_bytes() + size_of::<Self>() - size_of::<Node>(),
             Self::Cold(cold) => {
                 cold.block.clone_bytes() + size_of::<Self>() + size_of::<Cold>() - size_of::<Block>()
             }

@@ -11,7 +11,6 @@ use crate::keyspace::LAZY_FREE_EFFORT;
 use crate::mover::Mover;
 use crate::removal::Removal;
 use crate::removed::Removed;
-use crate::sharing::{Contents, Part};
 use crate::types::chain::{Chain, Content, PLAIN_NODES_MAX, Place};
 use crate::types::scaled;
 use shoal_compression::Block;
@@ -23,7 +22,7 @@ const KEY_BYTES: u32 = 16;
 /// shared node. The first and the last node are plain and untried, see [`Chain`].
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
-    nodes: IdMap<Part<StoredNode>>,
+    nodes: IdMap<StoredNode>,
     radix_nodes: u64,
     tried: usize,
     /// No untried inner node has a lower base.
@@ -62,48 +61,48 @@ impl Tree {
         self.nodes.size_bytes()
     }
 
-    pub(super) fn iter(&self) -> Range<'_, Part<StoredNode>> {
+    pub(super) fn iter(&self) -> Range<'_, StoredNode> {
         self.nodes.from(StreamId::MIN)
     }
 
-    pub(super) fn first(&self) -> Option<(StreamId, &Part<StoredNode>)> {
+    pub(super) fn first(&self) -> Option<(StreamId, &StoredNode)> {
         self.nodes.first_item()
     }
 
     pub(super) fn first_mut(&mut self) -> Option<(StreamId, &mut Node)> {
-        self.nodes.first_mut().map(|(base, node)| (base, node.edit().open()))
+        self.nodes.first_mut().map(|(base, node)| (base, node.open()))
     }
 
-    pub(super) fn last(&self) -> Option<(StreamId, &Part<StoredNode>)> {
+    pub(super) fn last(&self) -> Option<(StreamId, &StoredNode)> {
         self.iter().next_back()
     }
 
     pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut Node)> {
-        self.nodes.last_mut().map(|(base, node)| (base, node.edit().open()))
+        self.nodes.last_mut().map(|(base, node)| (base, node.open()))
     }
 
     /// The nodes in which ids from `start` to `end` may be.
-    pub(super) fn range(&self, start: StreamId, end: StreamId) -> Range<'_, Part<StoredNode>> {
+    pub(super) fn range(&self, start: StreamId, end: StreamId) -> Range<'_, StoredNode> {
         let base = self.nodes.at_or_before(start).map_or(start, |(base, _)| base);
         self.nodes.range(base, end.max(base))
     }
 
-    pub(super) fn around(&self, id: StreamId) -> Option<(StreamId, &Part<StoredNode>)> {
+    pub(super) fn around(&self, id: StreamId) -> Option<(StreamId, &StoredNode)> {
         self.nodes.at_or_before(id)
     }
 
     pub(super) fn around_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Node)> {
         let (base, node) = self.nodes.at_or_before_mut(id)?;
-        if node.is_tried() {
+        if node.is_tried {
             self.tried -= 1;
             self.untried_from = self.untried_from.min(base);
         }
-        Some((base, node.edit().open()))
+        Some((base, node.open()))
     }
 
     /// Changes one of many nodes. A compressed one stays compressed, because all of them may not fit plain.
     pub(super) fn edit_among_many(&mut self, base: StreamId, edit: impl FnOnce(&mut Node)) {
-        let was_cold = self.nodes.get(base).is_some_and(|node| matches!(**node, StoredNode::Cold(_)));
+        let was_cold = self.nodes.get(base).is_some_and(|node| node.plain().is_none());
         let Some((_, node)) = self.around_mut(base) else { return };
         edit(node);
         if was_cold {
@@ -121,7 +120,7 @@ impl Tree {
     }
 
     /// The nodes whose bases are not below `start`.
-    pub(super) fn from(&self, start: StreamId) -> Range<'_, Part<StoredNode>> {
+    pub(super) fn from(&self, start: StreamId) -> Range<'_, StoredNode> {
         self.nodes.from(start)
     }
 
@@ -132,18 +131,18 @@ impl Tree {
         if let Some(full) = self.last().and_then(|(_, last)| last.fresh()) {
             self.node_bytes = full.listpack().byte_len() as u32;
         }
-        self.nodes.insert(base, Part::new(StoredNode::new(node)));
+        self.nodes.insert(base, StoredNode::new(node));
     }
 
-    pub(super) fn remove(&mut self, base: StreamId, removal: &mut Removal<Part<StoredNode>>) {
+    pub(super) fn remove(&mut self, base: StreamId, removal: &mut Removal<StoredNode>) {
         self.take(base, removal);
         self.open_ends();
     }
 
-    fn take(&mut self, base: StreamId, removal: &mut Removal<Part<StoredNode>>) {
+    fn take(&mut self, base: StreamId, removal: &mut Removal<StoredNode>) {
         if let Some(node) = self.nodes.remove(base) {
             self.radix_nodes -= self.radix_growth(base);
-            self.tried -= usize::from(node.is_tried());
+            self.tried -= usize::from(node.is_tried);
             removal.add(node, |node| (1, node.clone_bytes()));
         }
     }
@@ -168,7 +167,7 @@ impl Tree {
         if let Some((_, stored)) = self.nodes.at_or_before_mut(base)
             && let Some(node) = stored.fresh().filter(|node| node.listpack().is_packed())
         {
-            *stored = Part::new(StoredNode::new(node.clone()));
+            *stored = StoredNode::new(node.clone());
         }
     }
 
@@ -177,7 +176,7 @@ impl Tree {
     }
 
     /// The nodes from a base on, without the two ends.
-    fn inner_from(&self, start: StreamId) -> impl Iterator<Item = (StreamId, &Part<StoredNode>)> {
+    fn inner_from(&self, start: StreamId) -> impl Iterator<Item = (StreamId, &StoredNode)> {
         let ends = [self.nodes.first(), self.nodes.last()];
         self.from(start).filter(move |(base, _)| !ends.contains(&Some(*base)))
     }
@@ -198,7 +197,7 @@ impl Tree {
         let removed = self.nodes.take_first(count);
         self.radix_nodes = self.count_radix_nodes();
         if self.tried > 0 {
-            self.tried -= removed.from(StreamId::MIN).filter(|(_, node)| node.is_tried()).count();
+            self.tried -= removed.from(StreamId::MIN).filter(|(_, node)| node.is_tried).count();
         }
         self.open_ends();
         let size_bytes = scaled(sample, LAZY_FREE_EFFORT, count) + removed.size_bytes();
@@ -288,7 +287,7 @@ impl Chain for Tree {
     }
 
     fn next_untried(&mut self) -> Option<Place> {
-        let (base, _) = self.inner_from(self.untried_from).find(|(_, node)| !node.is_tried())?;
+        let (base, _) = self.inner_from(self.untried_from).find(|(_, node)| !node.is_tried)?;
         self.untried_from = base;
         Some(base.as_number())
     }
@@ -302,7 +301,20 @@ impl Chain for Tree {
     }
 
     fn is_tried(&self, place: Place) -> bool {
-        self.at(place).is_tried()
+        self.at(place).is_tried
+    }
+
+    fn owners(&self, place: Place) -> usize {
+        self.at(place).owners() + self.nodes.run_owners(StreamId::of_number(place)) - 1
+    }
+
+    fn keep(&mut self, place: Place) {
+        if !self.is_tried(place)
+            && let Some((_, node)) = self.nodes.at_or_before_mut(StreamId::of_number(place))
+        {
+            node.is_tried = true;
+            self.tried += 1;
+        }
     }
 
     fn close(&mut self, place: Place, block: Option<Block>) {
@@ -312,16 +324,17 @@ impl Chain for Tree {
             self.nodes.first().into_iter().for_each(|first| self.unpack(first));
         }
         let Some((_, node)) = self.nodes.at_or_before_mut(base) else { return };
-        self.tried -= usize::from(node.is_tried());
-        match block {
-            Some(block) => *node = Part::new(node.to_cold(base, block)),
-            None if self.has_cold => {
-                *node = Part::new(StoredNode::Plain { node: Node::clone(&node.read()), is_tried: true });
+        self.tried -= usize::from(node.is_tried);
+        if let Some(block) = block {
+            *node = node.to_cold(base, block);
+        } else {
+            if self.has_cold {
+                *node = StoredNode::new(Node::clone(&node.read()));
             }
-            None => node.edit().give_up(),
+            node.is_tried = true;
         }
-        self.tried += usize::from(node.is_tried());
-        if !node.is_tried() {
+        self.tried += usize::from(node.is_tried);
+        if !node.is_tried {
             self.untried_from = self.untried_from.min(base);
         }
     }
