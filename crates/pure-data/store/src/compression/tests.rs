@@ -422,3 +422,14 @@ fn the_flush_of_another_database_takes_no_memory_that_is_not_free() {
         assert!(!fixture.keyspace.compression_balance().is_running);
     }
 }
+
+#[test]
+fn a_list_that_has_grown_in_its_middle_is_compressed() {
+    let mut fixture = Fixture::default();
+    fixture.keyspace.set_compression(Mode::On);
+    (0..100).for_each(|_| _ = run(&mut fixture, &["RPUSH", "list", "x"]));
+    (0..100)
+        .for_each(|index| _ = run(&mut fixture, &["LSET", "list", &index.to_string(), &record(1, index)]));
+    fixture.keyspace.compress_fully();
+    assert!(usage(&fixture).values >= 3, "{:?}", usage(&fixture));
+}

@@ -509,7 +509,9 @@ impl Chain for Quicklist {
     }
 
     fn node_bytes(&self) -> usize {
-        self.node_bytes as usize
+        /// A node can grow after it was full, and a full one can have one short element.
+        const ASSUMED_MIN_BYTES: usize = 256;
+        ASSUMED_MIN_BYTES.max(self.node_bytes as usize)
     }
 
     /// Untried nodes are mostly near an end, or near the previous one.
