@@ -314,6 +314,10 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     }
     let Parts { below, persistence, cluster, .. } = &mut context.node.parts(context.now, context.host);
     if save {
+        // The older snapshot would replace the file when it ends.
+        if below.snapshots().is_saving() {
+            below.cancel_snapshot();
+        }
         persistence.save_now(below).map_err(|_| ErrorReply::new("ERR"))?;
     }
     if flush {

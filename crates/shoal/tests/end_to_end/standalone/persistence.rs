@@ -424,3 +424,19 @@ fn a_renamed_command_in_the_append_only_file_is_named_as_the_cause() {
         server.log()
     );
 }
+
+#[test]
+fn a_reload_is_not_overtaken_by_an_older_snapshot() {
+    let server = Server::shoal("rdb-key-save-delay 50000");
+    let mut connection = server.connect();
+    (0..20).for_each(|key| assert_eq!(connection.text(&["SET", &key.to_string(), "old"]), "OK"));
+    connection.call(&["BGSAVE"]);
+    for words in
+        [&["CONFIG", "SET", "rdb-key-save-delay", "0"][..], &["SET", "0", "new"], &["DEBUG", "RELOAD"]]
+    {
+        assert_eq!(connection.text(words), "OK");
+    }
+    server.wait_for_info("persistence", "rdb_bgsave_in_progress", "0");
+    assert_eq!(connection.text(&["DEBUG", "RELOAD", "NOSAVE"]), "OK");
+    assert_eq!(connection.text(&["GET", "0"]), "new");
+}
