@@ -400,7 +400,7 @@ fn copies_that_share_their_nodes_do_not_grow() {
 #[test]
 #[ignore = "long"]
 fn the_flush_of_another_database_takes_no_memory_that_is_not_free() {
-    for room_bytes in [0, ROOM_BYTES] {
+    for room_bytes in [0, 400 << 10, ROOM_BYTES] {
         let mut fixture = Fixture::default();
         fixture.keyspace.set_compression(Mode::On);
         for number in 0..1000 {

@@ -114,7 +114,8 @@ impl Treatment {
     pub fn review(&mut self, databases: &mut [Database], spot: Spot, room_bytes: u64, learns: bool) -> i64 {
         let owner = (learns && room_bytes > 2 * COMPRESSED_MAX_BYTES as u64).then(|| self.owner_of(spot));
         let exemplar_bytes = self.codec.usage().exemplar_bytes;
-        let (before, after) = self.compress(databases, spot, owner, room_bytes / 2);
+        // The room belongs to the exemplars first, because the values need not grow once they have them.
+        let (before, after) = self.compress(databases, spot, owner, if learns { 0 } else { room_bytes / 2 });
         let bought_bytes = self.codec.usage().exemplar_bytes.saturating_sub(exemplar_bytes);
         // A review that saves much changes the samples, so a further cycle can gain more.
         self.changed_bytes += before.held_bytes().saturating_sub(after.held_bytes()) as u64;
