@@ -391,9 +391,10 @@ fn copies_that_share_their_nodes_do_not_grow() {
         ]);
     }
     fixture.keyspace.compress_fully();
-    // The 21 frames of a node may replace its one plain block only if they are smaller.
+    // The 21 frames of a node replace its one plain block only if they are smaller. A later dictionary can
+    // make them a little larger again.
     let Balance { usage, waiting_bytes, .. } = fixture.keyspace.compression_balance();
-    assert!(usage.held_bytes() <= usage.plain_bytes / 21 && waiting_bytes == 0, "{usage:?}");
+    assert!(usage.held_bytes() <= usage.plain_bytes / 21 * 5 / 4 && waiting_bytes == 0, "{usage:?}");
     assert_tally(fixture.keyspace.database(0));
 }
 

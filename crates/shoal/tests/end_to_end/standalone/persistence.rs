@@ -205,8 +205,8 @@ fn snapshot_files_are_exchanged_with_a_real_server() {
     assert_eq!(again.call(&["DEBUG", "DIGEST"]), digest);
 }
 
-/// Function libraries from Redis pass through Shoal and return to Redis. The ways are a file, a reload, a replica, and the
-/// base of an append-only file.
+/// Function libraries from Redis pass through Shoal and return to Redis. The ways are a file, a reload, a
+/// replica, and the base of an append-only file.
 #[test]
 #[ignore = "needs Redis"]
 fn function_libraries_come_back_to_a_real_server() {
@@ -236,16 +236,16 @@ fn function_libraries_come_back_to_a_real_server() {
     }
 }
 
-/// Loads a file from an old server. It has version 3, no checksum, expiries in seconds, and the collection formats of Redis
-/// 2.4.
+/// Loads a file from an old server. It has version 3, no checksum, expiries in seconds, and the collection
+/// formats of Redis 2.4.
 #[test]
 #[ignore = "needs Redis"]
 fn a_file_of_an_old_server_is_loaded() {
     let mut file = b"REDIS0003\xfe\x00".to_vec();
     // A string that expires in 2100.
     file.extend_from_slice(b"\xfd\x80\xdc\x48\x7a\x00\x05timed\xc0\x07");
-    // The file contains a hash as zipmap and a list as ziplist. It also contains a set and a list as single elements, and a
-    // sorted set with scores as text.
+    // The file contains a hash as zipmap and a list as ziplist. It also contains a set and a list as single
+    // elements, and a sorted set with scores as text.
     file.extend_from_slice(b"\x09\x04hash\x0f\x02\x01a\x01\x00b\x03key\x02\x0042\xff");
     file.extend_from_slice(b"\x0a\x04list\x11\x11\0\0\0\x0d\0\0\0\x02\0\0\x01a\x03\xfe\x2a\xff");
     file.extend_from_slice(b"\x02\x03set\x02\x01x\xc0\x05");
