@@ -187,7 +187,7 @@ pub struct Options {
     /// The value of io-threads for the servers under test
     #[arg(long, value_name = "N", default_value_t = 1)]
     io_threads: u16,
-    /// Shoal compresses each string and small hash after each use
+    /// Shoal compresses each value after each use
     #[arg(long, conflicts_with_all = ["write", "real"])]
     compressed: bool,
     /// The program to test instead of a new build
