@@ -166,7 +166,8 @@ fn cells(memory: &[Memory]) -> String {
     let mut cells =
         Vec::from_iter(memory.iter().map(|one| format!("{:.1} ({:.1})", one.used_mib, one.resident_mib)));
     cells.resize(FIRST_PEER + PEERS.len(), "not run".to_owned());
-    let (ours, theirs) = (memory[COMPRESSED], reference(memory));
+    let ours = memory[COMPRESSED];
+    let theirs = reference(memory);
     cells.push(format!(
         "{:.2} ({:.2})",
         ours.used_mib / theirs.used_mib,
