@@ -1,6 +1,7 @@
 //! Requests without a connection.
 
 use super::{Request, SharedBytes, WordLocation, Words};
+use crate::block_bytes;
 
 /// A request that owns its words. It is used for commands queued in MULTI, for commands of scripts, and in
 /// tests.
@@ -76,9 +77,16 @@ impl OwnedRequest {
         self.words.request(&self.buffer)
     }
 
-    /// The size of the allocated memory.
+    /// The allocated memory, with the rounding of the allocator. Without that, a part of a long transaction
+    /// would count as data.
     pub fn size_bytes(&self) -> usize {
-        let blocks_bytes: usize = self.words.blocks.iter().map(|block| block.len()).sum();
-        self.buffer.capacity() + self.words.capacity_bytes() + blocks_bytes
+        let Words { places, blocks } = &self.words;
+        let lists = [
+            self.buffer.capacity(),
+            places.capacity() * size_of::<WordLocation>(),
+            blocks.capacity() * size_of::<SharedBytes>(),
+        ];
+        let sizes = lists.into_iter().chain(blocks.iter().map(|block| block.capacity()));
+        sizes.filter(|bytes| *bytes > 0).map(block_bytes).sum()
     }
 }

@@ -19,6 +19,8 @@ use std::sync::Mutex;
 /// of the smallest datasets.
 const LINES: &str = "value-compression yes\nrepl-diskless-sync-delay 0\nsave \"\"\nrepl-backlog-size 64kb\n\
     maxmemory-clients 100mb\nlatency-tracking no";
+/// One case for each route, and a transaction of seven times the limit.
+const USUAL_SEEDS: &str = "0..10,1012..1013";
 const DATASET_BYTES: usize = 12 << 20;
 /// The memory may differ by this much between two histories of the same data.
 const DIFFERENCE_MAX_PERCENT: u64 = 15;
@@ -59,7 +61,7 @@ fn data_that_fit_at_rest_fit_by_every_route() {
         let (first, end) = text.split_once("..").expect("SHOAL_FITTING_SEEDS is FIRST..END");
         first.parse::<u64>().unwrap()..end.parse().unwrap()
     };
-    let ranges = std::env::var("SHOAL_FITTING_SEEDS").unwrap_or_else(|_| "0..10".to_owned());
+    let ranges = std::env::var("SHOAL_FITTING_SEEDS").unwrap_or_else(|_| USUAL_SEEDS.to_owned());
     let seeds = Mutex::new(ranges.split(',').flat_map(parse));
     let run_cases = || {
         let next = || seeds.lock().unwrap().next();
@@ -249,7 +251,6 @@ fn send(connection: &mut Connection, keys: &[Key]) -> Option<String> {
 fn bytes_at_rest(server: &Server, name: &str) -> u64 {
     let mut connection = server.connect();
     let info = wait_for(&format!("the server rests, {name}"), LATER * 3, || {
-        std::thread::sleep(std::time::Duration::from_millis(250));
         Some(connection.text(&["INFO", "memory"])).filter(|info| info.contains("compression_running:0"))
     });
     let field = |name: &str| {
