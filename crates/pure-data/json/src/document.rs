@@ -8,7 +8,6 @@ use shoal_store::NewValue;
 use shoal_store::digest::Digest;
 use shoal_store::module::{FieldWriter, FlatType, FlatValue, Module, ModuleType, ModuleValue};
 use shoal_store::mover::{Mover, Next};
-use std::borrow::Cow;
 
 /// A longer text is written in pieces, and is not compressed.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -102,7 +101,7 @@ impl FlatValue for Document {
         self.0.size_bytes()
     }
 
-    fn flatten(&self) -> Cow<'_, [u8]> {
+    fn flatten(&self) -> Vec<u8> {
         self.0.flatten()
     }
 

@@ -173,6 +173,7 @@ impl Compression {
         self.idle_us = if was_used { 0 } else { self.idle_us.saturating_add(period_us) };
         self.period_work = period_us * WORK_PER_US * if was_used { BUSY_PERCENT } else { IDLE_PERCENT } / 100;
         self.room_bytes = room_bytes;
+        self.upkeep.is_full_cache &= room_bytes == 0;
         self.open_values.set_limit(self.usage());
         self.upkeep.pass_time(period_us);
         self.ripened_us += period_us;
@@ -208,6 +209,7 @@ impl Compression {
     /// Frees memory for at most one slice, because the server would otherwise evict keys or refuse writes.
     /// Candidates need not be ripe.
     pub(crate) fn relieve(&mut self, databases: &mut [Database], need: Need) -> Relief {
+        self.upkeep.is_full_cache = need.spared_bytes > 0;
         let began = self.treatment.work();
         let waiting_bytes: u64 = candidates(databases).map(Candidates::waiting_bytes).sum();
         let takes_candidates = need.spared_bytes == 0 || waiting_bytes > need.spared_bytes;

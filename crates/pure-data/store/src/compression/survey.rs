@@ -4,7 +4,7 @@
 //! size. The order of a table is random. So the samples do not depend on how the data have arrived.
 
 use super::tour::{Spot, Step, Tour};
-use super::treatment::{PLAIN_MIN_BYTES, Treatment, VISIT_WORK, sizes_of_whole};
+use super::treatment::{PLAIN_MIN_BYTES, Treatment, VISIT_WORK, is_tried, sizes_of_whole};
 use crate::database::Database;
 use crate::entry::Entry;
 use crate::types::chain;
@@ -77,9 +77,7 @@ impl Survey {
 
     fn sample(&mut self, databases: &[Database], treatment: &mut Treatment, spot: Spot, stride: usize) {
         let (sizes, reviewed_bytes) = treatment.sample(databases, spot, &mut self.findings.samples);
-        let entry = databases[spot.database].entry(spot.found);
-        let node = spot.node.zip(entry.plain_value().and_then(chain::of));
-        if node.is_none_or(|(node, chain)| chain.is_tried(node)) {
+        if is_tried(&databases[spot.database].entry(spot.found), spot) {
             let represented = (stride * self.tour.segment_step()) as u64;
             let refused_bytes = if sizes.frame_bytes.is_none() { sizes.plain_bytes } else { 0 };
             self.findings.refused_bytes += represented * refused_bytes as u64;

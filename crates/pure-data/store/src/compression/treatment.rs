@@ -252,6 +252,12 @@ pub(super) fn content_of(entry: &Entry, spot: Spot) -> Option<Content<'_>> {
     chain::of(entry.value()).map(|chain| chain.content(node))
 }
 
+/// Whether compression has tried a value or a node since its last change.
+pub(super) fn is_tried(entry: &Entry, spot: Spot) -> bool {
+    let node = spot.node.zip(entry.plain_value().and_then(chain::of));
+    node.map_or(!entry.is_waiting(), |(node, chain)| chain.is_tried(node))
+}
+
 /// The number of keys, replies and views that share the memory of a value or a node.
 pub(super) fn owners_of(entry: &Entry, spot: Spot) -> usize {
     match (entry.plain_value(), spot.node) {

@@ -10,7 +10,9 @@
 
 use super::survey::{Findings, Survey};
 use super::tour::{Spot, Step, Tour};
-use super::treatment::{PLAIN_MIN_BYTES, Treatment, VISIT_WORK, content_of, sizes_of, sizes_of_whole};
+use super::treatment::{
+    PLAIN_MIN_BYTES, Treatment, VISIT_WORK, content_of, is_tried, sizes_of, sizes_of_whole,
+};
 use crate::database::Database;
 use crate::entry::Entry;
 use crate::types::chain::{self, Content};
@@ -23,6 +25,8 @@ const CHANGE_MIN_BYTES: u64 = 32 << 10;
 const OVERDUE_SHARE: u64 = 4;
 /// A review must promise this part of the held bytes.
 const GAIN_SHARE: u64 = 64;
+/// That part in a full cache. Its values keep changing, and a small gain would only be room for a few more.
+const CACHE_GAIN_SHARE: u64 = 16;
 /// A busy server does this many times the work of the last survey and training before the next ones. Each
 /// cycle without a gain doubles the number.
 const PAUSE_FACTOR_MIN: u64 = 8;
@@ -49,6 +53,8 @@ pub(super) struct Upkeep {
     must_learn: bool,
     /// The memory that this cycle has freed or is about to free. Outdated values may grow by it.
     credit_bytes: u64,
+    /// The server evicts keys.
+    pub is_full_cache: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -285,7 +291,8 @@ impl Upkeep {
         // A training takes about one unit of work for each byte.
         self.cost = treatment.work() - self.start.work + findings.samples.bytes() as u64;
         let gain_bytes = findings.gain_bytes + std::mem::take(&mut self.start.stray_bytes);
-        let promises_gain = gain_bytes > self.held_bytes(treatment) / GAIN_SHARE;
+        let gain_share = if self.is_full_cache { CACHE_GAIN_SHARE } else { GAIN_SHARE };
+        let promises_gain = gain_bytes > self.held_bytes(treatment) / gain_share;
         if !promises_gain {
             self.start.stray_bytes = gain_bytes - findings.gain_bytes;
         }
@@ -382,9 +389,7 @@ fn is_wanted(databases: &mut [Database], spot: Spot, scope: Scope) -> bool {
         _ => entry.compressed().is_some_and(|compressed| compressed.dictionary().is_retired()),
     };
     // A candidate gets its turn in the queue. A value may have become one since the tour has chosen it.
-    let node = spot.node.zip(entry.plain_value().and_then(chain::of));
-    let is_tried = node.map_or(!entry.is_waiting(), |(node, chain)| chain.is_tried(node));
-    is_tried && (is_outdated || scope.includes(sizes_of(&entry, spot).plain_bytes))
+    is_tried(&entry, spot) && (is_outdated || scope.includes(sizes_of(&entry, spot).plain_bytes))
 }
 
 /// Returns false without room.

@@ -54,7 +54,7 @@ impl<'a> Flat<'a> {
             let flat = module.value().as_flat()?;
             let bytes = flat.flatten();
             let shape = Shape { form: Form::Module, plain_bytes: bytes.len(), elements: 0 };
-            return Some(Self { entry, shape, flat_type: Some(flat.flat_type()), bytes });
+            return Some(Self { entry, shape, flat_type: Some(flat.flat_type()), bytes: bytes.into() });
         }
         let (form, bytes) = borrowed(value)?;
         let elements = match value {

@@ -22,7 +22,6 @@ use crate::table::{self, CACHE_LINE_BYTES};
 use shoal_protocol::Features;
 use shoal_protocol::value_types::ValueType;
 use std::any::Any;
-use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// Builds a value from the fields of this version of its encoding. The fields are not trusted.
@@ -106,7 +105,7 @@ pub trait FlatValue {
     /// The approximate size of these bytes. It must be quick, and only an edit may change it.
     fn flat_bytes(&self) -> usize;
 
-    fn flatten(&self) -> Cow<'_, [u8]>;
+    fn flatten(&self) -> Vec<u8>;
 
     /// The number of values that share their memory with this one, including itself.
     fn owners(&self) -> usize;
