@@ -9,6 +9,13 @@ durability: disk
 maxmemory: 75%
 # Compresses the values that are not in use.
 valueCompression: false
+diskTier:
+  # The disk-tier-size of each node, such as 100gb. Empty turns the disk tier off.
+  size: ""
+  # A class of volumes on local SSDs, and the size of such a volume, such as 120Gi. Without a size, the files
+  # are on the disk of the Kubernetes node.
+  storageClass: ""
+  volumeSize: ""
 # Further redis.conf directives, one in each line.
 config: ""
 

@@ -190,6 +190,9 @@ pub struct Options {
     /// Shoal compresses each value after each use
     #[arg(long, conflicts_with_all = ["write", "real"])]
     compressed: bool,
+    /// Shoal moves each value to its disk tier after each use
+    #[arg(long, conflicts_with_all = ["write", "real"])]
+    cold: bool,
     /// The program to test instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
@@ -237,7 +240,12 @@ pub fn run(options: Options) -> Outcome<()> {
         Some(path) => std::path::absolute(path).map_err(|error| format!("{}: {error}", path.display()))?,
         None => workspace::program(true)?,
     };
-    let server = Server::Ours { binary, io_threads: options.io_threads, compresses: options.compressed };
+    let server = Server::Ours {
+        binary,
+        io_threads: options.io_threads,
+        compresses: options.compressed,
+        is_cold: options.cold,
+    };
     let results = run_files(&suite, &files, &server, &skiplist, &options)?;
     let scores = results.iter().map(|(file, results)| {
         let passes = reference.passes(file);
@@ -258,7 +266,8 @@ pub fn run(options: Options) -> Outcome<()> {
 pub fn guard(binary: &Path) -> Outcome<String> {
     let suite = Suite::new(&source::obtain()?, false)?;
     let (reference, skiplist) = (Reference::load()?, Skiplist::load()?);
-    let server = Server::Ours { binary: binary.to_path_buf(), io_threads: 1, compresses: false };
+    let server =
+        Server::Ours { binary: binary.to_path_buf(), io_threads: 1, compresses: false, is_cold: false };
     let mut passed = 0;
     let mut failures = String::new();
     for file in GUARDED {

@@ -67,7 +67,7 @@ const PORTS: u16 = 200;
 
 /// The server under test.
 pub enum Server {
-    Ours { binary: PathBuf, io_threads: u16, compresses: bool },
+    Ours { binary: PathBuf, io_threads: u16, compresses: bool, is_cold: bool },
     Installed,
 }
 
@@ -146,6 +146,11 @@ impl Suite {
                 "value-compression-eager",
                 "yes",
             ]);
+        }
+        if matches!(server, Server::Ours { is_cold: true, .. }) {
+            for directive in [["disk-tier-dir", "."], ["disk-tier-size", "1gb"], ["disk-tier-eager", "yes"]] {
+                command.arg("--config").args(directive);
+            }
         }
         let began = Instant::now();
         let finished = process::caught(&mut command, limit)?;

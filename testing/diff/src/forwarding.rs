@@ -42,7 +42,7 @@ impl Nodes {
             choice.slice_size()
         );
         let mut command: Vec<&str> = [binary, "server"].into_iter().chain(options.split(' ')).collect();
-        command.extend(choice.compression());
+        command.extend(choice.forms());
         let mut peers = (0..NODES).map(|_| Peer::forwarding(&command)).collect::<Outcome<Vec<Peer>>>()?;
         let owners: Vec<usize> = (0..usize::from(RANGES)).map(|range| range % NODES).collect();
         let mut nodes = Vec::new();

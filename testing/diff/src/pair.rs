@@ -92,8 +92,7 @@ impl Pair {
         let io_threads = choice.io_threads.unwrap_or(1).to_string();
         let threads = ["--io-threads", &io_threads, "--io-threads-beyond-cores", "yes"];
         let slices = ["--reply-slice-size", &choice.slice_size()];
-        let ours =
-            Peer::start("shoal", &[&ours[..], &threads, &slices, choice.compression(), cluster].concat())?;
+        let ours = Peer::start("shoal", &[&ours[..], &threads, &slices, &choice.forms(), cluster].concat())?;
         let program = choice.peer_program()?;
         let mut theirs = Peer::start("peer", &[&[&*program.to_string_lossy()][..], cluster].concat())?;
         let vocabulary = theirs.vocabulary(choice.peer)?;

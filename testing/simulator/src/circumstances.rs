@@ -24,6 +24,7 @@ pub(crate) enum Circumstance {
     Search,
     Expiry,
     MemoryLimit,
+    DiskTier,
     SlowReplicas,
     BackupMarks,
     Databases,
@@ -78,7 +79,7 @@ pub(crate) fn missing_pairs(met: &Pairs) -> Pairs {
 }
 
 impl Circumstance {
-    const ALL: [Self; 30] = [
+    const ALL: [Self; 31] = [
         Self::CopiedNode,
         Self::WrongClock,
         Self::Sentinels,
@@ -92,6 +93,7 @@ impl Circumstance {
         Self::Search,
         Self::Expiry,
         Self::MemoryLimit,
+        Self::DiskTier,
         Self::SlowReplicas,
         Self::BackupMarks,
         Self::Databases,

@@ -72,6 +72,7 @@ pub const STEPS: &[Step] = &[
                 "diff --ops 20000 --peer redis8 --seed 1",
                 "diff --ops 10000 --peer redis8 --seed 2 --reply-slice-size 1",
                 "diff --ops 15000 --peer redis8 --seed 3 --compressed",
+                "diff --ops 10000 --peer redis8 --seed 4 --compressed --cold",
                 "diff --ops 4000 --peer redis8 --group vectors --seed 1",
                 "diff --ops 20000 --peer valkey --seed 1",
                 "diff --ops 10000 --peer redis72 --seed 1",

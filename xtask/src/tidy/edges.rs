@@ -75,7 +75,7 @@ const LAYERS: &[Layer] = &[
     shell("cli", &["backup", "terminal"]),
     shell("console", &["terminal"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
-    shell("launcher", &["terminal", "cluster", "system"]),
+    shell("launcher", &["terminal", "cluster", "config", "system"]),
     shell("shoal", &["check", "sentinel-shell", "proxy-shell", "cli", "console", "launcher", "copy"]),
     shell("harness", &["state-machine", "client"]),
     shell("exercise", &["protocol"]),

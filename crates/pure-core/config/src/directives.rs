@@ -443,6 +443,16 @@ directives! {
     value_compression: bool = false, "value-compression", Kind::Bool, [NEWER];
     /// Whether `value-compression` compresses each value at once, even if that saves nothing, for tests.
     value_compression_eager: bool = false, "value-compression-eager", Kind::Bool, [HIDDEN NEWER];
+    /// The directory for the files of the [disk tier](disk-tier.md), on a local SSD. Only Shoal has this
+    /// directive.
+    disk_tier_dir: String = String::new(), "disk-tier-dir", OPTIONAL, [PROTECTED NEWER] => disk_tier;
+    /// The most bytes that the files of the disk tier may take. Values can fill four fifths of that. 0 turns the
+    /// tier off. Only Shoal has this directive.
+    disk_tier_size_bytes: u64 = 0, "disk-tier-size", memory(0, LONG), [NEWER] => disk_tier;
+    /// Whether the disk tier moves each value at once, even with free memory, for tests.
+    disk_tier_eager: bool = false, "disk-tier-eager", Kind::Bool, [HIDDEN NEWER];
+    /// Microseconds that are added to each read of the disk tier, for tests.
+    disk_tier_read_delay_us: u32 = 0, "disk-tier-read-delay", integer(0, INT), [HIDDEN NEWER] => disk_tier;
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
     maxmemory_samples: u32 = 5, "maxmemory-samples", integer(1, INT), [];
     /// The number of servers that share this machine. If `maxmemory` is a percentage, each server gets an

@@ -59,6 +59,8 @@ consequences! {
     tcp_port,
     /// The listening sockets with TLS.
     tls_port,
+    /// The directory and the size of the disk tier.
+    disk_tier,
     /// Starts or stops the append-only file. This is the last consequence that can fail.
     append_only,
     /// Deletes append-only files that are no longer needed.

@@ -1,8 +1,10 @@
 //! The facts that a node reports about itself in INFO and CLUSTER INFO.
 
 mod reasons;
+mod tier;
 
 pub use reasons::{BrokenSync, LinkError, SentinelObstacle};
+pub use tier::{Tier, TierFault};
 
 use crate::durability::Durability;
 use crate::node_fault::{NodeFault, counted_memory_bytes};
@@ -71,11 +73,12 @@ pub struct Facts {
     pub counted_memory_bytes: u64,
     /// 0 means no limit.
     pub memory_max_bytes: u64,
-    /// Whether `value-compression` is on, the memory that it has saved, and the memory that it can still
-    /// free.
+    /// Whether `value-compression` is on, and the memory that it has saved.
     pub compresses: bool,
     pub compression_saved_bytes: u64,
+    /// The memory that compression or the disk tier can still free.
     pub freeable_bytes: u64,
+    pub tier: Option<Tier>,
     /// The value of `maxmemory-policy`. Empty for a Sentinel.
     pub memory_policy: String,
     pub evicts: bool,
@@ -404,7 +407,8 @@ impl Facts {
             memory_max_bytes: number("maxmemory"),
             compresses: number("compression_enabled") == 1,
             compression_saved_bytes: number("compression_saved_bytes"),
-            freeable_bytes: number("compression_freeable_bytes"),
+            freeable_bytes: number("compression_freeable_bytes").max(number("disk_tier_freeable_bytes")),
+            tier: Tier::read(info),
             memory_policy: text("maxmemory_policy").to_owned(),
             evicts: text("maxmemory_policy") != "noeviction",
             durability: Durability::read(info),
@@ -541,10 +545,11 @@ impl Facts {
         self.counted_memory_bytes.saturating_sub(self.freeable_bytes)
     }
 
-    /// The counted memory that the data would take without compression. A snapshot has at most about this
-    /// size.
+    /// The counted memory that the data would take without compression and the disk tier. A snapshot has at
+    /// most about this size.
     pub fn plain_memory_bytes(&self) -> u64 {
-        self.counted_memory_bytes.saturating_add(self.compression_saved_bytes)
+        let cold_bytes = self.tier.as_ref().map_or(0, |tier| tier.plain_bytes);
+        self.counted_memory_bytes.saturating_add(self.compression_saved_bytes).saturating_add(cold_bytes)
     }
 
     pub fn has_full_disk(&self) -> bool {

@@ -14,7 +14,8 @@ pub(crate) mod tests;
 pub use promise::{Weakness, level_name};
 
 use crate::facts::{
-    BrokenSync, CopyReport, Facts, Form, GoalReport, Link, Pause, Question, Rollback, SentinelObstacle,
+    BrokenSync, CopyReport, Facts, Form, GoalReport, Link, Pause, Question, Rollback, SentinelObstacle, Tier,
+    TierFault,
 };
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
@@ -101,6 +102,11 @@ pub enum Problem<'a> {
     DiskFull(&'a Node),
     /// The disk has this number of free bytes, which is less than the node's data.
     DiskNear(&'a Node, u64),
+    TierFault(&'a Node, &'a TierFault),
+    /// The disk tier of a node that evicts nothing is filled to this percentage.
+    TierNear(&'a Node, &'a Tier, u64),
+    /// The disk tier is turned off, but these values are still cold.
+    TierDraining(&'a Node, u64),
     /// The clock of a node's machine is this far ahead of that of a usual node.
     OtherClock {
         node: &'a Node,
@@ -355,7 +361,22 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let kept = facts.kept_file.as_deref().filter(|name| !is_of_loss(name));
     let kept = kept.map(|name| Problem::KeptFile(node, name, facts).at(Level::Note));
     let index = facts.has_paused_index.then(|| Problem::PausedIndex(node).at(Level::Warning));
-    faults.chain(disk_space(node, facts)).chain(kept).chain(memory).chain(index).chain(clients).chain(unfit)
+    let disks = disk_space(node, facts).into_iter().chain(disk_tier(node, facts));
+    faults.chain(disks).chain(kept).chain(memory).chain(index).chain(clients).chain(unfit)
+}
+
+fn disk_tier<'a>(node: &'a Node, facts: &'a Facts) -> Option<Finding<'a>> {
+    let tier = facts.tier.as_ref()?;
+    if let Some(fault) = &tier.fault {
+        return Some(Problem::TierFault(node, fault).at(Level::Critical));
+    }
+    if tier.size_bytes == 0 {
+        return Some(Problem::TierDraining(node, tier.values).at(Level::Note));
+    }
+    let share = tier.used_bytes.saturating_mul(100).checked_div(tier.capacity_bytes()).unwrap_or(100);
+    // A cache is meant to be full, but not to lose room that its operator has given it.
+    let matters = !facts.evicts || tier.lacks_disk();
+    (matters && share >= NEAR_PERCENT).then(|| Problem::TierNear(node, tier, share).at(Level::Warning))
 }
 
 fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {

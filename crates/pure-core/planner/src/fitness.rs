@@ -37,6 +37,10 @@ pub struct Condition {
     /// The node has `value-compression`. A successor without it also needs the memory that it has saved.
     pub compresses: bool,
     pub saved_bytes: u64,
+    /// The data that are in the disk tier or could move there, and the most that the tier of this node can
+    /// hold. A successor needs memory for the part that its tier cannot hold.
+    pub cold_bytes: u64,
+    pub tier_bytes: u64,
     /// The number of databases. 0 means that it is not known.
     pub databases: u64,
     /// The number that a successor needs for the keys of this node.
@@ -93,7 +97,9 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
         let is_weaker = primary.is_some_and(|primary| own.level < primary.level)
             || is_most(conditions().filter(|other| own.level < other.level).count());
         let needed_bytes = |primary: Condition| {
-            primary.needed_bytes.saturating_add(if own.compresses { 0 } else { primary.saved_bytes })
+            let further_bytes =
+                primary.cold_bytes.saturating_add(if own.compresses { 0 } else { primary.saved_bytes });
+            primary.needed_bytes.saturating_add(further_bytes.saturating_sub(own.tier_bytes))
         };
         let is_small =
             own.limit_bytes > 0 && primary.is_some_and(|primary| own.limit_bytes < needed_bytes(primary));
@@ -217,8 +223,8 @@ impl fmt::Display for Unfitness {
             }
             Self::NoDisk => "cannot write to its disk, and does not count as a member. Free the disk, or add a spare.",
             Self::TooSmall => {
-                "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory, or turn \
-                 value-compression on if its primary has that."
+                "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory, or give \
+                 it the value-compression and the disk-tier-size of its primary."
             }
             Self::Protected => "has no password, so it refuses remote clients, and is not promoted. Give it the password.",
             Self::FewDatabases => {
@@ -257,6 +263,8 @@ pub(crate) mod tests {
         needed_databases: 4,
         compresses: false,
         saved_bytes: 0,
+        cold_bytes: 0,
+        tier_bytes: 0,
         logins: 1,
         sync_ms: 1,
     };
@@ -296,6 +304,14 @@ pub(crate) mod tests {
             judge([compressing, compressing, FIT, larger]),
             [None, None, Some(Unfitness::TooSmall), None]
         );
+    }
+
+    #[test]
+    fn a_member_needs_memory_for_the_cold_data_that_its_disk_tier_cannot_hold() {
+        let with_tier = |tier_bytes| Condition { tier_bytes, ..FIT };
+        let primary = Condition { cold_bytes: 900, ..with_tier(1000) };
+        let small = Some(Unfitness::TooSmall);
+        assert_eq!(judge([primary, with_tier(850), with_tier(849), FIT]), [None, None, small, small]);
     }
 
     #[test]

@@ -68,6 +68,8 @@ bit_set!(Properties {
     FOLLOWS_LINKS = 7, "follows_links";
     // It uses the catalogue of search indexes. Its user needs permissions on the prefixes of its index.
     INDEXED = 8, "indexed";
+    // It needs its keys, but not their values. So it does not wait for the disk tier.
+    IGNORES_VALUES = 9, "ignores_values";
 });
 
 bit_set!(Flags {

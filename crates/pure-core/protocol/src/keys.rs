@@ -1,6 +1,6 @@
 //! Functions that find the keys of a request through the key specifications of its command.
 
-use crate::command::{BeginSearch, Command, CommandId, FindKeys, KeyFlags, KeySpec};
+use crate::command::{BeginSearch, Command, CommandId, FindKeys, KeyFlags, KeySpec, Properties};
 use crate::number::parse_i64;
 use crate::request::Request;
 use std::iter::StepBy;
@@ -82,6 +82,21 @@ pub fn for_each<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
         return;
     }
     for position in positions {
+        visit(request.argument(position.index));
+    }
+}
+
+/// Calls `visit` with each key whose value a request reads or edits. A key that it only replaces is left out.
+pub fn for_each_with_value<'a>(command: &Command, request: &Request<'a>, mut visit: impl FnMut(&'a [u8])) {
+    if command.has(Properties::IGNORES_VALUES) {
+        return;
+    }
+    let only = only_key(command, request);
+    let mut positions = Vec::new();
+    if only.is_none() && !find(command, request, &mut positions) {
+        return;
+    }
+    for position in only.into_iter().chain(positions).filter(|own| !own.flags.contains(KeyFlags::OW)) {
         visit(request.argument(position.index));
     }
 }

@@ -287,6 +287,21 @@ impl RequestReader {
         }
     }
 
+    /// Calls `visit` with up to `limit` requests behind the one that [`RequestReader::next`] has just returned.
+    /// It stops at the first one that is unusual or incomplete.
+    pub fn following(&self, limit: usize, mut visit: impl FnMut(Request<'_>)) {
+        let mut rest =
+            if self.complete { &self.buffer[self.start + self.position..self.filled] } else { &[] };
+        let mut words = Words::new();
+        for _ in 0..limit {
+            words.clear();
+            let Some(found) = ahead::whole_request(rest, &mut words.places, rest.len()) else { return };
+            let (own, others) = rest.split_at(found.length as usize);
+            visit(words.request(own));
+            rest = others;
+        }
+    }
+
     /// The number of received bytes that are still in the buffer or in a large argument.
     pub fn buffered_bytes(&self) -> usize {
         let large = if matches!(self.state, State::LargeBody { .. }) { self.position } else { 0 };

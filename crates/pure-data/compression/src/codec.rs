@@ -109,6 +109,18 @@ impl Codec {
         Some(Frame { dictionary, bytes: &self.best.frame })
     }
 
+    /// The dictionary of the frames that need no exemplar.
+    pub fn common_dictionary(&self) -> &Arc<Dictionary> {
+        &self.dictionary
+    }
+
+    /// Like [`Codec::compress`], but with [`Codec::common_dictionary`].
+    pub fn compress_without_exemplar(&mut self, plain: &[u8]) -> Option<Frame<'_>> {
+        self.best.exemplar = None;
+        self.read_bytes += self.best.compress(plain, &mut self.encoder)?;
+        Some(Frame { dictionary: &self.dictionary, bytes: &self.best.frame })
+    }
+
     /// Takes a sample of a value. Returns the size that its frame would have now.
     pub fn sample(&mut self, plain: &[u8], samples: &mut Samples) -> Option<usize> {
         let frame_bytes = self.compress(plain, None)?.bytes.len();

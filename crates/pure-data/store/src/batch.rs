@@ -4,6 +4,7 @@ use crate::account::{Account, Claim, Kept, SAMPLES};
 use crate::entry::{Entry, Text, Value};
 use crate::garbage::Garbage;
 use crate::table::{Item, Table};
+use crate::tier::ParallelReads;
 use crate::types::Object;
 use shoal_protocol::block_bytes;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// Passes the record of an entry to `visit`. A compressed value stays closed.
+    /// Passes the record of an entry to `visit`. A shrunk value stays closed.
     #[inline]
     pub(crate) fn visit(entry: &Entry, visit: impl FnOnce(Record<'_>)) {
         let expiry_ms = entry.expiry_ms();
@@ -37,7 +38,7 @@ enum SavedValue {
     Bytes(usize),
     Copy(Object),
     /// A copy without a key. The thread that writes the snapshot decompresses it.
-    Compressed(Entry),
+    Shrunk(Entry),
 }
 
 #[derive(Debug)]
@@ -56,6 +57,8 @@ pub struct Batch {
     /// The keys and short strings, one after another.
     bytes: Vec<u8>,
     saved: Vec<Saved>,
+    /// Copies of cold entries. The thread that writes the snapshot reads their values.
+    cold: Vec<Entry>,
     /// Large values, and the tables of emptied slots with the first hash that the walk has not passed.
     kept: Vec<(Arc<Kept>, u64)>,
     weight: u64,
@@ -71,6 +74,7 @@ impl Batch {
             database,
             bytes: Vec::new(),
             saved: Vec::new(),
+            cold: Vec::new(),
             kept: Vec::new(),
             weight: 0,
             copied_bytes: 0,
@@ -95,8 +99,8 @@ impl Batch {
     /// Adds a key. With `is_changing`, the key is about to get another value.
     #[inline]
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
-        if let Some(compressed) = entry.compressed() {
-            return self.copy_compressed(entry, compressed.image.shape.plain_bytes);
+        if let Some(shrunk) = entry.shrunk() {
+            return self.copy_shrunk(entry, shrunk.image.shape.plain_bytes);
         }
         // Samples can miss a large element. A collection that seems small has few, so all are measured.
         let value_bytes = entry.string_length().unwrap_or_else(|| match entry.size_bytes(SAMPLES) {
@@ -130,12 +134,19 @@ impl Batch {
         self.add_saved(entry, value);
     }
 
-    fn copy_compressed(&mut self, entry: &Entry, plain_bytes: usize) {
-        let copy = entry.copied(&[]);
+    fn copy_shrunk(&mut self, entry: &Entry, plain_bytes: usize) {
+        let is_on_disk = entry.cold().is_some_and(|cold| !cold.is_open);
+        let mut copy = entry.copied(if is_on_disk { entry.key() } else { &[] });
         self.copied_bytes += copy.size_bytes(0);
         self.weight += (entry.key().len() + size_of::<Saved>() + plain_bytes) as u64;
-        self.bytes.extend_from_slice(entry.key());
-        self.add_saved(entry, SavedValue::Compressed(copy));
+        if is_on_disk {
+            copy.set_access(entry.access());
+            self.cold.push(copy);
+            self.raise_claim();
+        } else {
+            self.bytes.extend_from_slice(entry.key());
+            self.add_saved(entry, SavedValue::Shrunk(copy));
+        }
     }
 
     /// The key must be in `bytes` already.
@@ -143,7 +154,13 @@ impl Batch {
     fn add_saved(&mut self, entry: &Entry, value: SavedValue) {
         let key_bytes = entry.key().len();
         self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
-        let list_bytes = block_bytes(self.saved.capacity() * size_of::<Saved>());
+        self.raise_claim();
+    }
+
+    #[inline]
+    fn raise_claim(&self) {
+        let list_bytes = block_bytes(self.saved.capacity() * size_of::<Saved>())
+            + self.cold.capacity() * size_of::<Entry>();
         self.claim.raise_to(
             size_of::<Self>() + block_bytes(self.bytes.capacity()) + list_bytes + self.copied_bytes,
         );
@@ -167,8 +184,12 @@ impl Batch {
                 SavedValue::Integer(integer) => show(Value::String(Text::Integer(*integer))),
                 SavedValue::Bytes(count) => show(Value::String(Text::Bytes(take(*count)))),
                 SavedValue::Copy(object) => show(object.value()),
-                SavedValue::Compressed(copy) => copy.with_plain(|plain| show(plain.value())),
+                SavedValue::Shrunk(copy) => copy.with_plain(|plain| show(plain.value())),
             }
+        }
+        let mut reads = ParallelReads::default();
+        for entry in &self.cold {
+            reads.visit(entry, &mut |plain| Record::visit(plain, &mut visit));
         }
         for (kept, from) in &self.kept {
             let tables = match kept.contents() {
@@ -182,10 +203,11 @@ impl Batch {
             for table in tables {
                 table.scan(from.reverse_bits(), usize::MAX, false, |entry| {
                     if !entry.is_saved() {
-                        Record::visit(&entry, &mut visit);
+                        reads.visit(&entry, &mut |plain| Record::visit(plain, &mut visit));
                     }
                 });
             }
         }
+        reads.finish(&mut |plain| Record::visit(plain, &mut visit));
     }
 }

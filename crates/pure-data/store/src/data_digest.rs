@@ -9,6 +9,7 @@ use crate::keyspace::Keyspace;
 use crate::table::Item;
 use crate::types::stream::{Stream, StreamId};
 use crate::types::{Collection, Type};
+use std::collections::BTreeMap;
 
 /// The number of a type in Redis digests.
 const fn type_number(kind: Type) -> u32 {
@@ -28,15 +29,20 @@ const fn type_number(kind: Type) -> u32 {
 const EXPIRES: &[u8] = b"!!expire!!";
 
 pub fn keyspace_digest(keyspace: &Keyspace) -> Digest {
+    let add = |sum: &mut Digest, entry: &Entry| {
+        let mut digest = Digest::default();
+        digest.mix(entry.key());
+        entry.with_plain(|plain| mix_value(&mut digest, plain));
+        sum.xor(&digest.0);
+    };
+    let mut of_cold = BTreeMap::<usize, Digest>::new();
+    keyspace.for_each_cold(|index, plain| add(of_cold.entry(index).or_default(), plain));
     let mut whole = Digest::default();
     for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty()) {
         whole.mix(&(index as u32).to_be_bytes());
-        database.for_each(|entry| {
-            let mut digest = Digest::default();
-            digest.mix(entry.key());
-            entry.with_plain(|plain| mix_value(&mut digest, plain));
-            whole.xor(&digest.0);
-        });
+        database.for_each_in_memory(|entry| add(&mut whole, entry));
+        let cold = of_cold.remove(&index).unwrap_or_default();
+        whole.0.iter_mut().zip(cold.0).for_each(|(byte, other)| *byte ^= other);
     }
     whole
 }

@@ -6,6 +6,7 @@ mod indexing;
 mod layout;
 mod links;
 mod listing;
+mod residents;
 mod sample;
 mod tally;
 mod visit;
@@ -17,6 +18,7 @@ pub use indexing::{FrozenIndexes, Indexes, Indexing, Moment};
 pub use layout::Layout;
 pub(crate) use layout::slot_bits;
 pub use listing::Listing;
+pub(crate) use residents::{Residents, Sums};
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use tally::assert_tally;
@@ -61,6 +63,8 @@ pub struct Database {
     labels: Labels,
     /// `None` without `value-compression`. Each method that changes a value informs it.
     candidates: Option<Box<Candidates>>,
+    /// `None` until the disk tier is turned on. Each method that changes a value informs it.
+    residents: Option<Box<Residents>>,
     /// `None` before the first search index. Each method that changes a collection or an expiry informs it.
     indexing: Option<Box<Indexing>>,
     recent: Recent,
@@ -98,6 +102,7 @@ impl Database {
             tally: Tally::default(),
             labels: Labels::default(),
             candidates: None,
+            residents: None,
             indexing: None,
             recent: Recent::default(),
             known: KnownKeys::default(),
@@ -371,7 +376,7 @@ impl Database {
     #[inline]
     pub fn edit_string<R>(&mut self, found: Found, edit: impl FnOnce(&mut Entry) -> R) -> R {
         self.save_before_change(found);
-        let was_waiting = self.leave_candidates(found);
+        let was_waiting = self.begin_change(found);
         let mut entry = self.entry_to_reform(found);
         let before = entry.string_length().unwrap_or(0);
         let result = edit(&mut entry);
@@ -380,7 +385,7 @@ impl Database {
         if before != after {
             self.tally.change(Measure::of_string(before), Measure::of_string(after));
         }
-        self.enter_candidates(found, was_waiting);
+        self.end_change(found, was_waiting);
         result
     }
 
@@ -389,7 +394,7 @@ impl Database {
     pub(crate) fn edit<T: Collection, R>(&mut self, found: Found, edit: impl FnOnce(&mut T) -> R) -> R {
         self.note_for_indexes(found);
         self.save_before_change(found);
-        let was_waiting = self.leave_candidates(found);
+        let was_waiting = self.begin_change(found);
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
         let collection = T::of_mut(entry.value_mut()).expect("callers have looked at the type");
@@ -401,7 +406,7 @@ impl Database {
             self.tally.add_memory(&mut entry);
         }
         drop(entry);
-        self.enter_candidates(found, was_waiting);
+        self.end_change(found, was_waiting);
         result
     }
 
@@ -410,25 +415,38 @@ impl Database {
     pub(crate) fn edit_value<R>(&mut self, found: Found, edit: impl FnOnce(ValueMut<'_>) -> R) -> R {
         self.note_for_indexes(found);
         self.save_before_change(found);
-        let was_waiting = self.leave_candidates(found);
+        let was_waiting = self.begin_change(found);
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
         let result = edit(entry.value_mut());
         self.tally.remove_memory(&entry);
         self.tally.add_memory(&mut entry);
         drop(entry);
-        self.enter_candidates(found, was_waiting);
+        self.end_change(found, was_waiting);
         result
     }
 
     /// See [`Entry::freeze`]. The value stays the same, so a running snapshot need not save it first.
     pub(crate) fn freeze(&mut self, found: Found) -> Entry {
-        let was_compressed = self.entry(found).is_compressed();
-        let twin = self.entry_to_reform(found).freeze();
-        if was_compressed {
+        if self.entry(found).is_shrunk() {
+            self.with_residents(found, Entry::make_plain);
             self.enter_candidates(found, false);
         }
-        twin
+        self.entry_to_reform(found).freeze()
+    }
+
+    /// Takes an entry out of the sums of compression and of the disk tier. Returns whether it was a
+    /// candidate.
+    #[inline]
+    fn begin_change(&mut self, found: Found) -> bool {
+        self.leave_residents(found);
+        self.leave_candidates(found)
+    }
+
+    #[inline]
+    fn end_change(&mut self, found: Found, was_waiting: bool) {
+        self.enter_candidates(found, was_waiting);
+        self.enter_residents(found);
     }
 
     /// Sets the access clock. A running snapshot may get the new one.
@@ -446,8 +464,7 @@ impl Database {
 
     #[inline(never)]
     fn save(&mut self, found: Found) {
-        if self.is_ahead(found.place())
-            && !self.entry(found).is_saved()
+        if self.is_unsaved(found)
             && let (Some(walk), Some(table)) = (&mut self.walk, &mut self.tables[usize::from(found.slot())])
         {
             walk.save(&mut table.item_mut(found.position()), true);
@@ -485,6 +502,17 @@ impl Database {
         is_over
     }
 
+    /// Whether the running snapshot still needs an entry.
+    pub(crate) fn is_unsaved(&self, found: Found) -> bool {
+        self.is_ahead(found.place()) && !self.entry(found).is_saved()
+    }
+
+    /// Gives the running snapshot the plain form of an entry that it needs, before its walk arrives there.
+    pub(crate) fn save_early(&mut self, found: Found, mut plain: Entry) {
+        self.walk.iter_mut().for_each(|walk| walk.save(&mut plain, true));
+        self.entry_to_reform(found).set_saved(true);
+    }
+
     pub(crate) fn abandon_walk(&mut self) {
         self.walk.iter_mut().for_each(|walk| walk.abandon());
     }
@@ -516,6 +544,10 @@ impl Database {
         if self.tables.is_empty() {
             self.make_room_for(SLOT_COUNT.into());
         }
+        if let Some(residents) = &mut self.residents {
+            Residents::admit(&mut entry);
+            residents.enter_changed(&mut entry);
+        }
         entry.set_saved(self.is_ahead(place));
         self.listings.record_insertion(place, &entry);
         let expiry_ms = entry.expiry_ms();
@@ -544,6 +576,9 @@ impl Database {
 
     /// Replaces an entry by another with the same key. Returns the old entry.
     pub fn replace(&mut self, found: Found, mut entry: Entry) -> Entry {
+        if self.residents.is_some() {
+            Residents::admit(&mut entry);
+        }
         self.note_for_indexes(found);
         self.indexing.iter_mut().for_each(|indexing| indexing.note_new(&entry));
         self.save_before_change(found);
@@ -558,10 +593,10 @@ impl Database {
             self.stream_expiry.record(found.slot(), entry.key(), Some(0), self.hasher);
         }
         self.tally.add(&mut entry);
-        let was_waiting = self.leave_candidates(found);
+        let was_waiting = self.begin_change(found);
         let mut before = self.table_mut(found.slot()).replace(found.position(), entry);
         before.set_marks(false, false);
-        self.enter_candidates(found, was_waiting);
+        self.end_change(found, was_waiting);
         self.tally.remove(&before);
         self.labels.remove(&before);
         self.tables[usize::from(found.slot())]
@@ -595,6 +630,7 @@ impl Database {
         if self.candidates.as_mut().is_some_and(|candidates| candidates.leave(&entry)) {
             entry.set_marks(false, false);
         }
+        self.residents.iter_mut().for_each(|residents| residents.leave(&entry));
         self.expiring -= usize::from(entry.expiry_ms().is_some());
         if is_timed_hash(&entry) {
             self.field_expiry.record(found.slot(), entry.key(), None, hasher);
@@ -659,6 +695,7 @@ impl Database {
         self.expiring = 0;
         self.tally.clear();
         self.candidates.iter_mut().for_each(|candidates| candidates.clear());
+        self.residents.iter_mut().for_each(|residents| residents.clear());
         self.expire_slot = 0;
         self.expire_hash = 0;
         let tables = (0..).zip(std::mem::take(&mut self.tables));
@@ -687,6 +724,7 @@ impl Database {
             self.tally.remove(&entry);
             self.labels.remove(&entry);
             self.candidates.iter_mut().for_each(|candidates| _ = candidates.leave(&entry));
+            self.residents.iter_mut().for_each(|residents| residents.leave(&entry));
             self.indexing.iter_mut().for_each(|indexing| indexing.note_old(&entry));
         });
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));

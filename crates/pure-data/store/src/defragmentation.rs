@@ -82,8 +82,8 @@ fn move_value(
     mover: &mut Mover<'_>,
     blocks_max: u64,
 ) -> Option<Cursor> {
-    // A snapshot is reading a frozen collection, and a compressed one has no blocks of its own.
-    if entry.is_frozen() || entry.is_compressed() {
+    // A snapshot is reading a frozen collection, and a shrunk one has no blocks of its own.
+    if entry.is_frozen() || entry.is_shrunk() {
         return None;
     }
     let limit = mover.seen().saturating_add(blocks_max);

@@ -1,12 +1,12 @@
 //! The entry of a key: one heap block with header, expiry, value word, key and small value.
 //!
 //! ```text
-//! ┌ kind 4 ┬ flags 4 ┬ access 24 ┬ marks 2 ┬ key 14 ┬ string 16 ────┐  8 bytes, with two lengths
+//! ┌ kind 4 ┬ flags 4 ┬ access 24 ┬ marks 4 ┬ key 12 ┬ string 16 ────┐  8 bytes, with two lengths
 //! ├ expiry in ms, if HAS_EXPIRY ────────────────────────────────────┤  8 bytes
 //! ├ key length, if LONG_KEY ────────────────────────────────────────┤  8 bytes
 //! ├ integer, pointer or collection, unless the value is inline ─────┤  8 bytes, 16 for collections
 //! ├ key bytes ──────────────────────────────────────────────────────┤
-//! └ value bytes, if inline, or the image of a compressed value ─────┘
+//! └ value bytes, if inline, or the image of a shrunk value ─────────┘
 //! ```
 //!
 //! The layout assumes an allocator with size classes of 8 bytes for small blocks. Larger classes are further
@@ -19,25 +19,25 @@
 
 #![allow(unsafe_code, reason = "one heap block per key: header, key and value")]
 
-mod compressed;
-mod compressed_word;
 mod image;
 mod layout;
+mod shrunk;
+mod shrunk_word;
 mod value;
 
-pub(crate) use compressed::{Compressed, Flat};
-pub(crate) use image::COMPRESSED_MAX_BYTES;
+pub(crate) use image::{COMPRESSED_MAX_BYTES, FLAT_MAX_BYTES};
+pub(crate) use shrunk::{Cold, Compressed, Flat, Shrunk};
 pub use value::{NewValue, Text, Value, ValueMut};
 
 use crate::module::FlatType;
 use crate::mover::Mover;
 use crate::table::Item;
 use crate::types::{Collection, Object, Set, Type, chain};
-use compressed_word::CompressedWord;
 use image::MEMORY_CLASS_AT;
 use layout::*;
 use shoal_protocol::SharedBytes;
 use shoal_protocol::size_class;
+use shrunk_word::ShrunkWord;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ptr::NonNull;
@@ -180,7 +180,7 @@ impl Entry {
     /// The size of a collection is estimated from `samples` elements; 0 measures all.
     pub fn size_bytes(&self, samples: usize) -> usize {
         let Some(value) = self.plain_value() else {
-            let copy = self.compressed().and_then(Compressed::copy);
+            let copy = self.shrunk().and_then(Shrunk::copy);
             return self.own_bytes() + copy.map_or(0, |copy| copy.size_bytes(samples));
         };
         let outside = match value {
@@ -236,14 +236,14 @@ impl Entry {
         }
     }
 
-    /// The value, unless it is compressed. Such a value is small, and has no expiring fields or labels.
+    /// The value, unless it is shrunk. Such a value has one block, and no expiring fields or labels.
     #[inline]
     pub fn plain_value(&self) -> Option<Value<'_>> {
-        (!self.is_compressed()).then(|| self.value())
+        (!self.is_shrunk()).then(|| self.value())
     }
 
-    /// This opens a compressed value, which needs memory until it is closed. `KeyContext` takes care of that.
-    /// Other code that reads many keys uses [`Entry::with_plain`].
+    /// This opens a shrunk value, which needs memory until it is closed. `KeyContext` takes care of that.
+    /// For a cold value, it waits for the disk. Other code that reads many keys uses [`Entry::with_plain`].
     #[inline]
     pub fn value(&self) -> Value<'_> {
         let header = self.header();
@@ -255,7 +255,7 @@ impl Entry {
                 KIND_INTEGER => Value::String(Text::Integer(word.cast().read())),
                 KIND_INLINE | KIND_APART => Value::String(Text::Bytes(self.fixed_bytes(header).as_ref())),
                 KIND_SHARED => Value::String(Text::Shared(word.cast().as_ref())),
-                KIND_COMPRESSED_STRING | KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE => self.open(),
+                KIND_SHRUNK_STRING | KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE => self.open(),
                 KIND_LIST => Value::List(word.cast().as_ref()),
                 KIND_SET => Value::Set(word.cast().as_ref()),
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
@@ -288,7 +288,7 @@ impl Entry {
     pub(crate) fn string_length(&self) -> Option<usize> {
         match self.header().kind() {
             KIND_INLINE | KIND_APART => Some(self.header().string_length.into()),
-            KIND_COMPRESSED_STRING => self.compressed().map(|parts| parts.image.shape.plain_bytes),
+            KIND_SHRUNK_STRING => self.shrunk().map(|parts| parts.image.shape.plain_bytes),
             KIND_INTEGER | KIND_SHARED => self.text().map(Text::len),
             _ => None,
         }
@@ -297,9 +297,7 @@ impl Entry {
     /// The class in which the database counts the memory of a collection.
     pub(crate) fn memory_class(&self) -> u16 {
         match self.header().kind() {
-            KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE => {
-                self.inline_bytes()[MEMORY_CLASS_AT].into()
-            }
+            KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE => self.inline_bytes()[MEMORY_CLASS_AT].into(),
             _ => self.header().string_length,
         }
     }
@@ -309,7 +307,7 @@ impl Entry {
         let header = self.header();
         match header.kind() {
             // SAFETY: the entry owns its image, and is borrowed mutably.
-            KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE => unsafe {
+            KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE => unsafe {
                 self.fixed_bytes(header).as_mut()[MEMORY_CLASS_AT] = class as u8;
             },
             KIND_LIST.. => self.header_mut().string_length = class,
@@ -320,7 +318,7 @@ impl Entry {
     /// A frozen view: a second entry with the same collection or long string.
     /// The next change takes the value back, or clones it if the view still exists.
     pub(crate) fn freeze(&mut self) -> Self {
-        self.decompress();
+        self.make_plain();
         let mut twin = if self.kind() == Type::String {
             self.copied(self.key())
         } else {
@@ -404,7 +402,7 @@ impl Entry {
         if self.header().kind() == KIND_FROZEN {
             self.take_back();
         }
-        self.decompress();
+        self.make_plain();
         let header = self.header();
         // SAFETY: the offset is inside the block, or at its end if the block has no value word.
         let word = unsafe { self.block.add(header.word_offset()) };
@@ -436,7 +434,7 @@ impl Entry {
     /// The bytes of a string, to be changed in place. The string reports the encoding `raw` afterwards.
     /// Returns `None` for integers and collections. Copies a long string first if replies share it.
     pub fn bytes_mut(&mut self) -> Option<&mut [u8]> {
-        self.decompress();
+        self.make_plain();
         let header = self.header();
         match header.kind() {
             KIND_INLINE | KIND_APART => {
@@ -567,8 +565,8 @@ impl Entry {
     /// A copy of the value and expiry with another key.
     /// A long string and the parts of a collection are shared. The access clock is zero.
     pub fn copied(&self, key: &[u8]) -> Self {
-        if let Some(compressed) = self.compressed() {
-            return compressed.copied(key);
+        if let Some(shrunk) = self.shrunk() {
+            return shrunk.copied(key);
         }
         let value = match self.value() {
             Value::String(Text::Integer(integer)) => NewValue::Integer(integer),
@@ -589,19 +587,19 @@ impl Entry {
 
     #[inline]
     pub(crate) fn is_string(&self) -> bool {
-        self.header().kind() <= KIND_COMPRESSED_STRING
+        self.header().kind() <= KIND_SHRUNK_STRING
     }
 
     #[inline]
     pub fn kind(&self) -> Type {
         match self.header().kind() {
-            ..=KIND_COMPRESSED_STRING => Type::String,
+            ..=KIND_SHRUNK_STRING => Type::String,
             KIND_LIST => Type::List,
             KIND_SET => Type::Set,
             KIND_HASH => Type::Hash,
             KIND_SORTED_SET => Type::SortedSet,
             KIND_ARRAY => Type::Array,
-            _ => self.compressed().map_or_else(|| self.value().kind(), |parts| parts.image.shape.kind()),
+            _ => self.shrunk().map_or_else(|| self.value().kind(), |parts| parts.image.shape.kind()),
         }
     }
 
@@ -638,39 +636,49 @@ impl Entry {
     }
 }
 
-/// Compressed values.
+/// Shrunk values, which are compressed or cold.
 impl Entry {
     #[inline]
-    pub fn is_compressed(&self) -> bool {
-        self.header().is_compressed()
+    pub fn is_shrunk(&self) -> bool {
+        self.header().is_shrunk()
     }
 
-    /// Passes this entry to `read`, or a decompressed copy that is freed afterwards.
+    /// Passes this entry to `read`, or a plain copy that is freed afterwards.
     #[inline]
     pub fn with_plain<R>(&self, read: impl FnOnce(&Self) -> R) -> R {
-        read(self.compressed().map(Compressed::to_plain).as_ref().unwrap_or(self))
+        read(self.shrunk().map(Shrunk::to_plain).as_ref().unwrap_or(self))
+    }
+
+    #[inline]
+    pub(crate) fn shrunk(&self) -> Option<Shrunk<'_>> {
+        // SAFETY: the word matches the kind.
+        let word = || unsafe { self.block.add(self.header().word_offset()).cast().as_ref() };
+        self.is_shrunk().then(|| Shrunk::new(self, word()))
     }
 
     #[inline]
     pub(crate) fn compressed(&self) -> Option<Compressed<'_>> {
-        // SAFETY: the word matches the kind.
-        let word = || unsafe { self.block.add(self.header().word_offset()).cast().as_ref() };
-        self.is_compressed().then(|| Compressed::new(self, word()))
+        self.shrunk()?.compressed()
     }
 
     #[inline]
-    pub(crate) fn decompress(&mut self) {
-        if let Some(plain) = self.compressed().map(Compressed::to_plain) {
+    pub(crate) fn cold(&self) -> Option<Cold<'_>> {
+        self.shrunk()?.cold()
+    }
+
+    #[inline]
+    pub(crate) fn make_plain(&mut self) {
+        if let Some(plain) = self.shrunk().map(Shrunk::to_plain) {
             *self = plain;
         }
     }
 
-    /// The type of a compressed value of a module.
+    /// The type of a shrunk value of a module.
     pub(crate) fn flat_type(&self) -> Option<&'static FlatType> {
         let header = self.header();
         // SAFETY: the word matches the kind.
         let word = || unsafe { self.block.add(header.word_offset()).cast::<ModuleWord>().as_ref() };
-        (header.kind() == KIND_COMPRESSED_MODULE).then(|| word().flat_type)
+        (header.kind() == KIND_SHRUNK_MODULE).then(|| word().flat_type)
     }
 
     /// Whether the entry is among the candidates of its database.
@@ -687,30 +695,57 @@ impl Entry {
 
     #[inline]
     pub(crate) fn set_marks(&mut self, is_waiting: bool, was_used: bool) {
-        let word = &mut self.header_mut().key_length_and_marks;
-        *word =
-            *word & KEY_LENGTH_MASK | (u16::from(is_waiting) * IS_WAITING) | (u16::from(was_used) * WAS_USED);
+        self.set_mark(IS_WAITING, is_waiting);
+        self.set_mark(WAS_USED, was_used);
     }
 
-    /// Frees the decompressed copy of an open value.
+    /// Whether the disk tier counts the value among those that it can move.
+    #[inline]
+    pub(crate) fn is_movable(&self) -> bool {
+        self.header().key_length_and_marks & IS_MOVABLE != 0
+    }
+
+    #[inline]
+    pub(crate) fn set_movable(&mut self, is_movable: bool) {
+        self.set_mark(IS_MOVABLE, is_movable);
+    }
+
+    /// Whether a command has used the value since the hand of the disk tier has passed it.
+    #[inline]
+    pub(crate) fn is_recent(&self) -> bool {
+        self.header().key_length_and_marks & IS_RECENT != 0
+    }
+
+    #[inline]
+    pub(crate) fn set_recent(&mut self, is_recent: bool) {
+        self.set_mark(IS_RECENT, is_recent);
+    }
+
+    #[inline]
+    fn set_mark(&mut self, mark: u16, is_set: bool) {
+        let word = &mut self.header_mut().key_length_and_marks;
+        *word = *word & !mark | (u16::from(is_set) * mark);
+    }
+
+    /// Frees the plain copy of an open value.
     pub(crate) fn close(&mut self) {
-        self.compressed_word_mut().into_iter().for_each(CompressedWord::close);
+        self.shrunk_word_mut().into_iter().for_each(ShrunkWord::close);
     }
 
     /// Sets whether a command has used an open value, and returns the old mark. `None` for all other values.
     pub(crate) fn replace_use(&mut self, was_used: bool) -> Option<bool> {
-        self.compressed_word_mut()?.replace_use(was_used)
+        self.shrunk_word_mut()?.replace_use(was_used)
     }
 
     #[cold]
     #[inline(never)]
     fn open(&self) -> Value<'_> {
-        self.compressed().map_or_else(|| unknown_kind(), Compressed::open)
+        self.shrunk().map_or_else(|| unknown_kind(), Shrunk::open)
     }
 
-    fn compressed_word_mut(&mut self) -> Option<&mut CompressedWord> {
+    fn shrunk_word_mut(&mut self) -> Option<&mut ShrunkWord> {
         // SAFETY: the word matches the kind, and the entry is borrowed mutably.
-        self.is_compressed().then(|| unsafe { self.block.add(self.header().word_offset()).cast().as_mut() })
+        self.is_shrunk().then(|| unsafe { self.block.add(self.header().word_offset()).cast().as_mut() })
     }
 }
 
@@ -739,7 +774,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let header = self.header();
         let layout = layout_for(self.block_length());
-        self.compressed().into_iter().for_each(Compressed::leave_dictionary);
+        self.shrunk().into_iter().for_each(Shrunk::leave_home);
         // SAFETY: the entry owns its block and the data of its value word.
         // The block was allocated with this layout.
         unsafe {

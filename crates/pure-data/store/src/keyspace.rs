@@ -3,12 +3,14 @@
 use crate::account::Account;
 use crate::adaptive::Adaptive;
 use crate::batch::Batch;
-use crate::compression::{Awaited, Balance, Compression, Mode, Need, Relief};
+use crate::compression::{Balance, Compression, Mode};
 use crate::database::{Database, Found, FrozenIndexes, Indexes, Indexing, Layout, slot_bits};
 use crate::entry::{Entry, Text, Value};
 use crate::garbage::Garbage;
 use crate::hasher::Hasher;
+use crate::relief::{Need, Relief};
 use crate::table::{Item, ItemRef};
+use crate::tier::{self, Data, Tier};
 use crate::types::Collection;
 use shoal_protocol::Features;
 use shoal_state_machine::Monotonic;
@@ -60,6 +62,8 @@ pub struct Keyspace {
     indexed: Vec<usize>,
     /// It exists while `value-compression` is on, and afterwards until no value is compressed.
     compression: Option<Box<Compression>>,
+    /// It exists once the disk tier has been turned on.
+    tier: Option<Box<Tier>>,
     /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during
     /// this time.
     pub frozen_pages: bool,
@@ -84,6 +88,7 @@ impl Keyspace {
             expired_at: Vec::new(),
             indexed: Vec::new(),
             compression: None,
+            tier: None,
             frozen_pages: false,
             forbids_shrinking: false,
             adaptive: None,
@@ -102,6 +107,7 @@ impl Keyspace {
         };
         empty.count_memory(self.counts_memory());
         empty.set_compression(self.compression_mode());
+        empty.tier = self.tier().map(|tier| Box::new(tier.sibling(&mut empty.databases)));
         empty
     }
 
@@ -142,24 +148,76 @@ impl Keyspace {
         }
     }
 
-    /// See [`Compression::relieve`].
-    pub fn relieve(&mut self, need: Need) -> Relief {
-        let relieve = |compression: &mut Compression| compression.relieve(&mut self.databases, need);
-        self.compression.as_deref_mut().map_or(Relief::Exhausted, relieve)
+    #[inline]
+    pub fn tier(&self) -> Option<&Tier> {
+        self.tier.as_deref()
     }
 
-    /// Frees all that compression can free, and runs the trainings itself.
-    pub fn compress_fully(&mut self) {
-        while self.relieve(Need { bytes: u64::MAX, awaited: Awaited::All, spared_bytes: 0 })
-            != Relief::Exhausted
-        {
+    /// Turns the disk tier on or off, or changes its settings.
+    pub fn set_tier(&mut self, settings: tier::Settings) {
+        match &mut self.tier {
+            Some(tier) => tier.configure(&mut self.databases, settings),
+            None if settings.is_on() => self.tier = Some(Box::new(Tier::new(&mut self.databases, settings))),
+            None => {}
+        }
+    }
+
+    /// Lends the disk tier together with the keys. It changes only the forms of values.
+    #[inline]
+    pub fn with_tier<R>(&mut self, run: impl FnOnce(&mut Tier, &mut Data<'_>) -> R) -> Option<R> {
+        let tier = self.tier.as_deref_mut()?;
+        let codec = self.compression.as_deref_mut().and_then(Compression::codec_mut);
+        Some(run(tier, &mut Data { databases: &mut self.databases, codec }))
+    }
+
+    /// `None` if the disk tier has never been on.
+    pub fn tier_balance(&self) -> Option<tier::Balance> {
+        Some(self.tier()?.balance(&self.databases))
+    }
+
+    /// Passes the plain form of each cold entry to `visit`, with its database. It reads the files in order.
+    pub(crate) fn for_each_cold(&self, visit: impl FnMut(usize, &Entry)) {
+        if let Some(tier) = self.tier() {
+            tier.for_each_cold(&self.databases, visit);
+        }
+    }
+
+    /// Whether compression or the disk tier could free memory at the limit.
+    #[inline]
+    pub fn has_relief(&self) -> bool {
+        self.compression.is_some() || self.tier.is_some()
+    }
+
+    /// The memory that a relief would free. Both ways can concern the same values, so the larger one counts.
+    pub fn freeable_bytes(&self) -> u64 {
+        let by_tier = self.tier_balance().map_or(0, |balance| balance.freeable_bytes);
+        self.compression_balance().freeable_bytes.max(by_tier)
+    }
+
+    /// Frees memory for at most one slice, because the server would otherwise evict keys or refuse writes.
+    /// Compression comes first, because a compressed value is quicker to read than a cold one.
+    pub fn relieve(&mut self, need: Need) -> Relief {
+        let beside_tier = self.tier().and_then(|tier| tier.need_of_compression(&self.databases, need));
+        let relieve = |own: &mut Compression| own.relieve(&mut self.databases, beside_tier.unwrap_or(need));
+        match self.compression.as_deref_mut().map_or(Relief::Exhausted, relieve) {
+            Relief::Exhausted => {
+                self.with_tier(|tier, data| tier.relieve(data, need)).unwrap_or(Relief::Exhausted)
+            }
+            relief => relief,
+        }
+    }
+
+    /// Frees all that a relief can free, and runs the trainings itself.
+    pub fn relieve_fully(&mut self) {
+        while self.relieve(Need::ALL) != Relief::Exhausted {
             self.compression().into_iter().for_each(Compression::finish_training);
         }
     }
 
-    /// See [`Compression::load`].
-    pub(crate) fn compress_loaded(&mut self) {
+    /// Shrinks the keys that a file has just given, so that data load within the memory that they had.
+    pub(crate) fn shrink_loaded(&mut self) {
         self.compression.iter_mut().for_each(|compression| compression.load(&mut self.databases));
+        self.with_tier(Tier::load);
     }
 
     /// Finds a key for a command.
@@ -168,6 +226,9 @@ impl Keyspace {
         let found = self.databases[index].look_up(key);
         if let Some(compression) = &mut self.compression {
             compression.note_use(&mut self.databases, index, found);
+        }
+        if let (Some(tier), Some(found)) = (&mut self.tier, found) {
+            tier.note_use(&mut self.databases, index, found);
         }
         found
     }
@@ -264,19 +325,29 @@ impl Keyspace {
         for (number, (database, counts)) in self.databases.iter_mut().zip(&mut census.databases).enumerate() {
             counts.0 = database.begin_walk(Batch::new(number, &self.snapshot_memory), slots);
         }
+        let keys = self.len() as u64;
+        self.tier.iter_mut().for_each(|tier| tier.begin_snapshot(census.keys(), keys));
         census
     }
 
     /// Saves about `budget_bytes` of further keys, and hands out all that is saved.
     /// Returns true if no keys are left.
     pub fn continue_walk(&mut self, mut budget_bytes: u64, take: &mut dyn FnMut(Batch)) -> bool {
+        if self.with_tier(|tier, data| tier.continue_snapshot(data, budget_bytes)) == Some(true) {
+            budget_bytes = 0;
+        }
         let ends = self.databases.iter_mut().map(|database| database.continue_walk(&mut budget_bytes, take));
-        ends.filter(|is_over| !is_over).count() == 0
+        let is_over = ends.filter(|is_over| !is_over).count() == 0;
+        if is_over {
+            self.tier.iter_mut().for_each(|tier| tier.end_snapshot());
+        }
+        is_over
     }
 
     /// Saves no more keys. The walk must still be continued to its end, to remove its marks.
     pub fn abandon_walk(&mut self) {
         self.databases.iter_mut().for_each(Database::abandon_walk);
+        self.tier.iter_mut().for_each(|tier| tier.end_snapshot());
     }
 
     /// The size of the saved keys that were not handed out yet, in bytes.

@@ -41,6 +41,7 @@ pub mod module;
 pub mod mover;
 pub mod populate;
 pub mod prefetch;
+pub mod relief;
 pub mod removal;
 mod removed;
 pub mod sample;
@@ -49,6 +50,7 @@ pub mod snapshot;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod tier;
 pub mod types;
 mod value_sink;
 mod vector;

@@ -115,7 +115,7 @@ fn prefetch_values(database: &Database, requests: &[UpcomingWords<'_>]) {
 }
 
 fn find_plain(database: &Database, key: &[u8]) -> Option<Found> {
-    database.find(key).filter(|found| !database.entry(*found).is_compressed())
+    database.find(key).filter(|found| !database.entry(*found).is_shrunk())
 }
 
 fn has_many_elements(database: &Database, key: &[u8]) -> bool {

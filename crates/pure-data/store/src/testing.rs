@@ -1,5 +1,9 @@
 //! A keyspace for testing commands, in this and other crates.
 
+mod disk;
+
+pub use disk::{GivenUp, TestDisk};
+
 use crate::commands;
 use crate::context::{Access, Effects, KeyContext, Propagation, StoreOptions};
 use crate::data_digest::keyspace_digest;

@@ -2,8 +2,8 @@
 
 use crate::base::Extent;
 use crate::base::{
-    Backlogs, Base, Below, Compressor, Defragmentation, Eviction, Expiry, Holder, Housekeeping, Indexer,
-    NodeStats, Pressure,
+    Backlogs, Base, Below, Compressor, Defragmentation, DiskTier, Eviction, Expiry, Holder, Housekeeping,
+    Indexer, NodeStats, Pressure,
 };
 use crate::clients::Own;
 use crate::cluster::ClusterState;
@@ -39,6 +39,7 @@ pub struct Node {
     pub(crate) eviction: Eviction,
     pub(crate) defragmentation: Defragmentation,
     pub(crate) compressor: Compressor,
+    pub(crate) disk_tier: DiskTier,
     pub(crate) indexer: Indexer,
     pub(crate) persistence: Persistence,
     pub(crate) replication: Replication,
@@ -107,7 +108,7 @@ impl Node {
     #[inline]
     pub(crate) fn compress_excess(&mut self, now: Now, host: &mut dyn Host, extent: Extent) {
         let is_compressing = self.eviction.is_compressing();
-        if self.keyspace().compression().is_none() && !is_compressing {
+        if !self.keyspace().has_relief() && !is_compressing {
             return;
         }
         let limit_bytes = self.compressor.limit_bytes(&self.base);

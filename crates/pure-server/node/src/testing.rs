@@ -40,6 +40,7 @@ use shoal_protocol::{ErrorReply, OwnedRequest};
 use shoal_server_core::RequestStatus;
 use shoal_server_core::{ClientService as _, Handle, Identity, LinkFailure, ServerIdentity, run_turn};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use surroundings::{Surroundings, TestClient};
 
 /// The start time of the test clock in microseconds since 1970: 2023-11-14 22:13:20 UTC.
@@ -123,7 +124,8 @@ impl Fixture {
         };
         let host = TestHost::default();
         let settings = NodeSettings { config, identity, seed, hash_key: (1, 2) };
-        let node = Node::new(settings, host.clock).expect("the test's configuration can be carried out");
+        let mut node = Node::new(settings, host.clock).expect("the test's configuration can be carried out");
+        node.set_tier_disk(Arc::new(host.tier_disk.clone()), || 0).expect("the test's disk tier is valid");
         let mut fixture = Self {
             node,
             host,

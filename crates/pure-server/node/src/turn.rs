@@ -12,7 +12,8 @@
 //! A *tick* runs the periodic tasks. It happens `hz` times per second, or earlier if a deadline has passed.
 
 use crate::base::{
-    Base, Compressor, Defragmentation, Eviction, Expiry, Extent, Hold, Indexer, NO_MAJORITY, end_blocking,
+    Base, Compressor, Defragmentation, DiskTier, Eviction, Expiry, Extent, Hold, Indexer, NO_MAJORITY,
+    end_blocking,
 };
 use crate::cluster::{ClusterState, Healing, SharedSettings, heal};
 use crate::commands::{info, is_implemented};
@@ -58,6 +59,9 @@ impl Service for Node {
     fn work(&mut self, host: &mut Self::Host) {
         let now = host.now();
         self.run_timers(now, host);
+        if self.keyspace().tier().is_some() {
+            self.run_disk_tier(now, host);
+        }
         let below = &mut self.base.below(now, host);
         self.expiry.run_slice(below);
         self.indexer.run_slice(below);
@@ -139,6 +143,7 @@ impl Service for Node {
             || self.eviction.has_work()
             || self.defragmentation.has_work()
             || Compressor::has_work(&self.base)
+            || self.disk_tier.has_work()
             || self.base.snapshots().has_work()
             || self.persistence.set_aside.has_work(&self.base)
             || self.long_reads.has_work(&self.base)
@@ -238,6 +243,10 @@ impl ClientService for Node {
         }
     }
 
+    fn request_deferred(&mut self, now: Now, handle: Handle, reader: &RequestReader) {
+        self.base.read_ahead(now, handle, reader);
+    }
+
     fn prefetch_group<'a>(&mut self, clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {
         prefetch_first_keys(&mut self.base, clients);
     }
@@ -259,6 +268,7 @@ impl ClientService for Node {
     fn has_deferred_request(&self, handle: Handle) -> bool {
         let session = self.base.session(handle);
         session.is_some_and(|session| self.base.budget().pace.has_deferred(handle, session))
+            || self.base.cold_reads().has_deferred(handle)
             || session.is_some_and(|session| self.indexer.holds(session) || awaits_shards(session))
             || self.base.dataset().spans.is_waiting(handle.0)
                 && session.is_some_and(|session| session.is_deferred)
@@ -466,6 +476,7 @@ impl Node {
             eviction: Eviction::default(),
             defragmentation: Defragmentation::default(),
             compressor: Compressor::default(),
+            disk_tier: DiskTier::default(),
             indexer: Indexer::default(),
             persistence: Persistence::new(&base, now),
             replication: Replication::new(&mut base, now.monotonic),
@@ -593,8 +604,9 @@ impl Node {
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let pauses = self.base.pauses();
         let is_paused = pauses.kind().is_some();
-        let can_apply =
-            !is_paused && self.replication.connection().is_some_and(PrimaryConnection::is_delayed);
+        let can_apply = !is_paused
+            && self.base.cold_reads().stream().is_none()
+            && self.replication.connection().is_some_and(PrimaryConnection::is_delayed);
         let is_due = self.base.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
@@ -627,7 +639,19 @@ impl Node {
 
     /// Whether a connection to the primary must not be read now.
     fn holds_input(&self, handle: Handle) -> bool {
-        self.replication.holds_input(handle) || self.base.budget().pace.holds_stream(handle)
+        self.replication.holds_input(handle)
+            || self.base.budget().pace.holds_stream(handle)
+            || self.base.cold_reads().stream() == Some(handle)
+    }
+
+    #[inline(never)]
+    fn run_disk_tier(&mut self, now: Now, host: &mut dyn Host) {
+        let had_stream = self.base.cold_reads().stream().is_some();
+        let housekeeping = self.housekeeping();
+        self.disk_tier.run_slice(&mut self.base.below(now, host), &housekeeping);
+        if had_stream && self.base.cold_reads().stream().is_none() && !self.base.is_script_running() {
+            self.apply_stream(now, host);
+        }
     }
 
     fn timers_at(&self) -> Monotonic {
@@ -668,6 +692,7 @@ impl Node {
             let below = &mut self.base.below(now, host);
             self.defragmentation.begin_period(below, period_us);
             self.compressor.begin_period(below, period_us);
+            self.disk_tier.begin_period(below, period_us);
         }
     }
 

@@ -99,6 +99,10 @@ pub trait ClientService: Service<Host: CoreHost> {
     #[inline]
     fn prefetch_group<'a>(&mut self, _clients: impl Iterator<Item = (Handle, &'a RequestReader)>) {}
 
+    /// Follows a request that is deferred, before the reader takes it back. The service can prepare for the
+    /// requests behind it.
+    fn request_deferred(&mut self, _now: Now, _handle: Handle, _reader: &RequestReader) {}
+
     /// Carries out a client's request. Replies go to the session's output.
     fn execute(
         &mut self,

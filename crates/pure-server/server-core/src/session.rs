@@ -268,6 +268,8 @@ pub struct MemoryRecord {
     pub relayed_bytes: usize,
     /// The time for the next write of this client, while the server slows writers.
     pub next_write_at: Monotonic,
+    /// The number of times that the present request has waited for cold values.
+    pub disk_waits: u8,
 }
 
 /// The state of one connection.

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::compression::Mode;
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
+use shoal_store::tier::{self, ColdSize};
 use shoal_store::{Hasher, Keyspace, Layout};
 use std::fs::File;
 use std::io::Read as _;
@@ -24,6 +25,9 @@ pub(crate) struct Estimate {
     compressed_bytes: u64,
     /// The most memory that the exemplars of one part have taken. Each part has a random choice of the keys.
     exemplar_bytes: u64,
+    /// The memory and the records if each value is in the disk tier that can be, without compression.
+    resident_bytes: u64,
+    record_bytes: u64,
 }
 
 impl Estimate {
@@ -64,12 +68,16 @@ impl Estimate {
 
     /// Empties the databases. Their dictionaries stay for the next part.
     fn take(&mut self, keys: &mut Keyspace) {
-        keys.compress_fully();
+        keys.relieve_fully();
         let usage = keys.compression_balance().usage;
         self.exemplar_bytes = self.exemplar_bytes.max(usage.exemplar_bytes);
         for index in 0..keys.database_count() {
             keys.database(index).for_each(|entry| {
-                self.plain_bytes += entry.plain_size_bytes() as u64 + TABLE_BYTES;
+                let plain_bytes = entry.plain_size_bytes() as u64;
+                let cold = entry.with_plain(ColdSize::of);
+                self.plain_bytes += plain_bytes + TABLE_BYTES;
+                self.resident_bytes += cold.map_or(plain_bytes, |cold| cold.memory_bytes) + TABLE_BYTES;
+                self.record_bytes += cold.map_or(0, |cold| cold.record_bytes);
                 self.compressed_bytes += entry.size_bytes(0) as u64 + TABLE_BYTES;
             });
             drop(keys.database_mut(index).clear());
@@ -77,14 +85,23 @@ impl Estimate {
     }
 
     pub fn to_json(self) -> Value {
-        json!({"plain_bytes": self.plain_bytes, "compressed_bytes": self.compressed_bytes})
+        json!({
+            "plain_bytes": self.plain_bytes,
+            "compressed_bytes": self.compressed_bytes,
+            "disk_tier_memory_bytes": tier::limit_for(self.resident_bytes),
+            "disk_tier_size_bytes": tier::size_for(self.record_bytes),
+        })
     }
 
     pub fn to_text(self) -> String {
-        let [plain, compressed] =
-            [self.plain_bytes, self.compressed_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
+        let plain = mebibytes(self.plain_bytes);
+        let compressed = mebibytes(self.compressed_bytes);
+        let resident = mebibytes(tier::limit_for(self.resident_bytes));
+        let disk = mebibytes(tier::size_for(self.record_bytes));
         format!(
             "[info] Shoal needs about {plain:.1} MiB for these keys, or {compressed:.1} MiB with value-compression.\n\
+             [info] With the disk tier, it needs at least {resident:.1} MiB of memory and a disk-tier-size of {disk:.1} MiB.\n\
              [info] Search indexes, the index of time series by labels, clients and replication need further memory.\n"
         )
     }

@@ -30,7 +30,7 @@ Usage: check-rdb [--json] [--estimate] FILE
 Checks a whole snapshot (RDB file) as a server would load it. Prints its contents in brief, the position of any damage,
 and the number of keys that could be read.
 
-  --estimate     also estimates the memory that Shoal needs for the keys, with and without value-compression
+  --estimate     also estimates the memory that Shoal needs for the keys, also with value-compression or the disk tier
   --json         one JSON object instead of text
   -h, --help     this help
   -v, --version  the version

@@ -341,6 +341,7 @@ fn run_requests<S: ClientService>(
             RequestStatus::Done => limits = service.core().input_limits(handle),
             RequestStatus::Blocked => break,
             RequestStatus::Deferred => {
+                service.request_deferred(now, handle, &connection.reader);
                 connection.reader.put_back();
                 break;
             }

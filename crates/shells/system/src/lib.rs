@@ -9,6 +9,7 @@
 
 mod calls;
 pub mod cgroup;
+pub mod direct;
 pub mod disk;
 pub mod facts;
 pub mod fatal;

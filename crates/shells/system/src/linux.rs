@@ -2,6 +2,9 @@
 
 #![allow(unsafe_code, reason = "no library sets time slices, queues signals or marks all descriptors")]
 
+mod read_queue;
+
+use rustix::fs::{Mode, OFlags};
 use rustix::process::Pid;
 use rustix::thread::CpuSet;
 use std::io;
@@ -10,6 +13,7 @@ use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 
 pub(crate) use libc::RUSAGE_THREAD;
+pub(crate) use read_queue::ReadQueue;
 
 /// Whether [`crate::end_with`] also notices a later end of the parent.
 pub const CHILDREN_END_WITH_PARENT: bool = true;
@@ -60,6 +64,17 @@ pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
             error => Err(error),
         },
     }
+}
+
+/// Creates a file that never has a name. Some file systems refuse that.
+pub(crate) fn create_nameless(directory: &std::path::Path) -> io::Result<std::fs::File> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+/// Returns false if the file system has no direct transfers.
+pub(crate) fn avoid_page_cache(file: &std::fs::File) -> bool {
+    rustix::fs::fcntl_setfl(file, OFlags::DIRECT).is_ok()
 }
 
 /// Closes all open files in the programs that this process will start, except the standard files. Files that

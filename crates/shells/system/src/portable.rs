@@ -33,6 +33,34 @@ pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
     file.sync_data()
 }
 
+/// Other systems read one range at a time.
+#[derive(Debug)]
+pub(crate) enum ReadQueue {}
+
+impl ReadQueue {
+    pub fn new(_: usize) -> Option<Self> {
+        None
+    }
+
+    pub fn read_all(&mut self, _: &mut [crate::direct::SectorRead<'_>]) {
+        match *self {}
+    }
+}
+
+pub(crate) fn create_nameless(_: &std::path::Path) -> io::Result<std::fs::File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(target_os = "macos")]
+pub(crate) fn avoid_page_cache(file: &std::fs::File) -> bool {
+    rustix::fs::fcntl_nocache(file, true).is_ok()
+}
+
+#[cfg(not(target_os = "macos"))]
+pub(crate) fn avoid_page_cache(_: &std::fs::File) -> bool {
+    false
+}
+
 pub fn keep_files_from_children() {
     for descriptor in crate::calls::descriptors() {
         // SAFETY: the call only sets a flag. A descriptor that is not open causes an error.

@@ -71,25 +71,33 @@ impl SpoolFile {
     }
 
     fn check_room(&self) -> io::Result<()> {
-        let disk = rustix::fs::fstatvfs(&self.file)?;
-        let [free_bytes, all_bytes] =
-            [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
-        if self.spares_disk && free_bytes < (all_bytes / FREE_SHARE).min(FREE_MAX_BYTES) {
+        if self.spares_disk && usable_bytes(&rustix::fs::fstatvfs(&self.file)?) == 0 {
             return Err(io::Error::other("the disk is nearly full"));
         }
         Ok(())
     }
 }
 
+/// The bytes that temporary files may take in a directory, if that is known.
+pub fn room_bytes(directory: &Path) -> Option<u64> {
+    Some(usable_bytes(&rustix::fs::statvfs(directory).ok()?))
+}
+
+fn usable_bytes(disk: &rustix::fs::StatVfs) -> u64 {
+    let [free_bytes, all_bytes] =
+        [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
+    free_bytes.saturating_sub((all_bytes / FREE_SHARE).min(FREE_MAX_BYTES))
+}
+
 #[cfg(target_os = "linux")]
-fn is_in_memory(file: &File) -> io::Result<bool> {
+pub(crate) fn is_in_memory(file: &File) -> io::Result<bool> {
     /// The types of tmpfs and ramfs, from statfs(2).
     const TYPES: [u32; 2] = [0x0102_1994, 0x8584_58f6];
     Ok(TYPES.contains(&(rustix::fs::fstatfs(file)?.f_type as u32)))
 }
 
 #[cfg(not(target_os = "linux"))]
-fn is_in_memory(_: &File) -> io::Result<bool> {
+pub(crate) fn is_in_memory(_: &File) -> io::Result<bool> {
     Ok(false)
 }
 

@@ -12,6 +12,7 @@ use crate::removal::remove_large_file;
 use crate::snapshot::SnapshotWriter;
 use crate::snapshot_thread::SnapshotThread;
 use crate::spool_thread::SpoolThread;
+use crate::tier_disk::TierDisk;
 use mio::Registry;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
@@ -52,6 +53,7 @@ pub struct ShellHost {
     pub snapshots: SnapshotWriter,
     pub received_snapshot: ReceivedSnapshot,
     pub spool: SpoolThread,
+    pub tier_disk: TierDisk,
     pub aof: AofFiles,
     pub exchanges: Exchanges,
     pub bus: Option<BusHandle>,
@@ -100,6 +102,11 @@ impl Reconfigure for ShellHost {
 
     fn tls_port(&mut self, config: &Config) -> Reconfigured {
         self.listen(config, config.tls_port, true)
+    }
+
+    fn disk_tier(&mut self, config: &Config) -> Reconfigured {
+        self.tier_disk.set_read_delay(config.disk_tier_read_delay_us);
+        Ok(())
     }
 
     fn snapshot_name(&mut self, config: &Config) -> Reconfigured {

@@ -32,6 +32,7 @@ mod snapshot;
 mod snapshot_thread;
 mod spool_thread;
 mod spooled_pipe;
+mod tier_disk;
 
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};

@@ -14,6 +14,7 @@ use crate::reading_threads::{ReadingThreads, ThreadMemory};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SNAPSHOT, SnapshotWriter};
 use crate::spool_thread::SpoolThread;
+use crate::tier_disk::TierDisk;
 use shoal_config::Reconfigure;
 use shoal_event_loop::{
     Asker, Clock, CrashView, Describe, Listeners, Log, Questions, Resolver, ServerState, Signals, Sockets,
@@ -105,7 +106,11 @@ impl Server {
         let wake = Arc::clone(&waker);
         let start = |bus| BusHandle::start(bus, clock, Arc::clone(&log), Arc::clone(&waker));
         let bus = settings.bus.map(start).transpose()?;
+        let tier_disk = TierDisk::new(Arc::clone(&waker), Arc::clone(&log));
+        tier_disk.set_read_delay(config.disk_tier_read_delay_us);
+        node.set_tier_disk(Arc::new(tier_disk.clone()), settings.used_memory).map_err(io::Error::other)?;
         let mut host = ShellHost {
+            tier_disk,
             bound: Default::default(),
             clock,
             stopwatch: Stopwatch::new(clock),

@@ -5,6 +5,8 @@ mod check_tools;
 #[cfg(feature = "long-tests")]
 mod compression;
 mod configuration;
+#[cfg(feature = "long-tests")]
+mod disk_tier;
 mod existing_data;
 #[cfg(feature = "long-tests")]
 mod fitting;

@@ -52,6 +52,7 @@ export function nodeCard({ nodes, history }) {
     .slice(0, RANGES_MAX)
     .map(([first, last]) => (first === last ? first : `${first}–${last}`));
   /** @type {[string, Child][]} */
+  const tier = node.disk_tier ?? undefined;
   const facts = [
     ['Role', node.role],
     ['Problem', node.problem],
@@ -61,6 +62,10 @@ export function nodeCard({ nodes, history }) {
     ['Connections', node.software && count(node.clients)],
     ['Memory limit', node.durability && (node.memory_max_bytes ? bytes(node.memory_max_bytes) : 'none')],
     ['Saved by compression', node.compression_saved_bytes ? bytes(node.compression_saved_bytes) : undefined],
+    ['Cold values', tier && `${count(tier.values)} in ${bytes(tier.used_bytes)}`],
+    ['Free in the disk tier', tier && bytes(tier.free_bytes)],
+    ['Reads of cold values', tier && count(tier.reads)],
+    ['Clients waiting for the disk', tier && count(tier.waiting_clients)],
     ['Append-only file', node.durability && (node.append_only ? 'on' : 'off')],
     ['ID', node.id !== node.address && node.id],
     ['Slots', ranges.join(', ') + (node.slots.length > RANGES_MAX ? ', …' : '')],

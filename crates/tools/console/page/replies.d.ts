@@ -165,12 +165,21 @@ interface Member extends Figures {
   databases?: [number, number][];
   memory_max_bytes?: number;
   compression_saved_bytes?: number;
+  disk_tier?: DiskTier | null;
   append_only?: boolean;
   durability?: string;
   durability_holds?: boolean | null;
 }
 
 type Risk = 'low' | 'medium' | 'high';
+
+interface DiskTier {
+  values: number;
+  used_bytes: number;
+  free_bytes: number;
+  reads: number;
+  waiting_clients: number;
+}
 
 interface Cost {
   slots: number;

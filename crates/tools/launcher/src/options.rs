@@ -49,6 +49,7 @@ pub(crate) struct UpOptions {
     pub tls: bool,
     pub forwarding: bool,
     pub value_compression: bool,
+    pub disk_tier_bytes: Option<u64>,
     pub metrics_port: Option<u16>,
     pub maxmemory: Option<String>,
     pub config: Option<PathBuf>,
@@ -105,6 +106,7 @@ pub(crate) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
         tls: is_set(matches, "tls"),
         forwarding: is_set(matches, "forwarding"),
         value_compression: is_set(matches, "value-compression"),
+        disk_tier_bytes: value(matches, "disk-tier"),
         metrics_port: value(matches, "metrics-port"),
         maxmemory: value(matches, "maxmemory"),
         config: absolute("config"),
@@ -200,6 +202,9 @@ fn up_rows(mode: Mode) -> Vec<Option<Arg>> {
         both(flag("value-compression"),
             "Saves memory by compressing the values that are not in use",
             "Saves memory by compressing the values that are not in use"),
+        both(size("disk-tier"),
+            "Lets each node keep cold values in up to this much of its directory, such as 100gb",
+            "Lets each node keep cold values in up to this much of its directory, such as 100gb"),
         both(number("metrics-port", "N"),
             "The first node's port for Prometheus; the others follow, and 0 turns it off",
             "The first node's port for Prometheus and probes"),
@@ -241,6 +246,11 @@ fn text(name: &'static str, value: &'static str) -> Arg {
 
 fn number(name: &'static str, value: &'static str) -> Arg {
     text(name, value).value_parser(value_parser!(u16))
+}
+
+fn size(name: &'static str) -> Arg {
+    let parse = |text: &str| shoal_config::parse_memory(text.as_bytes()).ok_or("use a size such as 100gb");
+    text(name, "SIZE").value_parser(parse)
 }
 
 fn path(name: &'static str, value: &'static str) -> Arg {

@@ -72,6 +72,7 @@ impl<'a> Health<'a> {
             | Problem::OtherSettings(_)
             | Problem::DiskFull(_)
             | Problem::MemoryNear(..)
+            | Problem::TierNear(..)
             | Problem::PausedIndex(_)
             | Problem::ClientsNear(..)
             | Problem::Paused(..)

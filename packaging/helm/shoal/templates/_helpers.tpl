@@ -102,6 +102,10 @@ cluster-shared-settings yes
 {{- if .Values.valueCompression }}
 value-compression yes
 {{- end }}
+{{- with .Values.diskTier.size }}
+disk-tier-dir /tier
+disk-tier-size {{ . }}
+{{- end }}
 {{- if .Values.forwarding.enabled }}
 cluster-forwarding yes
 {{- end }}

@@ -97,7 +97,28 @@ spec:
         {{- if .Values.tls.existingSecret }}
         - {name: tls, mountPath: /tls, readOnly: true}
         {{- end }}
+        {{- if .Values.diskTier.size }}
+        - {name: tier, mountPath: /tier}
+        {{- end }}
   volumes:
+    {{- if .Values.diskTier.size }}
+    - name: tier
+      {{- if .Values.diskTier.volumeSize }}
+      ephemeral:
+        volumeClaimTemplate:
+          spec:
+            accessModes: [ReadWriteOnce]
+            {{- with .Values.diskTier.storageClass }}
+            storageClassName: {{ quote . }}
+            {{- end }}
+            resources:
+              requests: {storage: {{ quote .Values.diskTier.volumeSize }}}
+      {{- else if .Values.diskTier.storageClass }}
+      {{- fail "diskTier.storageClass needs diskTier.volumeSize" }}
+      {{- else }}
+      emptyDir: {}
+      {{- end }}
+    {{- end }}
     - name: config
       configMap: {name: {{ include "shoal.name" . }}}
     {{- with .Values.tls.existingSecret }}

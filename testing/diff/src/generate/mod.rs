@@ -125,6 +125,9 @@ pub struct Choice {
     /// Shoal compresses each value after each use
     #[arg(long = "compressed")]
     pub is_compressed: bool,
+    /// Shoal moves each value to its disk tier after each use
+    #[arg(long = "cold")]
+    pub is_cold: bool,
 }
 
 impl Choice {
@@ -137,13 +140,12 @@ impl Choice {
         self.reply_slice_size.map_or_else(|| "128kb".to_owned(), |bytes| bytes.to_string())
     }
 
-    /// The options of Shoal for `--compressed`.
-    pub fn compression(&self) -> &'static [&'static str] {
-        if self.is_compressed {
-            &["--value-compression", "yes", "--value-compression-eager", "yes"]
-        } else {
-            &[]
-        }
+    /// The options of Shoal for `--compressed` and `--cold`.
+    pub fn forms(&self) -> Vec<&'static str> {
+        let compressed = ["--value-compression", "yes", "--value-compression-eager", "yes"];
+        let cold = ["--disk-tier-dir", ".", "--disk-tier-size", "256mb", "--disk-tier-eager", "yes"];
+        let chosen = [self.is_compressed.then_some(&compressed[..]), self.is_cold.then_some(&cold[..])];
+        chosen.into_iter().flatten().flatten().copied().collect()
     }
 
     /// The prefix of all keys.

@@ -6,6 +6,7 @@ use super::heap::outside;
 use super::network::{Actor, Network, Socket};
 use super::sabotage::Sabotage;
 use super::sockets::{Sockets, Wired, Wiring};
+use super::tier_disk::TierDisk;
 use crate::verdicts::Sample;
 use shoal_cluster::ClusterConfig;
 use shoal_config::{Config, FileAccess, Mode};
@@ -19,6 +20,7 @@ use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::Keyspace;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The number of bytes that are loaded or written in one step. Small files also need several steps.
 const PIECE_BYTES: usize = 1024;
@@ -47,6 +49,7 @@ pub(super) struct Executor {
     node: Node,
     stage: Stage,
     shell: Shell,
+    tier_disk: TierDisk,
 }
 
 enum Stage {
@@ -107,7 +110,10 @@ impl Executor {
             has_stopped: false,
             has_cancelled_shutdown: false,
         };
-        Ok(Self { node: Node::new(settings, now)?, stage: Stage::New, shell })
+        let tier_disk = TierDisk::new(settings.seed);
+        let mut node = Node::new(settings, now)?;
+        node.set_tier_disk(Arc::new(tier_disk.disk.clone()), || 0)?;
+        Ok(Self { node, stage: Stage::New, shell, tier_disk })
     }
 
     pub fn cluster_config(&self) -> ClusterConfig {
@@ -173,6 +179,7 @@ impl Executor {
             return Ok(Some(began_us + PIECE_MAX_US));
         }
         self.shell.sockets.has_more = false;
+        self.tier_disk.before_turn(began_us, host.files().check_space());
         let turn = run_turn(&mut self.node, &mut Turn { shell: &mut self.shell, host });
         let now_us = host.now().monotonic.0;
         // A turn that has waited may have missed input.
@@ -180,6 +187,7 @@ impl Executor {
         let is_loading = matches!(self.stage, Stage::Loading(_));
         let times_us = [
             turn.wake_at.map(|at| at.0.max(now_us + TURN_US)),
+            self.tier_disk.after_turn(now_us),
             is_busy.then_some(now_us + TURN_US),
             is_loading.then(|| now_us + host.network().rng.below(PIECE_MAX_US)),
         ];

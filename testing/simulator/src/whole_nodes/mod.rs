@@ -95,6 +95,7 @@ mod spans;
 mod tellers;
 #[cfg(test)]
 mod tests;
+mod tier_disk;
 mod users;
 mod verdict;
 mod watcher;

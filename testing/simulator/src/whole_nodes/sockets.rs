@@ -277,7 +277,10 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
                     match ClientService::execute(program, now, S::host_of(self.host), handle, request) {
                         RequestStatus::Done => continue,
                         RequestStatus::Blocked => {}
-                        RequestStatus::Deferred => reader.put_back(),
+                        RequestStatus::Deferred => {
+                            program.request_deferred(now, handle, reader);
+                            reader.put_back();
+                        }
                     }
                 }
                 Ok(None) => {}

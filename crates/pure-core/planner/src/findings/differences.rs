@@ -15,13 +15,16 @@ const MEMORY_GAP_MAX_PERCENT: u64 = 10;
 type Reader = fn(&Facts) -> String;
 
 /// The directives that INFO shows, except `durability`, which has its own findings.
-const OPTIONS: [(&str, Reader); 5] = [
+const OPTIONS: [(&str, Reader); 6] = [
     ("maxmemory", |facts| match facts.memory_max_bytes {
         0 => "no limit".to_owned(),
         bytes => shown_bytes(bytes),
     }),
     ("maxmemory-policy", |facts| facts.memory_policy.clone()),
     ("value-compression", |facts| yes_or_no(facts.compresses)),
+    ("disk-tier-size", |facts| {
+        facts.tier.as_ref().map_or("0".to_owned(), |tier| shown_bytes(tier.size_bytes))
+    }),
     ("appendonly", |facts| yes_or_no(facts.has_append_only_file)),
     ("cluster-forwarding", |facts| yes_or_no(facts.has_forwarding)),
 ];

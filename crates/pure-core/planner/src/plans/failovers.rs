@@ -1,7 +1,7 @@
 //! Plans the failovers with which `rebalance` spreads the primaries over zones and machines.
 
 use super::slots::Transfer;
-use crate::facts::Facts;
+use crate::facts::{Facts, Tier};
 use crate::fitness::{Condition, Level, needed_bytes, unfitness};
 use crate::layout::{Layout, Node, Role};
 use crate::spread::next_promotion;
@@ -44,17 +44,19 @@ fn condition(facts: &Facts) -> Condition {
     let word = facts.durability.as_ref().map_or("", |durability| &durability.level);
     Condition {
         level: Level::ALL.into_iter().find(|level| level.word() == word).unwrap_or(Level::Async),
-        has_disk: !facts.has_full_disk(),
+        has_disk: !facts.has_full_disk() && facts.tier.as_ref().is_none_or(|tier| tier.fault.is_none()),
         is_cut_off: false,
         is_steady: true,
         is_protected: false,
         has_new_name: false,
         limit_bytes: facts.memory_max_bytes,
-        needed_bytes: needed_bytes(facts.counted_memory_bytes, facts.memory_max_bytes, facts.evicts),
+        needed_bytes: needed_bytes(facts.needed_memory_bytes(), facts.memory_max_bytes, facts.evicts),
         databases: 0,
         needed_databases: 0,
         compresses: facts.compresses,
         saved_bytes: facts.compression_saved_bytes,
+        cold_bytes: facts.tier.as_ref().map_or(0, |tier| needed_bytes(tier.wanted_bytes(), 0, facts.evicts)),
+        tier_bytes: facts.tier.as_ref().map_or(0, Tier::capacity_bytes),
         logins: 0,
         sync_ms: 0,
     }

@@ -3,6 +3,7 @@
 use super::absence::absence;
 use super::remedies::FREE_SPACE;
 use super::{healing, reported};
+use crate::facts::TierFault;
 use crate::facts::{CopyReport, Facts, Pause, Rollback};
 use crate::findings::COPY_LAG_MAX_MS;
 use crate::findings::{Problem, Weakness};
@@ -123,6 +124,26 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
                 shown_bytes(*bytes)
             ),
             FREE_SPACE,
+        ),
+        Problem::TierFault(Node { address, .. }, TierFault::Stalled) => (
+            format!("The disk tier of {address} has had no answer from its disk for several seconds"),
+            "Writers and the readers of cold values wait. Check that disk, or promote a replica.",
+        ),
+        Problem::TierFault(Node { address, .. }, TierFault::Failing(error)) => (
+            format!("The disk tier of {address} cannot write: {error}"),
+            "Correct the cause, or change disk-tier-dir. Until then, maxmemory-policy applies.",
+        ),
+        Problem::TierNear(Node { address, .. }, tier, share) => (
+            format!("The disk tier of {address} is {share} % full, with {}", shown_bytes(tier.used_bytes)),
+            if tier.lacks_disk() {
+                "Its disk has less room than disk-tier-size. Free that disk, or enlarge it."
+            } else {
+                "Raise disk-tier-size, add a shard, or delete keys."
+            },
+        ),
+        Problem::TierDraining(Node { address, .. }, values) => (
+            format!("The disk tier of {address} is turned off, but still has {values} values"),
+            "They return while maxmemory has room. If this lasts, raise maxmemory or turn the tier on.",
         ),
         Problem::Identity(Node { address, .. }, sentence) => {
             (format!("{address} reports: {sentence}"), "Check which cluster its directory belongs to.")

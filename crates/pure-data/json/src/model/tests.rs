@@ -159,7 +159,7 @@ fn compare(seed: u64) {
     trial.fixture.keyspace.set_compression(mode);
     for _ in 0..40 {
         trial.step();
-        trial.fixture.keyspace.compress_fully();
+        trial.fixture.keyspace.relieve_fully();
     }
 }
 

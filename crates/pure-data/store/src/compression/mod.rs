@@ -19,8 +19,10 @@ pub use shoal_compression::{Training, Usage};
 
 use crate::database::{Candidates, Database, Found};
 use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Text, Value};
+use crate::relief::{Awaited, BATCH_BYTES, Need, Relief};
 use crate::types::chain;
 use open_values::OpenValues;
+use shoal_compression::Codec;
 use std::sync::Arc;
 use tour::Spot;
 use treatment::{PLAIN_MIN_BYTES, Treatment, VISIT_WORK};
@@ -36,8 +38,6 @@ const IDLE_PERCENT: u64 = 90;
 /// A candidate waits between once and twice this time. If no command uses any key for that long, all are
 /// ripe.
 const RIPENING_US: u64 = 5_000_000;
-/// A full cache frees this much at once.
-const BATCH_BYTES: u64 = 64 << 10;
 /// A load spends up to this many times the work for its new values on the upkeep.
 const LOAD_UPKEEP_FACTOR: u64 = 4;
 
@@ -63,36 +63,6 @@ pub struct Balance {
     pub freeable_bytes: u64,
     /// The memory may still change without any command.
     pub is_running: bool,
-}
-
-/// The demand of a server at its memory limit.
-#[derive(Clone, Copy, Debug)]
-pub struct Need {
-    pub bytes: u64,
-    pub awaited: Awaited,
-    /// The memory that candidates may keep, and the same again for open values. So values in use stay plain.
-    pub spared_bytes: u64,
-}
-
-/// The cycles of the upkeep for which writers wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Awaited {
-    /// Each one that is due.
-    All,
-    /// A running one, and one after a large change of the data.
-    Overdue,
-    None,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Relief {
-    /// The wanted bytes are probably free.
-    Enough,
-    /// The slice has ended, and more can be freed or tried.
-    Continues,
-    AwaitsTraining,
-    /// Nothing is left to free.
-    Exhausted,
 }
 
 #[derive(Debug, Default)]
@@ -129,6 +99,11 @@ impl Compression {
 
     pub fn usage(&self) -> Usage {
         self.treatment.codec.usage()
+    }
+
+    /// The codec, unless the setting is off.
+    pub(crate) fn codec_mut(&mut self) -> Option<&mut Codec> {
+        (self.mode() != Mode::Off).then_some(&mut self.treatment.codec)
     }
 
     pub(crate) fn balance(&self, databases: &[Database]) -> Balance {
@@ -258,7 +233,7 @@ impl Compression {
         if entry.is_waiting() {
             return entry.set_marks(true, true);
         }
-        let Some(plain_bytes) = entry.compressed().map(|own| own.image.shape.plain_bytes) else { return };
+        let Some(plain_bytes) = entry.compressed().map(|own| own.plain_bytes) else { return };
         if entry.replace_use(true).is_none() {
             drop(entry);
             self.open_values.add(databases, index, found.handle(), plain_bytes);

@@ -133,7 +133,7 @@ fn a_scan_closes_no_popular_value() {
     let database = fixture.keyspace.database(0);
     let is_open = |number: usize| {
         let found = database.find(format!("1:{number}").as_bytes()).unwrap();
-        database.entry(found).compressed().is_some_and(|compressed| compressed.copy().is_some())
+        database.entry(found).compressed().is_some_and(|compressed| compressed.is_open)
     };
     assert!((0..100).step_by(2).all(is_open));
     assert!((100..1100).step_by(2).filter(|number| is_open(*number)).count() < 10);
@@ -171,7 +171,7 @@ fn a_snapshot_opens_nothing_and_loads_compressed() {
 fn a_relief_takes_hot_values_until_none_is_left() {
     let mut fixture = filled();
     let plain_bytes = size_bytes(&fixture);
-    fixture.keyspace.compress_fully();
+    fixture.keyspace.relieve_fully();
     assert_eq!(usage(&fixture).values, KEYS as u64);
     assert!(size_bytes(&fixture) < plain_bytes * 2 / 5);
 }
@@ -179,14 +179,14 @@ fn a_relief_takes_hot_values_until_none_is_left() {
 #[test]
 fn the_work_for_a_new_value_does_not_depend_on_the_other_keys() {
     let mut fixture = filled();
-    fixture.keyspace.compress_fully();
+    fixture.keyspace.relieve_fully();
     let work = |fixture: &Fixture| fixture.keyspace.compression().unwrap().treatment.work();
     let before = work(&fixture);
     run(&mut fixture, &["SET", "new", &record(1, 0)]);
     let balance = fixture.keyspace.compression_balance();
     assert_eq!(balance.waiting_bytes, record(1, 0).len() as u64);
     assert!((1..balance.waiting_bytes).contains(&balance.freeable_bytes), "{balance:?}");
-    let need = Need { bytes: u64::MAX, awaited: Awaited::None, spared_bytes: 0 };
+    let need = Need { awaited: Awaited::None, ..Need::ALL };
     assert_eq!(fixture.keyspace.relieve(Need { spared_bytes: 1000, ..need }), Relief::Exhausted);
     assert_eq!(usage(&fixture).values, KEYS as u64);
     assert_eq!(fixture.keyspace.relieve(need), Relief::Exhausted);
@@ -270,7 +270,7 @@ fn collections_give_the_same_replies_in_each_form() {
             1..=2 => packed.keyspace.set_compression(Mode::On),
             3..=6 => packed.keyspace.set_compression(Mode::Eager),
             7..=40 => pass(&mut packed, 1, ROOM_BYTES),
-            41..=50 => packed.keyspace.compress_fully(),
+            41..=50 => packed.keyspace.relieve_fully(),
             _ => continue,
         }
         packed.now_ms = plain.now_ms;
@@ -311,12 +311,12 @@ fn a_relief_learns_each_new_shape_and_outlasts_the_setting() {
     let first_bytes = size_bytes(&fixture);
     for shape in 2..5 {
         fill(&mut fixture, shape);
-        fixture.keyspace.compress_fully();
+        fixture.keyspace.relieve_fully();
     }
     assert!(size_bytes(&fixture) < first_bytes * 9 / 2, "{} after {first_bytes}", size_bytes(&fixture));
     fixture.keyspace.set_compression(Mode::Off);
     run(&mut fixture, &["HDEL", "1:1", "absent"]);
-    fixture.keyspace.compress_fully();
+    fixture.keyspace.relieve_fully();
     assert_eq!(usage(&fixture).values, 4 * KEYS as u64);
 }
 
@@ -390,7 +390,7 @@ fn copies_that_share_their_nodes_do_not_grow() {
             (&format!("COPY stream stream{copy}"), ":1"),
         ]);
     }
-    fixture.keyspace.compress_fully();
+    fixture.keyspace.relieve_fully();
     // The 21 frames of a node replace its one plain block only if they are smaller. A later dictionary can
     // make them a little larger again.
     let Balance { usage, waiting_bytes, .. } = fixture.keyspace.compression_balance();
@@ -431,6 +431,6 @@ fn a_list_that_has_grown_in_its_middle_is_compressed() {
     (0..100).for_each(|_| _ = run(&mut fixture, &["RPUSH", "list", "x"]));
     (0..100)
         .for_each(|index| _ = run(&mut fixture, &["LSET", "list", &index.to_string(), &record(1, index)]));
-    fixture.keyspace.compress_fully();
+    fixture.keyspace.relieve_fully();
     assert!(usage(&fixture).values >= 3, "{:?}", usage(&fixture));
 }

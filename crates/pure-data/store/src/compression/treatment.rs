@@ -3,7 +3,7 @@
 use super::Mode;
 use super::tour::Spot;
 use crate::database::Database;
-use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Flat, Text, Value};
+use crate::entry::{COMPRESSED_MAX_BYTES, Entry, Flat, Shrunk, Text, Value};
 use crate::module::FlatValue;
 use crate::table::Item;
 use crate::types::chain::{self, Content};
@@ -147,7 +147,7 @@ impl Treatment {
         if let Some(node) = spot.node {
             database.reform_chain(spot.found, |chain| chain.open(node));
         } else {
-            let plain = database.entry(spot.found).compressed().map(|compressed| compressed.to_plain());
+            let plain = database.entry(spot.found).shrunk().map(Shrunk::to_plain);
             database.reform(spot.found, plain);
             database.enlist(spot.found);
         }
@@ -201,7 +201,7 @@ impl Treatment {
 
     /// Returns `None` if the entry should stay plain.
     fn new_entry(&mut self, entry: &Entry, spot: Spot, owner: Option<u64>) -> Option<Entry> {
-        let flat = Flat::of(entry)?;
+        let flat = flat_of(entry)?;
         let mut compressed = None;
         if self.is_promising(&flat.bytes) {
             self.begin(spot, flat.bytes.len());
@@ -209,7 +209,7 @@ impl Treatment {
         }
         let is_worthwhile =
             |new: &Entry| self.is_worthwhile(entry, flat.bytes.len(), sizes_of(new, spot).held_bytes());
-        compressed.filter(is_worthwhile).or_else(|| entry.is_compressed().then(|| flat.to_plain()))
+        compressed.filter(is_worthwhile).or_else(|| entry.is_shrunk().then(|| flat.to_plain()))
     }
 
     fn begin(&mut self, spot: Spot, plain_bytes: usize) {
@@ -238,11 +238,14 @@ pub(super) fn sizes_of(entry: &Entry, spot: Spot) -> Sizes {
     }
 }
 
-/// The plain size is 0 for a value without a flat form.
+/// The plain size is 0 for a value that compression cannot take, such as a cold one.
 pub(super) fn sizes_of_whole(entry: &Entry) -> Sizes {
-    match entry.compressed().map(|compressed| compressed.image) {
-        Some(image) => Sizes { plain_bytes: image.shape.plain_bytes, frame_bytes: Some(image.frame.len()) },
-        None => Sizes { plain_bytes: Flat::size_of(entry.value()), frame_bytes: None },
+    match entry.compressed() {
+        Some(own) => Sizes { plain_bytes: own.plain_bytes, frame_bytes: Some(own.frame.len()) },
+        None => Sizes {
+            plain_bytes: entry.plain_value().map_or(0, Flat::compressible_size_of),
+            frame_bytes: None,
+        },
     }
 }
 
@@ -276,7 +279,11 @@ fn total_bytes(bytes: usize, owners: usize) -> usize {
 }
 
 fn bytes_of(entry: &Entry, spot: Spot) -> Option<Cow<'_, [u8]>> {
-    content_of(entry, spot).map(Content::to_bytes).or_else(|| Some(Flat::of(entry)?.bytes))
+    content_of(entry, spot).map(Content::to_bytes).or_else(|| Some(flat_of(entry)?.bytes))
+}
+
+fn flat_of(entry: &Entry) -> Option<Flat<'_>> {
+    if sizes_of_whole(entry).plain_bytes > 0 { Flat::of(entry) } else { None }
 }
 
 fn bit_of(database: usize) -> u64 {

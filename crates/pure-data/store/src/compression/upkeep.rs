@@ -204,7 +204,7 @@ impl Upkeep {
         match &mut self.phase {
             Phase::Rest => return Progress::Done,
             Phase::Enlisting(tour) => {
-                let is_plain = |entry: &Entry| (!entry.is_compressed()).then_some(1);
+                let is_plain = |entry: &Entry| (!entry.is_shrunk()).then_some(1);
                 match next(tour, databases, treatment, is_plain) {
                     Step::Visit(spot) => {
                         databases[spot.database].enlist(spot.found);
@@ -253,7 +253,7 @@ impl Upkeep {
             },
             Phase::Expanding(tour) => {
                 let may_be_compressed =
-                    |entry: &Entry| (entry.is_compressed() || has_nodes(entry)).then_some(1);
+                    |entry: &Entry| (entry.compressed().is_some() || has_nodes(entry)).then_some(1);
                 match next(tour, databases, treatment, may_be_compressed) {
                     Step::Visit(spot) if expand(databases, treatment, spot, room_bytes) => {}
                     Step::Moved(_) => {}
@@ -349,7 +349,7 @@ impl Start {
 impl Scope {
     fn may_include(self, entry: &Entry) -> bool {
         let compressed = entry.compressed();
-        let needs_visit = compressed.is_some_and(|own| own.copy().is_some() || own.dictionary().is_retired());
+        let needs_visit = compressed.is_some_and(|own| own.is_open || own.dictionary.is_retired());
         needs_visit
             || has_nodes(entry)
             || !entry.is_waiting() && self.includes(sizes_of_whole(entry).plain_bytes)
@@ -386,7 +386,7 @@ fn is_wanted(databases: &mut [Database], spot: Spot, scope: Scope) -> bool {
     entry.close();
     let is_outdated = match content_of(&entry, spot) {
         Some(Content::Compressed(block)) => block.is_outdated(),
-        _ => entry.compressed().is_some_and(|compressed| compressed.dictionary().is_retired()),
+        _ => entry.compressed().is_some_and(|compressed| compressed.dictionary.is_retired()),
     };
     // A candidate gets its turn in the queue. A value may have become one since the tour has chosen it.
     is_tried(&entry, spot) && (is_outdated || scope.includes(sizes_of(&entry, spot).plain_bytes))

@@ -46,6 +46,14 @@ impl Handle {
         Self(place.hash & !SLOT_MASK | u64::from(place.slot))
     }
 
+    pub fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
+    pub fn to_bits(self) -> u64 {
+        self.0
+    }
+
     /// A number that differs for different keys.
     pub fn owner(self) -> u64 {
         self.0 / u64::from(SLOT_COUNT)
@@ -152,10 +160,17 @@ impl Database {
 
     pub(crate) fn find_handle(&self, handle: Handle) -> Option<Found> {
         let slot = (handle.0 & SLOT_MASK) as u16;
-        let place_of = |entry: &Entry| HashedKey { hash: self.hasher.hash(entry.key()), slot };
+        self.find_near(handle, |entry| {
+            Handle::of(HashedKey { hash: self.hasher.hash(entry.key()), slot }) == handle
+        })
+    }
+
+    /// Finds an entry that `is_wanted` accepts among those that can have this handle.
+    pub(crate) fn find_near(&self, handle: Handle, is_wanted: impl Fn(&Entry) -> bool) -> Option<Found> {
+        let slot = (handle.0 & SLOT_MASK) as u16;
         let table = self.table(slot)?;
-        let position = table.find_where(handle.0, |entry| Handle::of(place_of(entry)) == handle)?;
-        Some(Found::new(place_of(&table.item(position)), position))
+        let position = table.find_where(handle.0, is_wanted)?;
+        Some(Found::new(HashedKey { hash: self.hasher.hash(table.item(position).key()), slot }, position))
     }
 
     /// Lets an unchanged entry wait, as if it were new.
@@ -175,10 +190,9 @@ impl Database {
     /// Ends the wait of an entry, and gives it another form of the same value if there is one.
     pub(crate) fn reform(&mut self, found: Found, replacement: Option<Entry>) {
         self.leave_candidates(found);
-        let mut entry = self.entry_to_reform(found);
         match replacement {
-            Some(replacement) => *entry = replacement,
-            None => entry.set_marks(false, false),
+            Some(replacement) => self.with_residents(found, |entry| *entry = replacement),
+            None => self.entry_to_reform(found).set_marks(false, false),
         }
     }
 
@@ -259,6 +273,6 @@ fn untried_bytes(entry: &Entry) -> usize {
     let Some(value) = entry.plain_value() else { return 0 };
     match chain::of(value) {
         Some(chain) => chain.untried_len() * chain.node_bytes().clamp(1, COMPRESSED_MAX_BYTES),
-        None => Flat::size_of(value),
+        None => Flat::compressible_size_of(value),
     }
 }

@@ -35,7 +35,7 @@ impl Measure {
 
     #[inline(never)]
     fn of_other(entry: &Entry) -> Self {
-        let Some(shape) = entry.compressed().map(|compressed| compressed.image.shape) else {
+        let Some(shape) = entry.shrunk().map(|shrunk| shrunk.image.shape) else {
             return Self::of_value(entry.value());
         };
         let feature = entry.flat_type().map_or(Features::NONE, |own| own.module_type.value_type().feature);
@@ -200,4 +200,5 @@ pub(crate) fn assert_tally(database: &super::Database) {
     assert_eq!((kept.by_feature, kept.features), (counted.by_feature, counted.features), "features");
     assert_eq!(database.labels, labels, "labels");
     database.assert_candidates();
+    database.assert_residents();
 }

@@ -154,6 +154,15 @@ impl Database {
         self.table_mut(found.slot()).item_mut(found.position())
     }
 
+    /// Visits every entry that [`crate::Keyspace::for_each_cold`] leaves out.
+    pub(crate) fn for_each_in_memory(&self, mut visit: impl FnMut(&Entry)) {
+        self.for_each(|entry| {
+            if self.residents.is_none() || entry.cold().is_none() {
+                visit(entry);
+            }
+        });
+    }
+
     /// Visits every entry. The order depends on the addresses in memory if there are many entries.
     pub fn for_each(&self, mut visit: impl FnMut(&Entry)) {
         let tables = self.tables.iter().flatten();

@@ -1,14 +1,18 @@
-//! The bytes that follow the key of a compressed entry.
+//! The bytes that follow the key of a shrunk entry.
 //!
 //! ```text
-//! a string:     ┌ length 21 ┬ form 3 ┬ frame … ┐
-//! other types:  ┌ length 21 ┬ form 3 ┬ elements 16 ┬ memory class 8 ┬ frame … ┐
+//! a string:     ┌ length 21 ┬ form 3 ┬ body … ┐
+//! other types:  ┌ length 21 ┬ form 3 ┬ elements 16 ┬ memory class 8 ┬ body … ┐
 //! ```
+//!
+//! The body is the frame of a compressed value, or the extent of a cold value's record.
 
 use crate::types::Type;
 
 /// The longest value that is compressed. A read of it takes about 0.1 ms.
 pub(crate) const COMPRESSED_MAX_BYTES: usize = 128 << 10;
+/// The longest value that has a flat form. Only such a value can be cold.
+pub(crate) const FLAT_MAX_BYTES: usize = 1 << 20;
 const LENGTH_BITS: u32 = 21;
 const STRING_HEAD_BYTES: usize = 3;
 const COLLECTION_HEAD_BYTES: usize = 6;
@@ -27,7 +31,7 @@ pub(super) enum Form {
     Module,
 }
 
-/// The facts about a value that need no decompression.
+/// The facts about a value that are known while it is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(super) form: Form,
@@ -36,11 +40,11 @@ pub(crate) struct Shape {
     pub elements: usize,
 }
 
-/// The shape and the frame of a compressed entry.
+/// The shape and the body of a shrunk entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Image<'a> {
     pub shape: Shape,
-    pub frame: &'a [u8],
+    pub body: &'a [u8],
 }
 
 impl Form {
@@ -68,17 +72,22 @@ impl Shape {
         }
     }
 
+    /// Whether an image can describe this shape.
+    pub(super) fn fits_image(self) -> bool {
+        self.plain_bytes <= FLAT_MAX_BYTES && u16::try_from(self.elements).is_ok()
+    }
+
     /// The bytes of an image. Returns `None` if they do not fit into an entry.
-    pub(super) fn image_of(self, frame: &[u8]) -> Option<Vec<u8>> {
-        let mut image = Vec::with_capacity(COLLECTION_HEAD_BYTES + frame.len());
+    pub(super) fn image_of(self, body: &[u8]) -> Option<Vec<u8>> {
+        let mut image = Vec::with_capacity(COLLECTION_HEAD_BYTES + body.len());
         let word = self.plain_bytes as u32 | (self.form as u32) << LENGTH_BITS;
         image.extend_from_slice(&word.to_le_bytes()[..STRING_HEAD_BYTES]);
         if self.form != Form::String {
-            image.extend(u16::try_from(self.elements).ok()?.to_le_bytes());
+            image.extend((self.elements as u16).to_le_bytes());
             image.push(0);
         }
-        image.extend_from_slice(frame);
-        (self.plain_bytes <= COMPRESSED_MAX_BYTES && image.len() <= usize::from(u16::MAX)).then_some(image)
+        image.extend_from_slice(body);
+        (self.fits_image() && image.len() <= usize::from(u16::MAX)).then_some(image)
     }
 }
 
@@ -90,10 +99,10 @@ impl<'a> Image<'a> {
         if form == Form::String {
             return Self {
                 shape: Shape { form, plain_bytes, elements: 0 },
-                frame: &bytes[STRING_HEAD_BYTES..],
+                body: &bytes[STRING_HEAD_BYTES..],
             };
         }
         let elements = u16::from_le_bytes([bytes[3], bytes[4]]).into();
-        Self { shape: Shape { form, plain_bytes, elements }, frame: &bytes[COLLECTION_HEAD_BYTES..] }
+        Self { shape: Shape { form, plain_bytes, elements }, body: &bytes[COLLECTION_HEAD_BYTES..] }
     }
 }

@@ -3,7 +3,7 @@
 #![allow(unsafe_code, reason = "the value word has the type that the header names")]
 
 use super::Value;
-use super::compressed_word::CompressedWord;
+use super::shrunk_word::ShrunkWord;
 use crate::module::FlatType;
 use crate::types::{self, Object};
 use shoal_protocol::{SharedBytes, size_class};
@@ -21,8 +21,8 @@ pub(super) const KIND_SHARED: u8 = 2;
 /// A string in a block of its own.
 pub(super) const KIND_APART: u8 = 3;
 /// The last kind of string.
-pub(super) const KIND_COMPRESSED_STRING: u8 = 4;
-pub(super) const KIND_COMPRESSED_COLLECTION: u8 = 5;
+pub(super) const KIND_SHRUNK_STRING: u8 = 4;
+pub(super) const KIND_SHRUNK_COLLECTION: u8 = 5;
 /// The first kind whose word has the size of a collection.
 pub(super) const KIND_LIST: u8 = 6;
 pub(super) const KIND_SET: u8 = 7;
@@ -33,7 +33,7 @@ pub(super) const KIND_STREAM: u8 = 10;
 pub(super) const KIND_FROZEN: u8 = 11;
 pub(super) const KIND_ARRAY: u8 = 12;
 pub(super) const KIND_MODULE: u8 = 13;
-pub(super) const KIND_COMPRESSED_MODULE: u8 = 14;
+pub(super) const KIND_SHRUNK_MODULE: u8 = 14;
 
 pub(super) const HAS_EXPIRY: u8 = 1;
 pub(super) const LONG_KEY: u8 = 2;
@@ -43,7 +43,11 @@ pub(super) const RAW: u8 = 4;
 pub(super) const IS_SAVED: u8 = 8;
 
 /// The bits of [`Header::key_length_and_marks`] that have the length.
-pub(super) const KEY_LENGTH_MASK: u16 = (1 << 14) - 1;
+pub(super) const KEY_LENGTH_MASK: u16 = (1 << 12) - 1;
+/// The disk tier counts this value among those that it can move.
+pub(super) const IS_MOVABLE: u16 = 1 << 12;
+/// A command has used the value since the hand of the disk tier has passed it.
+pub(super) const IS_RECENT: u16 = 1 << 13;
 /// The entry is among the candidates of its database.
 pub(super) const IS_WAITING: u16 = 1 << 14;
 /// A command has used that candidate since it has joined the queue.
@@ -91,11 +95,11 @@ impl Header {
     }
 
     pub fn inline_length(self) -> usize {
-        if self.kind() == KIND_INLINE || self.is_compressed() { usize::from(self.string_length) } else { 0 }
+        if self.kind() == KIND_INLINE || self.is_shrunk() { usize::from(self.string_length) } else { 0 }
     }
 
-    pub fn is_compressed(self) -> bool {
-        matches!(self.kind(), KIND_COMPRESSED_STRING | KIND_COMPRESSED_COLLECTION | KIND_COMPRESSED_MODULE)
+    pub fn is_shrunk(self) -> bool {
+        matches!(self.kind(), KIND_SHRUNK_STRING | KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE)
     }
 }
 
@@ -123,15 +127,15 @@ pub(super) enum Word {
     Apart(Box<[MaybeUninit<u8>]>, u16),
     Object(Object),
     Frozen(Frozen),
-    CompressedString(CompressedWord),
-    CompressedCollection(CompressedWord),
-    CompressedModule(ModuleWord),
+    ShrunkString(ShrunkWord),
+    ShrunkCollection(ShrunkWord),
+    ShrunkModule(ModuleWord),
 }
 
-/// It begins like the word of any other compressed value.
+/// It begins like the word of any other shrunk value.
 #[repr(C)]
 pub(super) struct ModuleWord {
-    pub word: CompressedWord,
+    pub word: ShrunkWord,
     pub flat_type: &'static FlatType,
 }
 
@@ -159,9 +163,9 @@ impl Word {
             Self::Object(Object::Stream(_)) => KIND_STREAM,
             Self::Object(Object::Module(_)) => KIND_MODULE,
             Self::Frozen(_) => KIND_FROZEN,
-            Self::CompressedString(_) => KIND_COMPRESSED_STRING,
-            Self::CompressedCollection(_) => KIND_COMPRESSED_COLLECTION,
-            Self::CompressedModule(_) => KIND_COMPRESSED_MODULE,
+            Self::ShrunkString(_) => KIND_SHRUNK_STRING,
+            Self::ShrunkCollection(_) => KIND_SHRUNK_COLLECTION,
+            Self::ShrunkModule(_) => KIND_SHRUNK_MODULE,
         }
     }
 
@@ -186,8 +190,8 @@ impl Word {
                 Self::Object(Object::Stream(stream)) => at.cast().write(stream),
                 Self::Object(Object::Module(module)) => at.cast().write(module),
                 Self::Frozen(frozen) => at.cast().write(frozen),
-                Self::CompressedString(word) | Self::CompressedCollection(word) => at.cast().write(word),
-                Self::CompressedModule(word) => at.cast().write(word),
+                Self::ShrunkString(word) | Self::ShrunkCollection(word) => at.cast().write(word),
+                Self::ShrunkModule(word) => at.cast().write(word),
             }
         }
     }
@@ -209,9 +213,9 @@ impl Word {
                         std::ptr::slice_from_raw_parts_mut(at.cast::<*mut MaybeUninit<u8>>().read(), size);
                     Self::Apart(Box::from_raw(block), header.string_length)
                 }
-                KIND_COMPRESSED_STRING => Self::CompressedString(at.cast().read()),
-                KIND_COMPRESSED_COLLECTION => Self::CompressedCollection(at.cast().read()),
-                KIND_COMPRESSED_MODULE => Self::CompressedModule(at.cast().read()),
+                KIND_SHRUNK_STRING => Self::ShrunkString(at.cast().read()),
+                KIND_SHRUNK_COLLECTION => Self::ShrunkCollection(at.cast().read()),
+                KIND_SHRUNK_MODULE => Self::ShrunkModule(at.cast().read()),
                 KIND_LIST => Self::Object(Object::List(at.cast().read())),
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),

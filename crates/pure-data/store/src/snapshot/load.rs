@@ -458,7 +458,7 @@ impl Target {
                 loaded.databases.push(*index);
             }
         }
-        keyspace.compress_loaded();
+        keyspace.shrink_loaded();
         Ok(())
     }
 }

@@ -241,8 +241,15 @@ impl<'a> Snapshot<'a> {
                 for (index, database) in keyspace.databases().enumerate().filter(|(_, keys)| !keys.is_empty())
                 {
                     out.select(index);
-                    database.for_each(|entry| Record::visit(entry, |record| out.record(record)));
+                    database.for_each_in_memory(|entry| Record::visit(entry, |record| out.record(record)));
                 }
+                let mut selected = None;
+                keyspace.for_each_cold(|index, plain| {
+                    if selected.replace(index) != Some(index) {
+                        out.select(index);
+                    }
+                    Record::visit(plain, |record| out.record(record));
+                });
             }
             (Source::Batches(batches), slots) => {
                 let mut selected = slots.as_ref().map(|_| 0);

@@ -50,6 +50,8 @@ fn every_message_survives_a_round_trip() {
                 needed_databases: 4,
                 compresses: false,
                 saved_bytes: 0,
+                cold_bytes: 7,
+                tier_bytes: 8,
                 logins: 5,
                 sync_ms: 3,
             },

@@ -19,6 +19,7 @@ use shoal_config::{Config, MemoryLimit};
 use shoal_state_machine::Monotonic;
 use shoal_store::compression::Compression;
 use shoal_store::context::MemoryGauge;
+use shoal_store::tier::Tier;
 
 /// The program, its stacks and the gaps in its pages need this size, and this part of the available memory
 /// (1/24).
@@ -183,13 +184,15 @@ impl Base {
     }
 
     /// The part of the fixed memory that exceeds half of the budget. That memory is the replication backlog
-    /// of the chosen size, and the buffers of a snapshot and of compression. Nothing that the node gives up
+    /// of the chosen size, and the buffers of a snapshot, of compression and of the disk tier. Nothing that the node gives up
     /// makes it smaller, so clients, replicas and snapshots would pay for it without end if it counted.
     fn fixed_beyond_budget_bytes(&self, snapshot_bytes: u64) -> u64 {
         let backlog_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
         let compression_bytes =
             self.dataset.keys().compression().map_or(0, |own| own.size_bytes() + own.foreign_bytes());
-        let fixed_bytes = backlog_bytes + compression_bytes + snapshot_bytes.min(SNAPSHOT_BUFFERS_BYTES);
+        let tier_bytes = self.dataset.keys().tier().map_or(0, Tier::memory_bytes);
+        let fixed_bytes =
+            backlog_bytes + compression_bytes + tier_bytes + snapshot_bytes.min(SNAPSHOT_BUFFERS_BYTES);
         fixed_bytes.saturating_sub(self.budget.buffer_max_bytes())
     }
 }

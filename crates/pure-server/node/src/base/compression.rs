@@ -1,6 +1,7 @@
 //! Gives `value-compression` its turns, its thread for trainings and the facts about memory.
 
 use super::Below;
+use crate::dataset::relief_limit_bytes;
 use shoal_store::compression::Compression;
 
 /// Values that become plain leave this part of the memory limit free for writes.
@@ -14,7 +15,7 @@ pub(crate) struct Compressor {
 
 impl Compressor {
     pub fn begin_period(&mut self, below: &mut Below<'_>, period_us: u64) {
-        if below.dataset.keys().compression().is_none() {
+        if !below.dataset.keys().has_relief() {
             return;
         }
         if self.available_bytes == 0 {
@@ -26,15 +27,10 @@ impl Compressor {
         below.base.dataset.begin_compression_period(period_us, room_bytes);
     }
 
-    /// The memory above which values are compressed at once. Without `maxmemory`, half of the machine is left
-    /// to other programs.
+    /// See [`relief_limit_bytes`].
     #[inline]
     pub fn limit_bytes(&self, base: &super::Base) -> u64 {
-        match (base.core.config.maxmemory_bytes, self.available_bytes) {
-            (0, 0) => u64::MAX / 2,
-            (0, available_bytes) => available_bytes / 2,
-            (limit_bytes, _) => limit_bytes,
-        }
+        relief_limit_bytes(base.core.config.maxmemory_bytes, self.available_bytes)
     }
 
     #[inline]

@@ -22,6 +22,7 @@ use shoal_state_machine::Monotonic;
 use shoal_store::compression::Compression;
 use shoal_store::context::EventClass;
 use shoal_store::eviction::{EvictionPolicy, EvictionPool, Ranking, Victim};
+use shoal_store::tier::{State, Tier};
 
 /// The node checks the time and the used memory after this number of keys.
 const KEYS_PER_LOOK: usize = 16;
@@ -58,6 +59,7 @@ impl Housekeeping {
             + base.changes.exported.memory_bytes()
             + base.dataset.keys().accounted_bytes()
             + base.dataset.keys().compression().map_or(0, Compression::size_bytes)
+            + base.dataset.keys().tier().map_or(0, Tier::memory_bytes)
     }
 
     /// The memory that does not count for the limit.
@@ -68,7 +70,7 @@ impl Housekeeping {
     }
 
     /// The counted memory. It is too high while large values of other owners are unmeasured.
-    pub(super) fn apparent_bytes(&self, below: &mut Below<'_>) -> u64 {
+    pub fn apparent_bytes(&self, below: &mut Below<'_>) -> u64 {
         // Other threads claim memory before they allocate it, and free it before their claim ends.
         let uncounted =
             |below: &mut Below<'_>| below.host.process().aside_bytes() + self.uncounted_bytes(below);
@@ -298,7 +300,7 @@ impl Eviction {
             return Outcome::Pending;
         }
         let limit_bytes = below.core.config.maxmemory_bytes;
-        if limit_bytes == 0 || below.dataset.keys().compression().is_none() {
+        if limit_bytes == 0 || !below.dataset.keys().has_relief() {
             return Outcome::Exhausted;
         }
         // This measures the clients. With an older size of their buffers, they could seem to be data.
@@ -336,8 +338,13 @@ impl Eviction {
         let mut keys = 0;
         let mut locked_keys = 0;
         let mut pressure = Pressure::Fine;
+        // An evicted cold key frees little memory, but makes room on a full disk for values that do.
+        let is_disk_full = below.keys().tier_balance().is_some_and(|balance| balance.state == State::Full);
+        let movable_bytes = |below: &Below<'_>| {
+            is_disk_full.then(|| below.keys().tier_balance()).flatten().map_or(0, |own| own.freeable_bytes)
+        };
         let outer = below.begin_nested();
-        while freed_bytes < excess_bytes + ahead_bytes {
+        while freed_bytes + movable_bytes(below) < excess_bytes + ahead_bytes {
             let Base { dataset, core, rng, .. } = below.base;
             let samples = core.config.maxmemory_samples as usize;
             let Some(victim) = dataset.find_victim(below.now, &mut self.pool, policy, samples, rng) else {

@@ -6,9 +6,11 @@
 
 mod access;
 mod budget;
+mod cold_reads;
 mod compression;
 mod coordinator;
 mod defragmentation;
+mod disk_tier;
 mod eviction;
 mod expiry;
 mod indexing;
@@ -25,6 +27,7 @@ mod unblocking;
 pub(crate) use budget::{Backlogs, Holder};
 pub(crate) use compression::Compressor;
 pub(crate) use defragmentation::Defragmentation;
+pub(crate) use disk_tier::{DiskTier, check_disk_tier};
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
 pub(crate) use indexing::{Indexer, may_change_catalogue};
@@ -43,6 +46,7 @@ use crate::hot_keys::{Cost, HotKeys, Reading};
 use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
 use budget::Budget;
+use cold_reads::ColdReads;
 use pause::Pauses;
 use shoal_change_log::{ChangeLog, StreamLog};
 use shoal_cluster::{ClusterView, NodeMessage};
@@ -92,6 +96,7 @@ pub(crate) struct Base {
     hot_keys: Option<Box<HotKeys>>,
     pauses: Pauses,
     budget: Budget,
+    cold_reads: ColdReads,
     stats: NodeStats,
     rng: Rng,
     /// The effects of the running command, until [`Base::record`].
@@ -126,6 +131,7 @@ impl Base {
             hot_keys: None,
             pauses: Pauses::default(),
             budget: Budget::default(),
+            cold_reads: ColdReads::default(),
             stats: NodeStats::default(),
             effects: Effects::default(),
             trial: None,
@@ -162,6 +168,7 @@ impl Base {
             changes,
             pauses,
             budget,
+            cold_reads: _,
             observers: _,
             snapshots: _,
             hot_keys: _,
@@ -242,6 +249,7 @@ impl Base {
     /// Whether a command on keys needs the checks of the guarded path.
     pub fn needs_guards(&self) -> bool {
         self.core.config.maxmemory_bytes > 0
+            || self.dataset.keys().tier().is_some()
             || self.core.client_memory_is_limited()
             || !self.observers.is_idle()
             || self.dataset.destination.is_closed()
@@ -298,6 +306,12 @@ impl Base {
         self.observers.forget(&mut self.dataset, handle, session);
         self.pauses.forget(handle);
         self.budget.pace.forget(handle, session);
+        self.cold_reads.forget(handle);
+    }
+
+    #[inline]
+    pub fn cold_reads(&self) -> &ColdReads {
+        &self.cold_reads
     }
 
     /// Returns the previous view.

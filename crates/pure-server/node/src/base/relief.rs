@@ -1,4 +1,4 @@
-//! Frees memory by compression, before the server evicts a key or refuses a write.
+//! Frees memory by compression and by the disk tier, before the server evicts a key or refuses a write.
 //!
 //! ```text
 //!  over the limit ──▶ relief ──┬─ enough is free ──────────▶ all commands run
@@ -9,21 +9,22 @@
 use super::compression::start_training;
 use super::{Below, Housekeeping};
 use shoal_state_machine::Monotonic;
-use shoal_store::compression::{Awaited, Compression, Need, Relief};
+use shoal_store::compression::Compression;
+use shoal_store::relief::{Awaited, Need, Relief};
 
 /// The values in use may stay plain in this part of a full cache.
 const SPARED_SHARE: u64 = 64;
 /// A full server has room again when this part of its limit is free, or can be freed.
 const ROOM_SHARE: u64 = 16;
-/// The time between two looks at a training for which writers wait.
-const TRAINING_POLL_MS: u64 = 2;
+/// The time between two looks at a training or at the disk, for which writers wait.
+const POLL_MS: u64 = 2;
 
 /// The part of a relief that runs at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
     /// Other clients get their turn after a slice.
     Slice,
-    /// The caller cannot be deferred, so it also waits for a training.
+    /// The caller cannot be deferred, so it also waits for a training and for the disk.
     Whole,
 }
 
@@ -39,7 +40,7 @@ pub(super) enum Outcome {
 pub(super) struct Reliever {
     /// The limit was exceeded although nothing was left to free, and the server has not had room since.
     is_full: bool,
-    /// The time at which to look at the training for which writers wait.
+    /// The time at which to look at the training or the disk again.
     poll_at: Option<Monotonic>,
 }
 
@@ -63,13 +64,13 @@ impl Reliever {
     pub fn look_for_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
         if self.is_full {
             let limit_bytes = below.core.config.maxmemory_bytes;
-            let freeable_bytes = below.dataset.keys().compression_balance().freeable_bytes;
+            let freeable_bytes = below.dataset.keys().freeable_bytes();
             let needed_bytes = housekeeping.apparent_bytes(below).saturating_sub(freeable_bytes);
             self.is_full = needed_bytes > limit_bytes - limit_bytes / ROOM_SHARE;
         }
     }
 
-    /// Compresses values until the counted memory is within `target_bytes`.
+    /// Shrinks values until the counted memory is within `target_bytes`.
     pub fn relieve(
         &mut self,
         below: &mut Below<'_>,
@@ -92,17 +93,22 @@ impl Reliever {
             match last {
                 Relief::Continues if extent == Extent::Slice => return Outcome::Pending,
                 Relief::Enough | Relief::Continues => {}
-                Relief::AwaitsTraining if extent == Extent::Slice => {
+                Relief::AwaitsTraining | Relief::AwaitsDisk if extent == Extent::Slice => {
                     start_training(below);
-                    self.poll_at = Some(below.now.monotonic.plus_ms(TRAINING_POLL_MS));
+                    self.poll_at = Some(below.now.monotonic.plus_ms(POLL_MS));
                     return Outcome::Pending;
                 }
                 Relief::AwaitsTraining => {
                     below.dataset.keys().compression().into_iter().for_each(Compression::finish_training);
                 }
-                Relief::Exhausted => return Outcome::Exhausted,
+                Relief::AwaitsDisk | Relief::Exhausted => return Outcome::Exhausted,
             }
-            last = below.base.dataset.relieve(Need { bytes, awaited, spared_bytes });
+            last = below.base.dataset.relieve(Need {
+                bytes,
+                awaited,
+                spared_bytes,
+                blocks: extent == Extent::Whole,
+            });
         }
         Outcome::Fits
     }

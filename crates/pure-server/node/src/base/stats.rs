@@ -36,6 +36,8 @@ pub struct NodeStats {
     pub eviction_exceeded_us: u64,
     /// The number of times that a write has waited for the budget beside `maxmemory`.
     pub slowed_writes: u64,
+    /// The times that a request has waited for cold values.
+    pub disk_tier_waits: u64,
     /// Share of keys found expired by the cycle, in percent, smoothed.
     pub expired_stale_percent: f64,
     /// The number of times that the cycle reached its time limit.

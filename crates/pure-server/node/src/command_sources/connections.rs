@@ -104,6 +104,9 @@ impl Node {
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
             _ => self.process_link(now, host, handle, &mut session, request),
         };
+        if status != RequestStatus::Deferred {
+            session.memory.disk_waits = 0;
+        }
         // The entry of a deferred request has the present time of its client.
         if let Some(earlier_bytes) = grown_bytes
             && status != RequestStatus::Deferred

@@ -1,17 +1,32 @@
 //! Loads the snapshot or the append-only file at the start. The shell calls these functions.
 
+use crate::base::check_disk_tier;
 use crate::commands::replay_piece;
+use crate::dataset::TierDisk;
 use crate::host::Host;
 use crate::node::{Node, Parts};
 use crate::persistence::{FileRefusal, StartupLoad};
 use crate::replication::record_damage;
 use shoal_state_machine::Now;
 use shoal_store::snapshot::{LoadError, StartDecoder};
+use shoal_store::tier::Disk;
+use std::sync::Arc;
 
 impl Node {
     /// Lets all later loads decode large snapshots on a thread that this function starts.
     pub fn set_start_decoder(&mut self, start: StartDecoder) {
         self.base.dataset_mut().start_decoder = Some(start);
+    }
+
+    /// Gives the disk tier its disk, before any file is loaded. `used_bytes` is [`Host::memory_counter`].
+    ///
+    /// # Errors
+    /// The directives of the disk tier cannot be followed. The server must not start then.
+    pub fn set_tier_disk(&mut self, disk: Arc<dyn Disk>, used_bytes: fn() -> u64) -> Result<(), String> {
+        self.base.dataset_mut().tier_disk = Some(TierDisk { disk, used_bytes });
+        check_disk_tier(&self.base, self.config(), 0)?;
+        self.base.configure();
+        Ok(())
     }
 
     /// Begins to load a snapshot of this size into the empty keyspace.

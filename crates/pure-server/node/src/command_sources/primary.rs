@@ -38,6 +38,7 @@ impl Node {
             };
             let asks_for_ack = is_getack(&request);
             if self.execute(now, host, handle, request) == RequestStatus::Deferred {
+                self.base.read_ahead(now, handle, &reader);
                 reader.put_back();
                 break Ok(true);
             }

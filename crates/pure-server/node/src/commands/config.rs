@@ -1,7 +1,7 @@
 //! CONFIG: reads, changes and saves the configuration.
 
 use super::cluster_wide_config;
-use crate::base::NodeStats;
+use crate::base::{NodeStats, check_disk_tier};
 use crate::context::NodeContext;
 use crate::node::Parts;
 use crate::replication::LoadKind;
@@ -9,6 +9,7 @@ use shoal_cluster::ClusterCommand;
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured, SetContext, SetError};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_server_core::Stats;
+use shoal_store::tier::Tier;
 
 pub(super) fn get(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let patterns: Vec<&[u8]> = arguments.rest().collect();
@@ -86,6 +87,13 @@ impl Reconfigure for NodeContext<'_> {
     fn append_only(&mut self, _: &Config) -> Reconfigured {
         let Parts { below, persistence, .. } = &mut self.parts();
         persistence.aof.follow_directive(below)
+    }
+
+    fn disk_tier(&mut self, config: &Config) -> Reconfigured {
+        let housekeeping = self.node.housekeeping();
+        let below = &mut self.node.base.below(self.now, self.host);
+        let used_bytes = housekeeping.apparent_bytes(below);
+        check_disk_tier(below, config, used_bytes)
     }
 
     fn aof_history(&mut self, _: &Config) -> Reconfigured {
@@ -189,6 +197,7 @@ pub(super) fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outc
     context.node.base.core_mut().stats = Stats::default();
     *context.node.base.stats_mut() = NodeStats::default();
     context.node.base.dataset_mut().scripts.evicted = 0;
+    context.node.keyspace().tier().into_iter().for_each(Tier::reset_traffic);
     if let Some(stats) = context.node.cluster.slot_stats_mut() {
         stats.reset(|_| true);
     }

@@ -25,8 +25,10 @@ use shoal_state_machine::{Monotonic, Now};
 use shoal_store::compression::Mode;
 use shoal_store::context::{Evicts, Keys};
 use shoal_store::snapshot::{Author, BuildOptions, LoadOptions, Loaded, SPANS_AUX, StartDecoder};
+use shoal_store::tier::{self, Disk};
 use shoal_store::types::stream::Window;
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
+use std::sync::Arc;
 
 /// The name and the slot ranges of a running import.
 pub(crate) type ImportMark = (String, Vec<(u16, u16)>);
@@ -41,6 +43,8 @@ pub(crate) struct Dataset {
     pub destination: Destination,
     /// Starts a thread for loading, if the shell has threads.
     pub start_decoder: Option<StartDecoder>,
+    /// The disk for the disk tier, once the shell has given it.
+    pub tier_disk: Option<TierDisk>,
     keyspace: Keyspace,
     options: StoreOptions,
     own_keys: OwnKeys,
@@ -63,6 +67,12 @@ pub(crate) struct Dataset {
     measured_tables: Option<(Monotonic, usize, u64)>,
 }
 
+pub(crate) struct TierDisk {
+    pub disk: Arc<dyn Disk>,
+    /// See [`Host::memory_counter`].
+    pub used_bytes: fn() -> u64,
+}
+
 impl Dataset {
     /// The memory of scripts, functions and their interpreters.
     pub fn lua_bytes(&self) -> u64 {
@@ -78,6 +88,7 @@ impl Dataset {
             spans: Participant::default(),
             destination: Destination::default(),
             start_decoder: None,
+            tier_disk: None,
             options: shoal_commands::store_options(),
             own_keys: OwnKeys::default(),
             unsaved_changes: 0,
@@ -282,6 +293,9 @@ impl Dataset {
             (true, false) => Mode::On,
             (true, true) => Mode::Eager,
         });
+        if let Some(settings) = self.tier_settings(config) {
+            self.keyspace.set_tier(settings);
+        }
         self.options = StoreOptions {
             lfu,
             lrm,
@@ -335,6 +349,19 @@ impl Dataset {
         };
     }
 
+    /// `None` without a disk.
+    pub fn tier_settings(&self, config: &Config) -> Option<tier::Settings> {
+        let TierDisk { disk, used_bytes } = self.tier_disk.as_ref()?;
+        Some(tier::Settings {
+            disk: Arc::clone(disk),
+            directory: config.disk_tier_dir.clone(),
+            size_bytes: config.disk_tier_size_bytes,
+            limit_bytes: relief_limit_bytes(config.maxmemory_bytes, config.available_memory_bytes),
+            used_bytes: *used_bytes,
+            is_eager: config.disk_tier_eager,
+        })
+    }
+
     fn use_adaptive(&mut self, is_used: bool) {
         self.keyspace.adaptive = is_used.then(|| self.keyspace.adaptive.take().unwrap_or_default());
     }
@@ -348,6 +375,17 @@ impl Dataset {
             VERSION => VALKEY_VERSION_MIN,
             chosen => chosen,
         }
+    }
+}
+
+/// The memory above which values are compressed or moved to the disk at once. Without `maxmemory`, half of the
+/// machine is left to other programs. `available_bytes` is 0 if it is unknown.
+#[inline]
+pub(crate) fn relief_limit_bytes(maxmemory_bytes: u64, available_bytes: u64) -> u64 {
+    match (maxmemory_bytes, available_bytes) {
+        (0, 0) => u64::MAX / 2,
+        (0, _) => available_bytes / 2,
+        _ => maxmemory_bytes,
     }
 }
 

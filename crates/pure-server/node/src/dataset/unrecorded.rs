@@ -11,14 +11,16 @@ use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Now, Rng};
 use shoal_store::Value;
 use shoal_store::batch::Batch;
-use shoal_store::compression::{Compression, Need, Relief};
+use shoal_store::compression::Compression;
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Victim};
 use shoal_store::excerpt::Excerpt;
 use shoal_store::mover::Mover;
 use shoal_store::populate::{Populate, populate};
+use shoal_store::relief::{Need, Relief};
 use shoal_store::snapshot::{LoadError, Loader};
 use shoal_store::table::Item;
+use shoal_store::tier::{Data, Tier};
 use shoal_store::{Census, Entry, Garbage, Keyspace, StoreOptions, prefetch};
 
 /// The keys that one step of a search has found.
@@ -45,6 +47,7 @@ impl Dataset {
         self.use_adaptive(old.adaptive.is_some());
         self.keyspace.count_memory(old.counts_memory());
         self.keyspace.set_compression(old.compression_mode());
+        old.tier().into_iter().for_each(|tier| self.keyspace.set_tier(tier.settings().clone()));
         self.own_keys = OwnKeys::default();
         self.unsaved_changes += 1;
         old
@@ -230,6 +233,12 @@ impl Dataset {
     /// Continues `value-compression` for one slice.
     pub fn compress(&mut self) {
         self.keyspace.compress();
+    }
+
+    /// See [`Keyspace::with_tier`].
+    #[inline]
+    pub fn with_tier<R>(&mut self, run: impl FnOnce(&mut Tier, &mut Data<'_>) -> R) -> Option<R> {
+        self.keyspace.with_tier(run)
     }
 
     /// See [`Keyspace::relieve`].

@@ -1,7 +1,7 @@
 //! The fast paths for key commands of ordinary clients.
 //!
 //! - The *fast* path is used if no special state applies. It adds no checks.
-//! - The *guarded* path is used with a memory limit, limited permissions, observers of keys or an older node,
+//! - The *guarded* path is used with a memory limit, the disk tier, limited permissions, observers of keys or an older node,
 //!   and on a replica. It adds only the checks for these.
 //! - The *full* path has all checks. It is used with a pause, MONITOR or HOTKEYS, while data is loaded or
 //!   writers are slowed, and for a client that tracks keys.
@@ -57,6 +57,7 @@ impl Node {
             expiry: _,
             defragmentation: _,
             compressor: _,
+            disk_tier: _,
             eviction: _,
             indexer: _,
             shutdown: _,
@@ -152,7 +153,9 @@ impl Node {
                 && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
             || may_write(command, command.flags) && self.replication.check_write(base, session).is_err()
             || self.replication.outdated.check(base, command, &request).is_err();
-        !is_refused && self.run_on_fast_path::<true>(now, host, handle, session, command, request)
+        !is_refused
+            && base.has_values(now, session, command, &request)
+            && self.run_on_fast_path::<true>(now, host, handle, session, command, request)
     }
 
     /// Runs a command on the fast path, and puts the session back.

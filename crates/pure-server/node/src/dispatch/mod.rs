@@ -173,6 +173,8 @@ impl Node {
     fn defer(&mut self, handle: Handle, session: &mut Session, wait: Wait) {
         match wait {
             Wait::Budget => self.base.slow_down(handle, session),
+            // The client is already among those that wait for the disk.
+            Wait::Values => {}
             // The client is already in the queue of the locks.
             Wait::Locks => session.is_deferred = true,
             Wait::SharedSettings

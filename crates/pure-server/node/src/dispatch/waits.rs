@@ -34,6 +34,8 @@ pub(super) enum Wait {
     Indexing,
     /// The budget beside `maxmemory` allows the client's next write, and compression has made room for it.
     Budget,
+    /// The disk tier has read the cold values of the keys.
+    Values,
     /// A transaction across shards releases its locks.
     Locks,
 }
@@ -65,6 +67,7 @@ pub(super) fn find(
     }
     Ok(wait
         .or_else(|| for_budget(&node.base, now, session, needs))
+        .or_else(|| for_values(&mut node.base, now, handle, session, needs))
         .or_else(|| locks::must_wait(&mut node.base, now, handle, session, needs).then_some(Wait::Locks)))
 }
 
@@ -121,4 +124,18 @@ fn for_budget(base: &Base, now: Now, session: &Session, needs: &Needs<'_>) -> Op
     let is_ahead = can_be_slowed && pace.is_ahead(now.monotonic, session);
     let needs_room = pace.awaits_compression() && (can_be_slowed || session.kind == ClientKind::Import);
     (writes_now && (is_ahead || needs_room)).then_some(Wait::Budget)
+}
+
+/// A client in the queue of the locks must take its turn there.
+fn for_values(
+    base: &mut Base,
+    now: Now,
+    handle: Handle,
+    session: &mut Session,
+    needs: &Needs<'_>,
+) -> Option<Wait> {
+    let can_wait = base.keys().tier().is_some()
+        && matches!(session.kind, ClientKind::Normal | ClientKind::Primary | ClientKind::Import)
+        && !base.dataset().spans.is_waiting(handle.0);
+    (can_wait && base.waits_for_values(now, handle, session, needs)).then_some(Wait::Values)
 }

@@ -6,6 +6,7 @@
 use crate::dataset::Dataset;
 use crate::host::{Backlog, Host, SnapshotContext};
 use shoal_state_machine::Monotonic;
+use shoal_store::tier::Tier;
 
 /// The walk stops while the work of the thread exceeds this share of the used memory (1/100), within these
 /// bounds. A small budget lowers the result further.
@@ -17,6 +18,8 @@ const AHEAD_MAX_BYTES: u64 = 4 * 1024 * 1024;
 pub(super) struct Walk {
     /// Keys are left to visit.
     is_visiting: bool,
+    /// The disk tier has not read the next cold values yet.
+    awaits_disk: bool,
     ahead_bytes: u64,
     backlog: Backlog,
     /// The last time at which the thread made progress, or had nothing to do.
@@ -27,6 +30,7 @@ impl Walk {
     pub fn new(now: Monotonic, context: &SnapshotContext) -> Self {
         Self {
             is_visiting: true,
+            awaits_disk: false,
             ahead_bytes: (context.options.used_memory_bytes / AHEAD_SHARE)
                 .clamp(AHEAD_MIN_BYTES, AHEAD_MAX_BYTES)
                 .min(context.ahead_max_bytes),
@@ -37,6 +41,7 @@ impl Walk {
 
     pub fn step(&mut self, now: Monotonic, host: &mut dyn Host, dataset: &mut Dataset) {
         let shell = host.snapshots();
+        self.awaits_disk = false;
         let before = self.backlog;
         self.backlog = shell.backlog();
         let slice_bytes = shell.slice_bytes().min(self.ahead_bytes);
@@ -49,6 +54,7 @@ impl Walk {
             let budget_bytes = if self.has_work() { slice_bytes } else { 0 };
             self.is_visiting = !dataset.continue_walk(budget_bytes, &mut |batch| shell.write(batch));
             self.backlog.weight = shell.backlog().weight;
+            self.awaits_disk = dataset.keys().tier().is_some_and(Tier::delays_snapshot);
             if !self.is_visiting {
                 shell.close();
             }
@@ -56,7 +62,7 @@ impl Walk {
     }
 
     pub fn has_work(&self) -> bool {
-        self.is_visiting && self.backlog.weight < self.ahead_bytes
+        self.is_visiting && !self.awaits_disk && self.backlog.weight < self.ahead_bytes
     }
 
     pub fn moved_at(&self) -> Monotonic {

@@ -14,6 +14,7 @@ use shoal_state_machine::{Monotonic, Now};
 use shoal_store::batch::Batch;
 use shoal_store::mover::{Block, Heap};
 use shoal_store::snapshot::{Snapshot, SnapshotOptions};
+use shoal_store::testing::TestDisk;
 use shoal_store::{Census, Garbage, Keyspace};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -50,6 +51,7 @@ pub struct TestHost {
     /// The node wants the bytes of the snapshot in a file.
     pub is_spooling: bool,
     pub spool: TestSpool,
+    pub tier_disk: TestDisk,
     /// With few bytes, a walk over few keys takes many turns.
     pub slice_bytes: u64,
     pub progress: SnapshotProgress,
@@ -121,6 +123,7 @@ impl Default for TestHost {
             backlog: Backlog::default(),
             is_spooling: false,
             spool: TestSpool::default(),
+            tier_disk: TestDisk::default(),
             slice_bytes: SLICE_BYTES,
             images: Vec::new(),
             progress: SnapshotProgress::default(),

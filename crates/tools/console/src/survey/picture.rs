@@ -276,6 +276,10 @@ impl<'a> Row<'a> {
                 "keys": facts.keys(), "databases": facts.databases,
                 "memory_bytes": facts.memory_bytes, "memory_max_bytes": facts.memory_max_bytes,
                 "compression_saved_bytes": facts.compression_saved_bytes,
+                "disk_tier": facts.tier.as_ref().map(|tier| json!({
+                    "values": tier.values, "used_bytes": tier.used_bytes, "free_bytes": tier.free_bytes,
+                    "reads": tier.reads, "waiting_clients": tier.waiting_clients,
+                })),
                 "append_only": facts.has_append_only_file,
                 "durability": durability.map_or("async", |durability| &durability.level),
                 "durability_holds": durability.map(|durability| durability.holds),

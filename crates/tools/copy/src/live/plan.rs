@@ -140,11 +140,16 @@ pub(super) fn show(
 /// The memory that the keys of the source will take in the destination.
 fn needed_memory_bytes<S>(source: &[(S, String)], destination: &[(S, String)]) -> u64 {
     let used_bytes = sum_of(source, "used_memory_dataset");
-    if destination.iter().all(|(_, info)| info_count(info, "compression_enabled") == 1) {
-        used_bytes.saturating_sub(sum_of(source, "compression_freeable_bytes"))
+    let data_bytes = if destination.iter().all(|(_, info)| info_count(info, "compression_enabled") == 1) {
+        let held_bytes = used_bytes.saturating_sub(sum_of(source, "compression_freeable_bytes"));
+        held_bytes.saturating_add(sum_of(source, "disk_tier_used_bytes"))
     } else {
-        used_bytes.saturating_add(sum_of(source, "compression_saved_bytes"))
-    }
+        let plain_bytes = used_bytes.saturating_add(sum_of(source, "compression_saved_bytes"));
+        plain_bytes.saturating_add(sum_of(source, "disk_tier_plain_bytes"))
+    };
+    // The keys that a copy replaces leave their room in the disk tier too.
+    let tier_bytes = ["disk_tier_used_bytes", "disk_tier_free_bytes"].map(|name| sum_of(destination, name));
+    tier_bytes.into_iter().fold(data_bytes, u64::saturating_sub)
 }
 
 /// The sum of a field of INFO over the primaries of one side.

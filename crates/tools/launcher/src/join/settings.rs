@@ -147,6 +147,7 @@ fn cluster_lines(options: &UpOptions) -> String {
     lines.extend(metrics_port(options, first_port(options)).map(|port| format!("metrics-port {port}\n")));
     lines.extend(options.durable.then_some("durability disk\n"));
     lines.extend(options.value_compression.then_some("value-compression yes\n"));
+    lines.extend(options.disk_tier_bytes.map(|bytes| format!("disk-tier-dir .\ndisk-tier-size {bytes}\n")));
     let forwarding = "cluster-forwarding yes\ncluster-shared-settings yes\ncluster-databases 16\n";
     lines.extend(options.forwarding.then_some(forwarding));
     lines

@@ -135,7 +135,8 @@ fn with_changes(directory: &DataDirectory, saved: Plan, options: &UpOptions) -> 
     let plan = resize::requested(directory, saved, options)?.with_services(saved.services.with(options))?;
     if plan.services != saved.services && !nodes::running(directory, &saved).is_empty() {
         fail!(
-            "--forwarding, --value-compression and --metrics-port take effect when the nodes start. Stop them first with `shoal down{}`.",
+            "--forwarding, --value-compression, --disk-tier and --metrics-port take effect when the nodes start. \
+             Stop them first with `shoal down{}`.",
             directory.option()
         );
     }

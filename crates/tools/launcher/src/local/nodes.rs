@@ -181,6 +181,9 @@ impl<'a> Nodes<'a> {
         if self.plan.services.compresses {
             command.args(["--value-compression", "yes"]);
         }
+        if let Some(bytes) = self.plan.services.disk_tier_bytes {
+            command.args(["--disk-tier-dir", ".", "--disk-tier-size", &bytes.to_string()]);
+        }
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);
         let started = self.supervisor.start(port, command);

@@ -48,6 +48,8 @@ pub(super) struct Services {
     /// Whether the nodes forward requests and share their settings.
     pub is_forwarding: bool,
     pub compresses: bool,
+    /// `disk-tier-size`. With `None`, the configuration file decides.
+    pub disk_tier_bytes: Option<u64>,
 }
 
 impl Services {
@@ -57,6 +59,7 @@ impl Services {
             metrics_port: options.metrics_port.unwrap_or(self.metrics_port),
             is_forwarding: options.forwarding || self.is_forwarding,
             compresses: options.value_compression || self.compresses,
+            disk_tier_bytes: options.disk_tier_bytes.or(self.disk_tier_bytes),
         }
     }
 }
@@ -255,7 +258,12 @@ pub(super) mod tests {
         sentinels: 0,
         is_durable: false,
         wanted_nodes: None,
-        services: Services { metrics_port: 0, is_forwarding: false, compresses: false },
+        services: Services {
+            metrics_port: 0,
+            is_forwarding: false,
+            compresses: false,
+            disk_tier_bytes: None,
+        },
     };
 
     #[test]
@@ -288,7 +296,13 @@ pub(super) mod tests {
     fn services_need_ports_of_their_own() {
         let plan = Plan::new(100, 6, 1).unwrap();
         let fits = |metrics_port, is_forwarding| {
-            plan.with_services(Services { metrics_port, is_forwarding, compresses: false }).is_ok()
+            plan.with_services(Services {
+                metrics_port,
+                is_forwarding,
+                compresses: false,
+                disk_tier_bytes: None,
+            })
+            .is_ok()
         };
         assert!([0, 94, 106, 1094, 1106, 10094, 10106, 65530].into_iter().all(|port| fits(port, true)));
         assert!(![95, 105, 1095, 1105, 10095, 10105, 65531].into_iter().any(|port| fits(port, true)));
@@ -296,12 +310,22 @@ pub(super) mod tests {
         let group = Plan::with_sentinels(65530).unwrap();
         assert!(
             group
-                .with_services(Services { metrics_port: 9000, is_forwarding: false, compresses: false })
+                .with_services(Services {
+                    metrics_port: 9000,
+                    is_forwarding: false,
+                    compresses: false,
+                    disk_tier_bytes: None
+                })
                 .is_ok()
         );
         assert!(
             group
-                .with_services(Services { metrics_port: 0, is_forwarding: true, compresses: false })
+                .with_services(Services {
+                    metrics_port: 0,
+                    is_forwarding: true,
+                    compresses: false,
+                    disk_tier_bytes: None
+                })
                 .is_err()
         );
     }

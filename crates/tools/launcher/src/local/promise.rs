@@ -51,7 +51,12 @@ mod tests {
         sentinels: 0,
         is_durable: true,
         wanted_nodes: None,
-        services: Services { metrics_port: 0, is_forwarding: false, compresses: false },
+        services: Services {
+            metrics_port: 0,
+            is_forwarding: false,
+            compresses: false,
+            disk_tier_bytes: None,
+        },
     };
 
     fn report(answer: Answer) -> NodeReport {

@@ -62,6 +62,7 @@ fn encode(plan: &Plan, is_formed: bool) -> String {
         "metrics_port": plan.services.metrics_port,
         "forwarding": plan.services.is_forwarding,
         "value_compression": plan.services.compresses,
+        "disk_tier": plan.services.disk_tier_bytes,
         "formed": is_formed,
     });
     format!("{state:#}\n")
@@ -91,6 +92,7 @@ fn decode(text: &str) -> Option<State> {
         metrics_port: optional("metrics_port")?.unwrap_or(0),
         is_forwarding: flag("forwarding")?,
         compresses: flag("value_compression")?,
+        disk_tier_bytes: state["disk_tier"].as_u64(),
     };
     let plan = plan.and_then(|plan| Plan { is_durable, ..plan }.with_services(services));
     Some(State { plan, is_formed: state["formed"].as_bool()? })
@@ -104,10 +106,17 @@ mod tests {
     #[test]
     fn the_state_reads_back() {
         let group = Plan::with_sentinels(30001).unwrap();
-        let changing =
-            Plan { services: Services { metrics_port: 9121, is_forwarding: true, compresses: true }, ..PLAN }
-                .resized(8)
-                .unwrap();
+        let changing = Plan {
+            services: Services {
+                metrics_port: 9121,
+                is_forwarding: true,
+                compresses: true,
+                disk_tier_bytes: Some(1 << 40),
+            },
+            ..PLAN
+        }
+        .resized(8)
+        .unwrap();
         for (plan, is_formed) in [
             (PLAN, true),
             (changing, true),

@@ -50,8 +50,8 @@ pub(super) fn require(member: &mut LinkedNode, arrival: Arrival, may_evict: MayE
     if facts.evicts && may_evict == MayEvict::All {
         return Ok(());
     }
-    // Nothing tells how far the values will shrink. Such a node is only watched while the keys arrive.
-    if facts.compresses {
+    // Nothing tells how far the values will shrink, or how many can be cold. Such a node is only watched while the keys arrive.
+    if facts.compresses || facts.tier.is_some() {
         return Ok(());
     }
     let needed_bytes = arrival.bytes.max(facts.counted_memory_bytes + arrival.new_bytes);
@@ -170,10 +170,11 @@ fn readings(delivery: &mut Delivery<'_>) -> BTreeMap<String, Reading> {
         let info = member.call(&["INFO"]).ok()?.as_text()?.into_owned();
         let facts =
             Some(Facts::read(&info, "")).filter(|facts| facts.evicts && facts.memory_max_bytes > 0)?;
+        let movable_bytes = info_count(&info, "disk_tier_freeable_bytes");
         let reading = Reading {
             evicted_keys: info_count(&info, "evicted_keys"),
             has_keys: facts.keys() > 0,
-            free_bytes: facts.memory_max_bytes.saturating_sub(facts.counted_memory_bytes),
+            free_bytes: (facts.memory_max_bytes + movable_bytes).saturating_sub(facts.counted_memory_bytes),
             is_compressing: info_count(&info, "compression_running") > 0,
         };
         Some((member.node.address(), reading))

@@ -17,6 +17,7 @@ impl Settings {
             (self.contents.has_expiry, Circumstance::Expiry),
             (self.contents.has_backup_marks, Circumstance::BackupMarks),
             (self.values == Values::NearLimit, Circumstance::MemoryLimit),
+            (self.directives.contains(&super::DISK_TIER[0]), Circumstance::DiskTier),
             (self.has_slow_replicas, Circumstance::SlowReplicas),
             (self.databases() > 1, Circumstance::Databases),
         ];

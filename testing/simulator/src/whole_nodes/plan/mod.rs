@@ -47,6 +47,9 @@ pub(super) const DAMAGES: [Fault; 5] =
 const FEW_CLIENTS: (&str, &str) = ("maxclients", "200");
 const SPLIT: (&str, &str) = ("cluster-forwarding-split", "yes");
 const TWO_DATABASES: (&str, &str) = ("cluster-databases", "2");
+/// Each value becomes cold after each use. The files are so small that compaction runs often.
+const DISK_TIER: [(&str, &str); 3] =
+    [("disk-tier-dir", "tier"), ("disk-tier-size", "1mb"), ("disk-tier-eager", "yes")];
 
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
@@ -249,6 +252,9 @@ impl Plan {
         // Small nodes give even short lists and streams inner nodes to compress.
         settings.directives.push(("list-max-listpack-size", pick(compression, &["-2", "1", "3"])));
         settings.directives.push(("stream-node-max-entries", pick(compression, &["100", "1", "3"])));
+        if Rng::new(seed ^ 0x636f_6c64).chance(1, 4) {
+            settings.directives.extend(DISK_TIER);
+        }
         if rng.chance(1, 2) {
             settings.directives.push(TWO_DATABASES);
         }

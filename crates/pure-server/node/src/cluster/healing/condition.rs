@@ -9,6 +9,7 @@ use shoal_cluster::view::NodeKey;
 use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_config::{Durability, EndpointType, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
+use shoal_store::tier::State;
 use std::collections::BTreeSet;
 
 /// Numbers keep this many leading bits, so that a busy node does not send a report for each change.
@@ -45,14 +46,19 @@ impl ConditionWatch {
     ) -> Condition {
         let now = below.now.monotonic;
         let balance = below.keys().compression_balance();
-        let used_bytes = below.host.used_memory_bytes().saturating_sub(balance.freeable_bytes);
+        let used_bytes = below.host.used_memory_bytes().saturating_sub(below.keys().freeable_bytes());
+        let tier = below.keys().tier_balance();
         let config = below.config();
         let level = match config.durability {
             Durability::Async => Level::Async,
             Durability::Replicated => Level::Replicated,
             Durability::Disk => Level::Disk,
         };
-        let has_disk = persistence.check_disk(config).is_ok() && replication.quorum.has_disk();
+        let has_disk = persistence.check_disk(config).is_ok()
+            && replication.quorum.has_disk()
+            && tier.is_none_or(|tier| !matches!(tier.state, State::Stalled | State::Failing));
+        let saved_on_disk_bytes = tier.map_or(0, |tier| tier.plain_bytes.saturating_sub(tier.record_bytes));
+        let cold_bytes = tier.map_or(0, |tier| tier.record_bytes + tier.movable_bytes.min(tier.free_bytes()));
         self.last.take_if(|(last, _)| *last != (level, has_disk));
         let (_, since) = *self.last.get_or_insert(((level, has_disk), now));
         let limit_bytes = config.maxmemory_bytes;
@@ -75,7 +81,9 @@ impl ConditionWatch {
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
             compresses: config.value_compression,
-            saved_bytes: coarse(balance.usage.saved_bytes() + balance.freeable_bytes),
+            saved_bytes: coarse(balance.usage.saved_bytes() + balance.freeable_bytes + saved_on_disk_bytes),
+            cold_bytes: coarse(needed_bytes(cold_bytes, 0, evicts)),
+            tier_bytes: coarse(tier.map_or(0, |tier| tier.capacity_bytes)),
             databases: config.database_count().into(),
             needed_databases: used.last().map_or(0, |(count, _)| count),
             logins,

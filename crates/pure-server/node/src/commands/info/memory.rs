@@ -6,10 +6,12 @@ use crate::dataset::Dataset;
 use crate::host::{Host, ProcessStats};
 use crate::node::Node;
 use crate::replication::PrimaryConnection;
+use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 use shoal_state_machine::Now;
 use shoal_store::compression::Balance;
+use shoal_store::tier::Tier;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryUse {
@@ -182,6 +184,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);
     lines.field("compression_enabled", u8::from(node.base.config().value_compression));
     write_compression(node.base.keys().compression_balance(), lines);
+    write_disk_tier(&node.base, lines);
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(
         "lazyfreed_objects",
@@ -202,6 +205,31 @@ fn write_compression(balance: Balance, lines: &mut Lines) {
     lines.field("compression_dictionary_bytes", usage.dictionary_bytes);
     lines.field("compression_exemplars", usage.exemplars);
     lines.field("compression_running", u8::from(balance.is_running));
+}
+
+fn write_disk_tier(base: &Base, lines: &mut Lines) {
+    let tier = base.keys().tier();
+    let balance = base.keys().tier_balance().unwrap_or_default();
+    let traffic = tier.map(Tier::traffic).unwrap_or_default();
+    lines.field("disk_tier_state", balance.state.word());
+    if let Some(error) = tier.and_then(Tier::error) {
+        lines.field("disk_tier_error", Trouble::new(TroubleKind::Disk, error).text.as_str());
+    }
+    lines.field("disk_tier_size", base.config().disk_tier_size_bytes);
+    lines.field("disk_tier_values", balance.values);
+    lines.field("disk_tier_plain_bytes", balance.plain_bytes);
+    lines.field("disk_tier_used_bytes", balance.record_bytes);
+    lines.field("disk_tier_free_bytes", balance.free_bytes());
+    lines.field("disk_tier_file_bytes", balance.file_bytes);
+    lines.field("disk_tier_movable_bytes", balance.movable_bytes);
+    lines.field("disk_tier_open_bytes", balance.open_bytes);
+    lines.field("disk_tier_freeable_bytes", balance.freeable_bytes);
+    lines.field("disk_tier_reads", traffic.reads);
+    lines.field("disk_tier_blocking_reads", traffic.blocking_reads);
+    lines.field("disk_tier_waits", base.stats().disk_tier_waits);
+    lines.field("disk_tier_waiting_clients", base.cold_reads().len());
+    lines.field("disk_tier_written_bytes", traffic.written_bytes);
+    lines.field("disk_tier_copied_bytes", traffic.copied_bytes);
 }
 
 fn write_limit(base: &Base, lines: &mut Lines) {

@@ -24,7 +24,7 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     }
     // A snapshot on request can be much larger than the memory of such a server suggests.
     if !writes_files
-        && config.value_compression
+        && (config.value_compression || config.disk_tier_size_bytes > 0)
         && let Some(bytes) = host.process().disk_free_bytes()
     {
         lines.field("unused_disk_free_bytes", bytes);
