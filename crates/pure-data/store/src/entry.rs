@@ -255,7 +255,7 @@ impl Entry {
                 KIND_INTEGER => Value::String(Text::Integer(word.cast().read())),
                 KIND_INLINE | KIND_APART => Value::String(Text::Bytes(self.fixed_bytes(header).as_ref())),
                 KIND_SHARED => Value::String(Text::Shared(word.cast().as_ref())),
-                KIND_SHRUNK_STRING | KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE => self.open(),
+                KIND_SHRUNK_STRING | KIND_SHRUNK_COLLECTION => self.open(),
                 KIND_LIST => Value::List(word.cast().as_ref()),
                 KIND_SET => Value::Set(word.cast().as_ref()),
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
@@ -297,7 +297,7 @@ impl Entry {
     /// The class in which the database counts the memory of a collection.
     pub(crate) fn memory_class(&self) -> u16 {
         match self.header().kind() {
-            KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE => self.inline_bytes()[MEMORY_CLASS_AT].into(),
+            KIND_SHRUNK_COLLECTION => self.inline_bytes()[MEMORY_CLASS_AT].into(),
             _ => self.header().string_length,
         }
     }
@@ -307,7 +307,7 @@ impl Entry {
         let header = self.header();
         match header.kind() {
             // SAFETY: the entry owns its image, and is borrowed mutably.
-            KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE => unsafe {
+            KIND_SHRUNK_COLLECTION => unsafe {
                 self.fixed_bytes(header).as_mut()[MEMORY_CLASS_AT] = class as u8;
             },
             KIND_LIST.. => self.header_mut().string_length = class,
@@ -675,10 +675,7 @@ impl Entry {
 
     /// The type of a shrunk value of a module.
     pub(crate) fn flat_type(&self) -> Option<&'static FlatType> {
-        let header = self.header();
-        // SAFETY: the word matches the kind.
-        let word = || unsafe { self.block.add(header.word_offset()).cast::<ModuleWord>().as_ref() };
-        (header.kind() == KIND_SHRUNK_MODULE).then(|| word().flat_type)
+        self.shrunk()?.image.shape.flat_type
     }
 
     /// Whether the entry is among the candidates of its database.

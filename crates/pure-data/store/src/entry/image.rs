@@ -5,8 +5,10 @@
 //! other types:  ┌ length 21 ┬ form 3 ┬ elements 16 ┬ memory class 8 ┬ body … ┐
 //! ```
 //!
-//! The body is the frame of a compressed value, or the extent of a cold value's record.
+//! The body is the frame of a compressed value, or the extent of a cold value's record. The value of a
+//! module has the number of its type in place of the elements.
 
+use crate::module::FlatType;
 use crate::types::Type;
 
 /// The longest value that is compressed. A read of it takes about 0.1 ms.
@@ -32,12 +34,14 @@ pub(super) enum Form {
 }
 
 /// The facts about a value that are known while it is closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(super) form: Form,
     pub plain_bytes: usize,
     /// The length of a collection, or 0.
     pub elements: usize,
+    /// Only the value of a module has it.
+    pub flat_type: Option<&'static FlatType>,
 }
 
 /// The shape and the body of a shrunk entry.
@@ -83,7 +87,7 @@ impl Shape {
         let word = self.plain_bytes as u32 | (self.form as u32) << LENGTH_BITS;
         image.extend_from_slice(&word.to_le_bytes()[..STRING_HEAD_BYTES]);
         if self.form != Form::String {
-            image.extend((self.elements as u16).to_le_bytes());
+            image.extend(self.flat_type.map_or(self.elements as u16, FlatType::number).to_le_bytes());
             image.push(0);
         }
         image.extend_from_slice(body);
@@ -98,11 +102,16 @@ impl<'a> Image<'a> {
         let plain_bytes = word & ((1 << LENGTH_BITS) - 1);
         if form == Form::String {
             return Self {
-                shape: Shape { form, plain_bytes, elements: 0 },
+                shape: Shape { form, plain_bytes, elements: 0, flat_type: None },
                 body: &bytes[STRING_HEAD_BYTES..],
             };
         }
-        let elements = u16::from_le_bytes([bytes[3], bytes[4]]).into();
-        Self { shape: Shape { form, plain_bytes, elements }, body: &bytes[COLLECTION_HEAD_BYTES..] }
+        let number = u16::from_le_bytes([bytes[3], bytes[4]]);
+        let flat_type = (form == Form::Module).then(|| FlatType::of_number(number));
+        let elements = if flat_type.is_some() { 0 } else { number.into() };
+        Self {
+            shape: Shape { form, plain_bytes, elements, flat_type },
+            body: &bytes[COLLECTION_HEAD_BYTES..],
+        }
     }
 }

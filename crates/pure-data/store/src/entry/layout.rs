@@ -4,7 +4,6 @@
 
 use super::Value;
 use super::shrunk_word::ShrunkWord;
-use crate::module::FlatType;
 use crate::types::{self, Object};
 use shoal_protocol::{SharedBytes, size_class};
 use std::mem::MaybeUninit;
@@ -22,6 +21,7 @@ pub(super) const KIND_SHARED: u8 = 2;
 pub(super) const KIND_APART: u8 = 3;
 /// The last kind of string.
 pub(super) const KIND_SHRUNK_STRING: u8 = 4;
+/// Any other shrunk value, including that of a module.
 pub(super) const KIND_SHRUNK_COLLECTION: u8 = 5;
 /// The first kind whose word has the size of a collection.
 pub(super) const KIND_LIST: u8 = 6;
@@ -33,7 +33,6 @@ pub(super) const KIND_STREAM: u8 = 10;
 pub(super) const KIND_FROZEN: u8 = 11;
 pub(super) const KIND_ARRAY: u8 = 12;
 pub(super) const KIND_MODULE: u8 = 13;
-pub(super) const KIND_SHRUNK_MODULE: u8 = 14;
 
 pub(super) const HAS_EXPIRY: u8 = 1;
 pub(super) const LONG_KEY: u8 = 2;
@@ -99,7 +98,7 @@ impl Header {
     }
 
     pub fn is_shrunk(self) -> bool {
-        matches!(self.kind(), KIND_SHRUNK_STRING | KIND_SHRUNK_COLLECTION | KIND_SHRUNK_MODULE)
+        matches!(self.kind(), KIND_SHRUNK_STRING | KIND_SHRUNK_COLLECTION)
     }
 }
 
@@ -129,17 +128,7 @@ pub(super) enum Word {
     Frozen(Frozen),
     ShrunkString(ShrunkWord),
     ShrunkCollection(ShrunkWord),
-    ShrunkModule(ModuleWord),
 }
-
-/// It begins like the word of any other shrunk value.
-#[repr(C)]
-pub(super) struct ModuleWord {
-    pub word: ShrunkWord,
-    pub flat_type: &'static FlatType,
-}
-
-const _: () = assert!(size_of::<ModuleWord>() == types::WORD_BYTES);
 
 impl Word {
     /// A copy of a string of at most [`super::APART_MAX_BYTES`].
@@ -165,7 +154,6 @@ impl Word {
             Self::Frozen(_) => KIND_FROZEN,
             Self::ShrunkString(_) => KIND_SHRUNK_STRING,
             Self::ShrunkCollection(_) => KIND_SHRUNK_COLLECTION,
-            Self::ShrunkModule(_) => KIND_SHRUNK_MODULE,
         }
     }
 
@@ -191,7 +179,6 @@ impl Word {
                 Self::Object(Object::Module(module)) => at.cast().write(module),
                 Self::Frozen(frozen) => at.cast().write(frozen),
                 Self::ShrunkString(word) | Self::ShrunkCollection(word) => at.cast().write(word),
-                Self::ShrunkModule(word) => at.cast().write(word),
             }
         }
     }
@@ -215,7 +202,6 @@ impl Word {
                 }
                 KIND_SHRUNK_STRING => Self::ShrunkString(at.cast().read()),
                 KIND_SHRUNK_COLLECTION => Self::ShrunkCollection(at.cast().read()),
-                KIND_SHRUNK_MODULE => Self::ShrunkModule(at.cast().read()),
                 KIND_LIST => Self::Object(Object::List(at.cast().read())),
                 KIND_SET => Self::Object(Object::Set(at.cast().read())),
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),

@@ -3,10 +3,9 @@
 //! A *compressed* entry has a frame of its value. A *cold* entry has only the place of a record on the disk.
 
 use super::image::{COMPRESSED_MAX_BYTES, Form, Image, Shape};
-use super::layout::{HEADER_BYTES, ModuleWord, RAW, WORD_BYTES, Word};
+use super::layout::{HEADER_BYTES, RAW, WORD_BYTES, Word};
 use super::shrunk_word::{Home, ShrunkWord};
 use super::{Entry, NewValue, Text, Value};
-use crate::module::FlatType;
 use crate::table::Item;
 use crate::tier::{Extent, Segment};
 use crate::types::{Collection, Hash, List, Set, SortedSet, Type};
@@ -23,7 +22,6 @@ const WAS_VALID: &str = "the bytes were made from a valid value";
 pub(crate) struct Flat<'a> {
     entry: &'a Entry,
     shape: Shape,
-    flat_type: Option<&'static FlatType>,
     pub bytes: Cow<'a, [u8]>,
 }
 
@@ -79,8 +77,13 @@ impl<'a> Flat<'a> {
         if let Value::Module(module) = value {
             let flat = module.value().as_flat()?;
             let bytes = flat.flatten();
-            let shape = Shape { form: Form::Module, plain_bytes: bytes.len(), elements: 0 };
-            return Some(Self { entry, shape, flat_type: Some(flat.flat_type()), bytes: bytes.into() });
+            let shape = Shape {
+                form: Form::Module,
+                plain_bytes: bytes.len(),
+                elements: 0,
+                flat_type: Some(flat.flat_type()),
+            };
+            return Some(Self { entry, shape, bytes: bytes.into() });
         }
         let (form, bytes) = borrowed(value)?;
         let elements = match value {
@@ -90,27 +93,27 @@ impl<'a> Flat<'a> {
             Value::SortedSet(set) => set.len(),
             _ => 0,
         };
-        let shape = Shape { form, plain_bytes: bytes.len(), elements };
-        Some(Self { entry, shape, flat_type: None, bytes: bytes.into() })
+        let shape = Shape { form, plain_bytes: bytes.len(), elements, flat_type: None };
+        Some(Self { entry, shape, bytes: bytes.into() })
     }
 
     /// The entry with this frame of its bytes. Returns `None` if the frame is too long.
     pub fn to_compressed(&self, frame: Frame<'_>) -> Option<Entry> {
         let image = self.shape.image_of(frame.bytes)?;
         let word = ShrunkWord::compressed(Arc::clone(frame.dictionary));
-        Some(with_marks_of(self.entry, build(self.entry, self.entry.key(), word, self.flat_type, &image)))
+        Some(with_marks_of(self.entry, build(self.entry, self.entry.key(), word, &image)))
     }
 
     /// The memory of the result of [`Flat::to_cold`].
     pub fn cold_entry_bytes(&self) -> usize {
         let image = self.shape.image_of(&Extent { offset: 0, length: 0 }.encode()).unwrap_or_default();
-        let words = 1 + usize::from(self.entry.expiry_ms().is_some()) + usize::from(self.flat_type.is_some());
+        let words = 1 + usize::from(self.entry.expiry_ms().is_some());
         size_class(HEADER_BYTES + words * WORD_BYTES + self.entry.key().len() + image.len())
     }
 
     /// The entry with a record of its bytes.
     pub fn to_cold(&self, segment: &Arc<Segment>, extent: Extent) -> Entry {
-        build_cold(self.entry, self.shape, self.flat_type, segment, extent)
+        build_cold(self.entry, self.shape, segment, extent)
     }
 
     pub fn to_plain(&self) -> Entry {
@@ -129,7 +132,9 @@ impl<'a> Flat<'a> {
             Form::Hash => Hash::Packed(listpack()).into(),
             Form::WideHash => Hash::Wide(listpack()).into(),
             Form::SortedSet => SortedSet::Packed(listpack()).into(),
-            Form::Module => NewValue::Object((self.flat_type.expect(WAS_VALID).unflatten)(bytes).into()),
+            Form::Module => {
+                NewValue::Object((self.shape.flat_type.expect(WAS_VALID).unflatten)(bytes).into())
+            }
         }
     }
 }
@@ -172,7 +177,7 @@ impl<'a> Shrunk<'a> {
 
     /// The flat form, from the plain bytes that the caller has read.
     pub fn flat_of(self, bytes: Cow<'a, [u8]>) -> Flat<'a> {
-        Flat { entry: self.entry, shape: self.image.shape, flat_type: self.entry.flat_type(), bytes }
+        Flat { entry: self.entry, shape: self.image.shape, bytes }
     }
 
     #[cold]
@@ -182,7 +187,7 @@ impl<'a> Shrunk<'a> {
 
     /// The entry with a record of the same bytes. A cold value that is open stays so.
     pub fn to_cold(self, segment: &Arc<Segment>, extent: Extent) -> Entry {
-        let new = build_cold(self.entry, self.image.shape, self.entry.flat_type(), segment, extent);
+        let new = build_cold(self.entry, self.image.shape, segment, extent);
         if self.cold().is_some_and(|cold| cold.is_open)
             && let Some(shrunk) = new.shrunk()
         {
@@ -196,7 +201,7 @@ impl<'a> Shrunk<'a> {
         if self.cold().is_some_and(|cold| cold.is_open) {
             return Entry::new(key, self.flat().value(), self.entry.expiry_ms());
         }
-        build(self.entry, key, self.word.duplicate(), self.entry.flat_type(), self.entry.inline_bytes())
+        build(self.entry, key, self.word.duplicate(), self.entry.inline_bytes())
     }
 
     /// The entry is about to be freed.
@@ -238,35 +243,20 @@ fn borrowed(value: Value<'_>) -> Option<(Form, &[u8])> {
     })
 }
 
-fn build_cold(
-    model: &Entry,
-    shape: Shape,
-    flat_type: Option<&'static FlatType>,
-    segment: &Arc<Segment>,
-    extent: Extent,
-) -> Entry {
+fn build_cold(model: &Entry, shape: Shape, segment: &Arc<Segment>, extent: Extent) -> Entry {
     let image = shape.image_of(&extent.encode()).expect(WAS_VALID);
-    with_marks_of(model, build(model, model.key(), ShrunkWord::cold(Arc::clone(segment)), flat_type, &image))
+    with_marks_of(model, build(model, model.key(), ShrunkWord::cold(Arc::clone(segment)), &image))
 }
 
 /// A shrunk entry with the encoding and the expiry of `model`.
-fn build(
-    model: &Entry,
-    key: &[u8],
-    word: ShrunkWord,
-    flat_type: Option<&'static FlatType>,
-    image: &[u8],
-) -> Entry {
+fn build(model: &Entry, key: &[u8], word: ShrunkWord, image: &[u8]) -> Entry {
     let Image { shape, body } = Image::parse(image);
     match word.home() {
         Home::Dictionary(dictionary) => dictionary.add_value(shape.plain_bytes, body.len()),
         Home::Segment(segment) => segment.add_record(Extent::decode(body)),
     }
-    let word = match flat_type {
-        Some(flat_type) => Word::ShrunkModule(ModuleWord { word, flat_type }),
-        None if shape.kind() == Type::String => Word::ShrunkString(word),
-        None => Word::ShrunkCollection(word),
-    };
+    let word =
+        if shape.kind() == Type::String { Word::ShrunkString(word) } else { Word::ShrunkCollection(word) };
     Entry::build(key, model.header().flags() & RAW, model.expiry_ms(), word, image)
 }
 

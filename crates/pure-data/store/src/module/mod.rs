@@ -23,6 +23,7 @@ use shoal_protocol::Features;
 use shoal_protocol::value_types::ValueType;
 use std::any::Any;
 use std::fmt::Debug;
+use std::sync::OnceLock;
 
 /// Builds a value from the fields of this version of its encoding. The fields are not trusted.
 pub type Load = fn(u16, &mut FieldReader<'_>) -> Result<Module, BadValue>;
@@ -116,6 +117,22 @@ pub struct FlatType {
     pub module_type: &'static ModuleType,
     /// Builds a value from the result of [`FlatValue::flatten`].
     pub unflatten: fn(&[u8]) -> Module,
+}
+
+/// The types that have a number, in the order of their first use. Only JSON documents have a flat form so far.
+static FLAT_TYPES: [OnceLock<&'static FlatType>; 4] = [const { OnceLock::new() }; 4];
+
+impl FlatType {
+    /// The number of the type in this process. An entry needs less memory for it than for a pointer.
+    pub(crate) fn number(&'static self) -> u16 {
+        let index = FLAT_TYPES.iter().position(|known| std::ptr::eq(*known.get_or_init(|| self), self));
+        index.expect("the table has a place for each type") as u16
+    }
+
+    /// The argument is a result of [`FlatType::number`].
+    pub(crate) fn of_number(number: u16) -> &'static Self {
+        FLAT_TYPES[usize::from(number)].get().expect("a type has got this number")
+    }
 }
 
 impl ModuleType {

@@ -201,6 +201,7 @@ fn run_beside_a_plain_keyspace(seed: u64) {
     drop(snapshot);
     rig.fixture.keyspace.abandon_walk();
     rig.fixture.keyspace.continue_walk(u64::MAX, &mut drop);
+    drop(rig.fixture.keyspace.take_garbage());
     rig.disk.set_error(None);
     rig.resize(0);
     rig.rest();
@@ -297,7 +298,8 @@ fn the_hand_spares_the_values_in_use_until_no_other_is_left() {
         rig.set(number);
         rig.run(&["STRLEN", "0"]);
         if number >= 50 {
-            rig.fixture.keyspace.relieve(Need { bytes: 1000, ..Need::ALL });
+            let need = Need { bytes: 1000, ..Need::ALL };
+            assert!((0..3).any(|_| rig.fixture.keyspace.relieve(need) == Relief::Enough));
         }
     }
     let database = rig.fixture.keyspace.database(0);
@@ -371,4 +373,16 @@ fn a_command_that_reads_many_values_itself_keeps_few_open() {
     );
     assert_eq!(rig.traffic().blocking_reads, 3000);
     assert!(rig.balance().open_bytes <= UNANNOUNCED_MAX_BYTES as u64);
+}
+
+#[test]
+fn open_values_that_a_flush_has_left_do_not_stop_the_hand() {
+    let mut rig = Rig::filled(10);
+    rig.run(&["GET", "1"]);
+    rig.run(&["FLUSHALL", "ASYNC"]);
+    rig.fixture.keyspace.relieve_fully();
+    assert_eq!(rig.balance().open_bytes, VALUE_BYTES as u64);
+    (0..5).for_each(|number| rig.set(number));
+    rig.fixture.keyspace.relieve_fully();
+    assert_eq!(rig.balance().values, 5);
 }

@@ -35,9 +35,11 @@ pub(super) struct Writer {
     pub files: Files,
     compaction: Compaction,
     hand: Hand,
-    /// The rounds of the hand since it has freed memory. An open copy of an entry outside the databases is in
-    /// the sums, but the hand cannot find it.
+    /// The rounds of the hand since it has freed memory.
     futile_rounds: u32,
+    /// The open values that it has not found, because they are outside of the databases. A flush leaves such
+    /// values until they are freed.
+    stray_bytes: u64,
     /// The next keys that were counted by an older rule for movable values.
     recount: Option<Cursor>,
     movable_sizes: Range<usize>,
@@ -58,6 +60,7 @@ impl Writer {
             compaction: Compaction::default(),
             hand: Hand::default(),
             futile_rounds: 0,
+            stray_bytes: 0,
             recount: None,
             movable_sizes: 0..0,
             reserved_bytes: 0,
@@ -83,26 +86,24 @@ impl Writer {
 
     pub fn review(&mut self) {
         self.files.review();
-        self.futile_rounds = 0;
+        self.stray_bytes = 0;
     }
 
     pub fn freeable_bytes(&self, sums: Sums) -> u64 {
         let movable_bytes = sums.movable_bytes.min(self.room_bytes(sums));
-        let unreserved_bytes =
-            (sums.movable_bytes + self.files.open_bytes.read()).saturating_sub(self.reserved_bytes);
+        let unreserved_bytes = (sums.movable_bytes + self.open_bytes()).saturating_sub(self.reserved_bytes);
         unreserved_bytes.min(movable_bytes + self.closable_bytes())
     }
 
     /// Whether the disk has room, and enough memory holds values for the hand to find them quickly.
     pub fn can_move(&self, sums: Sums) -> bool {
-        self.room_bytes(sums) > 0
-            && sums.movable_bytes + self.files.open_bytes.read() > self.reserved_bytes
-            && self.futile_rounds < FUTILE_ROUNDS_MAX
+        self.room_bytes(sums) > 0 && sums.movable_bytes + self.open_bytes() > self.reserved_bytes
     }
 
     /// Takes one step of the background work. Returns whether more is ready.
     pub fn work(&mut self, data: &mut Data<'_>) -> bool {
         self.files.end_writes();
+        self.stray_bytes = self.stray_bytes.min(self.files.open_bytes.read());
         let mut work = 0;
         while self.recount.is_some() && work < SLICE_WORK {
             work += self.recount(data.databases);
@@ -128,7 +129,7 @@ impl Writer {
         let mut work = 0;
         while freed_bytes < need.bytes && work < SLICE_WORK {
             let can_move = self.can_move(sums);
-            let can_close = self.closable_bytes() > 0 && self.futile_rounds < FUTILE_ROUNDS_MAX;
+            let can_close = self.closable_bytes() > 0;
             if !can_move && !can_close {
                 if self.recount.is_none() {
                     return Relief::Exhausted;
@@ -160,7 +161,11 @@ impl Writer {
     }
 
     fn closable_bytes(&self) -> u64 {
-        self.files.open_bytes.read().saturating_sub(self.reserved_bytes)
+        self.open_bytes().saturating_sub(self.reserved_bytes)
+    }
+
+    fn open_bytes(&self) -> u64 {
+        self.files.open_bytes.read().saturating_sub(self.stray_bytes)
     }
 
     fn obstacle(&self) -> Option<Obstacle> {
@@ -213,7 +218,10 @@ impl Writer {
             Motion::Chosen(index, found) => (index, found),
             Motion::Passed(keys) => return (keys * VISIT_WORK, 0),
             Motion::RoundEnded => {
-                self.futile_rounds += 1;
+                self.futile_rounds = (self.futile_rounds + 1) % FUTILE_ROUNDS_MAX;
+                if self.futile_rounds == 0 {
+                    self.stray_bytes = self.files.open_bytes.read();
+                }
                 return (VISIT_WORK, 0);
             }
         };
@@ -251,7 +259,7 @@ impl Writer {
         let number = database.residents().map_or(0, |residents| residents.number);
         let owner = Owner { database: number, handle: found.handle() };
         let codec = codec.filter(|codec| codec.usage().dictionaries <= DICTIONARIES_MAX);
-        let cold = self.to_cold(&database.entry(found), owner, codec, record_bytes);
+        let cold = self.write_record(&database.entry(found), owner, codec, record_bytes);
         match cold {
             Some(cold) => database.reform(found, Some(cold)),
             None if self.files.error().is_none() => database.keep_resident(found),
@@ -259,7 +267,7 @@ impl Writer {
         }
     }
 
-    fn to_cold(
+    fn write_record(
         &mut self,
         entry: &Entry,
         owner: Owner,

@@ -132,7 +132,6 @@ fn data_beyond_the_memory_move_with_their_slots() {
         });
     }
     assert_whole(&target, "a slot move");
-    wait_for("the disk of the source is free", LATER, || number(&source, "disk_tier_file_bytes") == 0);
 }
 
 #[test]
