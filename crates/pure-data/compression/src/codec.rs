@@ -170,8 +170,13 @@ impl Codec {
     /// Retires the dictionary and all exemplars. Each is freed with its last value.
     pub fn forget(&mut self) {
         self.exemplars.retire_all();
-        self.replace_tables(&[]);
         self.rents = Rents::default();
+        self.forget_dictionary();
+    }
+
+    /// Retires the dictionary, and keeps the exemplars.
+    pub fn forget_dictionary(&mut self) {
+        self.replace_tables(&[]);
         self.release_buffers();
     }
 

@@ -436,7 +436,7 @@ impl Keyspace {
     /// Empties database `index`, and leaves its memory to the caller.
     pub(crate) fn take_all(&mut self, index: usize) -> Garbage {
         self.end_frozen_values(|database, _| database == index);
-        self.compression.iter_mut().for_each(|compression| compression.note_flush(index));
+        self.compression.iter_mut().for_each(|compression| compression.note_flush(&self.databases, index));
         self.databases[index].clear()
     }
 

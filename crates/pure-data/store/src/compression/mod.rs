@@ -213,7 +213,7 @@ impl Compression {
             self.take_candidate(databases, index, true);
         }
         let end = self.treatment.work() + (self.treatment.work() - began) * LOAD_UPKEEP_FACTOR;
-        self.consider_cycle(databases, false);
+        self.consider_cycle(false);
         while self.treatment.work() < end
             && self.upkeep.step(databases, &mut self.treatment, &mut 0) != Progress::Done
         {
@@ -240,10 +240,14 @@ impl Compression {
         }
     }
 
-    /// Dictionaries and exemplars contain pieces of values, so they must not outlive a flush of these.
-    pub(crate) fn note_flush(&mut self, database: usize) {
-        if self.treatment.has_learned_from(database) {
-            self.treatment.forget();
+    /// Precedes a flush. The dictionary contains pieces of values, so it must not outlive a flush of these.
+    /// Exemplars stay while other databases have keys, because their values would grow without them. The next
+    /// cycle retires those that no value needs.
+    pub(crate) fn note_flush(&mut self, databases: &[Database], flushed: usize) {
+        let has_others =
+            databases.iter().enumerate().any(|(index, other)| index != flushed && !other.is_empty());
+        if self.treatment.has_learned_from(flushed) || !has_others && !databases[flushed].is_empty() {
+            self.treatment.forget(has_others);
             self.upkeep.note_forgotten();
         }
     }
@@ -265,7 +269,7 @@ impl Compression {
             self.take_candidate(databases, index, takes_all);
         }
         let is_at_rest = is_idle && !databases.iter().any(has_candidates);
-        self.consider_cycle(databases, is_at_rest);
+        self.consider_cycle(is_at_rest);
         let progress = self.upkeep.step(databases, &mut self.treatment, &mut self.room_bytes);
         if is_at_rest && !has_closed && progress == Progress::Done {
             self.open_values = OpenValues::default();
@@ -291,8 +295,14 @@ impl Compression {
         if need.awaited == Awaited::None && !self.upkeep.is_enlisting() {
             return Progress::Done;
         }
-        if self.is_cycle_due() && (need.awaited == Awaited::All || self.upkeep.is_overdue(&self.treatment)) {
-            self.upkeep.begin_cycle(databases, &self.treatment, self.stray_bytes());
+        let is_awaited = match need.awaited {
+            Awaited::All => self.is_cycle_due() || self.upkeep.may_have_unshared(&self.treatment),
+            Awaited::Overdue | Awaited::None => {
+                self.is_cycle_due() && self.upkeep.is_overdue(&self.treatment)
+            }
+        };
+        if is_awaited {
+            self.begin_cycle();
         }
         self.upkeep.step(databases, &mut self.treatment, &mut 0)
     }
@@ -345,13 +355,18 @@ impl Compression {
         Some(bytes)
     }
 
-    fn consider_cycle(&mut self, databases: &[Database], is_at_rest: bool) {
+    fn consider_cycle(&mut self, is_at_rest: bool) {
         if self.mode() != Mode::Off
             && (is_at_rest || self.upkeep.is_affordable(&self.treatment))
             && self.is_cycle_due()
         {
-            self.upkeep.begin_cycle(databases, &self.treatment, self.stray_bytes());
+            self.begin_cycle();
         }
+    }
+
+    fn begin_cycle(&mut self) {
+        let stray_bytes = self.stray_bytes();
+        self.upkeep.begin_cycle(&mut self.treatment, stray_bytes);
     }
 
     fn is_cycle_due(&self) -> bool {

@@ -1,7 +1,8 @@
 //! Takes samples of the present values, and estimates what a review of all values would save.
 //!
 //! A first tour measures the values, and a second one takes each n-th, so that the samples have the wanted
-//! size. The order of a table is random. So the samples do not depend on how the data have arrived.
+//! size. The order of a table is random. So the samples do not depend on how the data have arrived. Both
+//! tours pass all keys, because a single stream can have most of the data.
 
 use super::tour::{Spot, Step, Tour};
 use super::treatment::{PLAIN_MIN_BYTES, Treatment, VISIT_WORK, is_tried, sizes_of_whole};
@@ -10,10 +11,7 @@ use crate::entry::Entry;
 use crate::types::chain;
 use shoal_compression::{SAMPLE_MAX_BYTES, SAMPLES_MAX_BYTES, Samples};
 
-/// A survey looks at about this many keys, however large the dataset is.
-const KEYS_MAX: usize = 200_000;
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Survey {
     tour: Tour,
     /// The size that samples of all values would have, as far as the first tour has come.
@@ -36,17 +34,6 @@ pub(super) struct Findings {
 }
 
 impl Survey {
-    pub fn new(databases: &[Database]) -> Self {
-        let keys: usize = databases.iter().map(Database::len).sum();
-        Self {
-            tour: Tour::new(1 + keys / KEYS_MAX),
-            sample_bytes: 0,
-            stride: None,
-            skipped: 0,
-            findings: Findings::default(),
-        }
-    }
-
     /// The memory of the samples.
     pub fn size_bytes(&self) -> usize {
         self.findings.samples.size_bytes()
@@ -69,7 +56,7 @@ impl Survey {
             (Step::End, Some(_)) => return Some(std::mem::take(&mut self.findings)),
             (Step::End, None) => {
                 self.stride = Some(self.sample_bytes.div_ceil(SAMPLES_MAX_BYTES).max(1));
-                self.tour = Tour::new(self.tour.segment_step());
+                self.tour = Tour::default();
             }
         }
         None
@@ -78,7 +65,7 @@ impl Survey {
     fn sample(&mut self, databases: &[Database], treatment: &mut Treatment, spot: Spot, stride: usize) {
         let (sizes, reviewed_bytes) = treatment.sample(databases, spot, &mut self.findings.samples);
         if is_tried(&databases[spot.database].entry(spot.found), spot) {
-            let represented = (stride * self.tour.segment_step()) as u64;
+            let represented = stride as u64;
             let refused_bytes = if sizes.frame_bytes.is_none() { sizes.plain_bytes } else { 0 };
             self.findings.refused_bytes += represented * refused_bytes as u64;
             self.findings.gain_bytes += represented * (sizes.held_bytes() - reviewed_bytes) as u64;

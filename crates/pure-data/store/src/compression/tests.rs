@@ -434,3 +434,59 @@ fn a_list_that_has_grown_in_its_middle_is_compressed() {
     fixture.keyspace.relieve_fully();
     assert!(usage(&fixture).values >= 3, "{:?}", usage(&fixture));
 }
+
+#[test]
+fn values_that_were_shared_are_compressed_before_a_key_is_evicted() {
+    let mut fixture = Fixture::default();
+    fixture.keyspace.set_compression(Mode::On);
+    let copies = |number: usize| (0..40).map(move |copy| format!("{number}:{copy}"));
+    for number in 0..5 {
+        let key = number.to_string();
+        run(
+            &mut fixture,
+            &["SET", &key, &String::from_iter((0..100).map(|line| record(1, 100 * number + line)))],
+        );
+        copies(number).for_each(|copy| _ = run(&mut fixture, &["COPY", &key, &copy]));
+    }
+    pass(&mut fixture, 20, ROOM_BYTES);
+    (0..5).flat_map(copies).for_each(|copy| _ = run(&mut fixture, &["DEL", &copy]));
+    pass(&mut fixture, 20, ROOM_BYTES);
+    fixture.keyspace.relieve_fully();
+    assert_eq!(usage(&fixture).values, 5);
+}
+
+#[test]
+fn the_flush_of_another_database_keeps_the_exemplars_that_values_need() {
+    let page =
+        |number: usize| String::from_iter((0..20).map(|part| record(part + 20 * (number as u64 % 10), 0)));
+    let mut fixture = Fixture::default();
+    fixture.keyspace.set_compression(Mode::On);
+    let write = |fixture: &mut Fixture, numbers: std::ops::Range<usize>| {
+        numbers.for_each(|number| _ = run(fixture, &["SET", &number.to_string(), &page(number)]));
+        fixture.keyspace.relieve_fully();
+        usage(fixture).held_bytes()
+    };
+    write(&mut fixture, 0..50);
+    fixture.check("SELECT 1", "+OK");
+    let held_bytes = write(&mut fixture, 0..200);
+    fixture.keyspace.clear(0);
+    drop(fixture.keyspace.take_garbage());
+    assert!(write(&mut fixture, 0..100) <= held_bytes);
+    fixture.keyspace.clear_all();
+    drop(fixture.keyspace.take_garbage());
+    assert_eq!(usage(&fixture).exemplars, 0);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_survey_finds_one_list_among_many_keys() {
+    for key in ["a", "b", "c"] {
+        let mut fixture = Fixture::default();
+        fixture.keyspace.set_compression(Mode::On);
+        (0..210_000).for_each(|number| _ = run(&mut fixture, &["INCR", &number.to_string()]));
+        (0..2000)
+            .for_each(|number| _ = run(&mut fixture, &["RPUSH", key, &record(number as u64 % 50, number)]));
+        fixture.keyspace.relieve_fully();
+        assert_eq!(usage(&fixture).dictionaries, 1, "{key}");
+    }
+}

@@ -19,13 +19,10 @@ pub(super) enum Step {
     End,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Tour {
     database: usize,
     next: SegmentPlace,
-    /// The tour looks at one in this many segments. Their keys are a random choice.
-    segment_step: usize,
-    segments: usize,
     /// The chosen keys of the last segment, with the distance between their visited nodes.
     chosen: Vec<(Handle, usize)>,
     /// The last visited node of the last of these keys.
@@ -33,14 +30,6 @@ pub(super) struct Tour {
 }
 
 impl Tour {
-    pub fn new(segment_step: usize) -> Self {
-        Self { database: 0, next: (0, 0), segment_step, segments: 0, chosen: Vec::new(), node: None }
-    }
-
-    pub fn segment_step(&self) -> usize {
-        self.segment_step
-    }
-
     /// `choose` sees each key once. For a key to visit, it returns the distance between the visited nodes.
     pub fn step(
         &mut self,
@@ -58,13 +47,10 @@ impl Tour {
         };
         self.next = next;
         let mut keys = 1;
-        if self.segments.is_multiple_of(self.segment_step) {
-            database.choose_in_segment(segment, &mut self.chosen, |entry| {
-                keys += 1;
-                choose(entry)
-            });
-        }
-        self.segments += 1;
+        database.choose_in_segment(segment, &mut self.chosen, |entry| {
+            keys += 1;
+            choose(entry)
+        });
         Step::Moved(keys)
     }
 

@@ -36,6 +36,8 @@ pub(super) struct Treatment {
     pub changed_bytes: u64,
     /// The change of the size of all frames through treatments. Commands have caused the rest.
     pub framed_bytes: i64,
+    /// A value has stayed plain while something else had it too, such as a copy or a reply.
+    pub has_shared: bool,
     /// The work besides that of the codec. It only grows.
     own_work: u64,
     /// The size of recent new values, and the part of it that their treatment has saved.
@@ -88,8 +90,13 @@ impl Treatment {
         }
     }
 
-    pub fn forget(&mut self) {
-        self.codec.forget();
+    /// With `keeps_exemplars`, only the dictionary is retired.
+    pub fn forget(&mut self, keeps_exemplars: bool) {
+        if keeps_exemplars {
+            self.codec.forget_dictionary();
+        } else {
+            self.codec.forget();
+        }
         self.seen_databases = 0;
     }
 
@@ -109,17 +116,12 @@ impl Treatment {
     }
 
     /// Tries a value again that is not a candidate. The memory may grow by `room_bytes`, so that a retired
-    /// dictionary or exemplar becomes free. With `learns`, the value can become an exemplar.
-    /// Returns the saved bytes, which can be negative.
-    pub fn review(&mut self, databases: &mut [Database], spot: Spot, room_bytes: u64, learns: bool) -> i64 {
-        let owner = (learns && room_bytes > 2 * COMPRESSED_MAX_BYTES as u64).then(|| self.owner_of(spot));
-        let exemplar_bytes = self.codec.usage().exemplar_bytes;
-        // The room belongs to the exemplars first, because the values need not grow once they have them.
-        let (before, after) = self.compress(databases, spot, owner, if learns { 0 } else { room_bytes / 2 });
-        let bought_bytes = self.codec.usage().exemplar_bytes.saturating_sub(exemplar_bytes);
+    /// dictionary or exemplar becomes free. Returns the saved bytes, which can be negative.
+    pub fn review(&mut self, databases: &mut [Database], spot: Spot, room_bytes: u64) -> i64 {
+        let (before, after) = self.compress(databases, spot, None, room_bytes / 2);
         // A review that saves much changes the samples, so a further cycle can gain more.
         self.changed_bytes += before.held_bytes().saturating_sub(after.held_bytes()) as u64;
-        before.held_bytes() as i64 - after.held_bytes() as i64 - bought_bytes as i64
+        before.held_bytes() as i64 - after.held_bytes() as i64
     }
 
     /// Takes a sample. Returns the present size, and the size that a review would give.
@@ -132,6 +134,7 @@ impl Treatment {
         self.begin(spot, plain.len());
         let frame_bytes = self.codec.sample(&plain, samples);
         let owners = owners_of(&entry, spot);
+        self.has_shared |= owners > 1 && sizes.frame_bytes.is_none();
         let best = frame_bytes
             .map(|bytes| total_bytes(bytes, owners))
             .filter(|bytes| self.is_worthwhile(&entry, plain.len(), *bytes));
@@ -188,7 +191,9 @@ impl Treatment {
             database.reform(spot.found, replacement.filter(|new| fits(sizes_of_whole(new).held_bytes())));
         }
         self.framed_bytes += self.codec.frame_bytes().wrapping_sub(counted_bytes).cast_signed();
-        (before, sizes_of(&database.entry(spot.found), spot))
+        let after = sizes_of(&database.entry(spot.found), spot);
+        self.has_shared |= owners > 1 && after.frame_bytes.is_none();
+        (before, after)
     }
 
     /// Returns `None` if the node should be plain.

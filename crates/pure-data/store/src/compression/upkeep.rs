@@ -49,8 +49,6 @@ pub(super) struct Upkeep {
     rested_us: u64,
     /// Values may still use a dictionary or an exemplar that is retired.
     has_outdated: bool,
-    /// The codec has forgotten its exemplars, so the next review must find them again.
-    must_learn: bool,
     /// The memory that this cycle has freed or is about to free. Outdated values may grow by it.
     credit_bytes: u64,
     /// The server evicts keys.
@@ -136,11 +134,11 @@ impl Upkeep {
     }
 
     pub fn begin_enlisting(&mut self) {
-        self.interrupt(Phase::Enlisting(Tour::new(1)));
+        self.interrupt(Phase::Enlisting(Tour::default()));
     }
 
     pub fn begin_expanding(&mut self) {
-        self.interrupt(Phase::Expanding(Tour::new(1)));
+        self.interrupt(Phase::Expanding(Tour::default()));
     }
 
     pub fn end_expanding(&mut self) {
@@ -149,10 +147,9 @@ impl Upkeep {
         }
     }
 
-    /// The codec has forgotten all that it had learned. Samples must not outlast that either.
+    /// The codec has forgotten its dictionary. Samples must not outlast that either.
     pub fn note_forgotten(&mut self) {
         self.has_outdated = true;
-        self.must_learn = true;
         self.cost = 0;
         self.fruitless = 0;
         if !self.is_enlisting() {
@@ -163,7 +160,7 @@ impl Upkeep {
     /// Databases have changed their numbers, so a tour could miss one.
     pub fn note_swap(&mut self) {
         if let Phase::Enlisting(tour) | Phase::Review(tour, _) | Phase::Expanding(tour) = &mut self.phase {
-            *tour = Tour::new(1);
+            *tour = Tour::default();
         }
     }
 
@@ -178,6 +175,12 @@ impl Upkeep {
         self.is_resting() && (self.has_outdated || is_unused || is_changed)
     }
 
+    /// Whether values may be free for compression by now that were shared in the last cycle or since. Nothing
+    /// reports the end of a sharing, so this does not count as a change.
+    pub fn may_have_unshared(&self, treatment: &Treatment) -> bool {
+        self.is_resting() && treatment.has_shared && self.rested_us > 0
+    }
+
     pub fn is_overdue(&self, treatment: &Treatment) -> bool {
         self.start.distance_to(Start::of(treatment, 0)) >= self.held_bytes(treatment) / OVERDUE_SHARE
     }
@@ -188,10 +191,11 @@ impl Upkeep {
         treatment.work() - self.rested_at >= self.cost * factor || self.rested_us >= PAUSE_MAX_US
     }
 
-    pub fn begin_cycle(&mut self, databases: &[Database], treatment: &Treatment, stray_bytes: u64) {
+    pub fn begin_cycle(&mut self, treatment: &mut Treatment, stray_bytes: u64) {
+        treatment.has_shared = false;
         self.start = Start::of(treatment, stray_bytes);
         self.credit_bytes = 0;
-        self.phase = Phase::Survey(Box::new(Survey::new(databases)));
+        self.phase = Phase::Survey(Box::default());
     }
 
     /// Values may grow by `room_bytes`.
@@ -233,10 +237,6 @@ impl Upkeep {
                         return Progress::Step(self.review(databases, treatment, spot, room_bytes));
                     }
                     Step::Visit(_) | Step::Moved(_) => {}
-                    // The values before each new exemplar have not got it yet.
-                    Step::End if std::mem::take(&mut self.must_learn) => {
-                        self.phase = Phase::Review(Tour::new(1), Scope::Long);
-                    }
                     Step::End if scope == Scope::Outdated => self.rest(treatment),
                     Step::End => self.phase = Phase::Pruning(0),
                 }
@@ -247,7 +247,7 @@ impl Upkeep {
                     self.credit_bytes += 2 * pinned_bytes;
                 }
                 None if std::mem::take(&mut self.has_outdated) => {
-                    self.phase = Phase::Review(Tour::new(1), Scope::Outdated);
+                    self.phase = Phase::Review(Tour::default(), Scope::Outdated);
                 }
                 None => self.rest(treatment),
             },
@@ -273,7 +273,7 @@ impl Upkeep {
         spot: Spot,
         room_bytes: &mut u64,
     ) -> u64 {
-        let saved_bytes = treatment.review(databases, spot, self.credit_bytes + *room_bytes, self.must_learn);
+        let saved_bytes = treatment.review(databases, spot, self.credit_bytes + *room_bytes);
         let debt_bytes = (-saved_bytes).max(0).cast_unsigned().saturating_sub(self.credit_bytes);
         self.credit_bytes = self.credit_bytes.saturating_add_signed(saved_bytes);
         *room_bytes = room_bytes.saturating_sub(debt_bytes);
@@ -304,9 +304,9 @@ impl Upkeep {
 
     fn begin_review(&mut self, has_learned: bool, promises_gain: bool) {
         self.fruitless = if has_learned || promises_gain { 0 } else { self.fruitless.saturating_add(1) };
-        self.phase = match (has_learned || self.must_learn, promises_gain) {
-            (true, _) => Phase::Review(Tour::new(1), Scope::All),
-            (false, true) => Phase::Review(Tour::new(1), Scope::Long),
+        self.phase = match (has_learned, promises_gain) {
+            (true, _) => Phase::Review(Tour::default(), Scope::All),
+            (false, true) => Phase::Review(Tour::default(), Scope::Long),
             (false, false) => Phase::Pruning(0),
         };
         self.has_outdated &= !matches!(self.phase, Phase::Review(..));

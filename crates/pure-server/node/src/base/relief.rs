@@ -40,6 +40,9 @@ pub(super) enum Outcome {
 pub(super) struct Reliever {
     /// The limit was exceeded although nothing was left to free, and the server has not had room since.
     is_full: bool,
+    /// The last relief was a whole one, and has not reached its target. The request of a long script can take
+    /// that memory, and its next commands would otherwise each wait for a cycle in vain.
+    has_fallen_short: bool,
     /// The time at which to look at the training or the disk again.
     poll_at: Option<Monotonic>,
 }
@@ -82,7 +85,9 @@ impl Reliever {
         let config = &below.core.config;
         let spared_bytes = if self.is_full && config.may_evict() { target_bytes / SPARED_SHARE } else { 0 };
         let refuses = config.maxmemory_bytes > 0 && !config.may_evict() && !below.is_replica();
+        let has_fallen_short = std::mem::take(&mut self.has_fallen_short) && extent == Extent::Whole;
         let awaited = match (self.is_full, refuses) {
+            (false, _) if has_fallen_short && config.maxmemory_bytes > 0 => Awaited::Overdue,
             // Without `maxmemory` nothing would be lost.
             (false, _) if config.maxmemory_bytes > 0 => Awaited::All,
             (_, true) => Awaited::Overdue,
@@ -101,7 +106,10 @@ impl Reliever {
                 Relief::AwaitsTraining => {
                     below.dataset.keys().compression().into_iter().for_each(Compression::finish_training);
                 }
-                Relief::AwaitsDisk | Relief::Exhausted => return Outcome::Exhausted,
+                Relief::AwaitsDisk | Relief::Exhausted => {
+                    self.has_fallen_short = extent == Extent::Whole;
+                    return Outcome::Exhausted;
+                }
             }
             last = below.base.dataset.relieve(Need {
                 bytes,
