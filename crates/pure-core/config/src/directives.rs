@@ -9,36 +9,22 @@
 //! a real server. `without_effect.rs` lists the directives that nothing reads.
 
 use crate::REDIS_VERSION;
-use crate::address::check_address;
 use crate::choices::*;
 use crate::composite::*;
 use crate::field::Field;
-use crate::kind::{Flags, Kind, any_text};
+use crate::kind::{Flags, Kind};
 use crate::load::FileDirectives;
 use crate::reconfigure::Consequence;
 
 mod checks;
+mod kinds;
 mod row;
 
 pub use checks::parse_version;
 use checks::{INT, LONG, UNSIGNED, UNSIGNED_LONG};
+use kinds::{ADDRESS, OPTIONAL, TEXT, integer, memory};
 pub use row::Directive;
 use row::{directives, first_of};
-
-const fn integer(lower: i128, upper: i128) -> Kind {
-    Kind::Integer { lower, upper }
-}
-
-const fn memory(lower: i128, upper: i128) -> Kind {
-    Kind::Memory { lower, upper }
-}
-
-/// A path, password or name that is not set when it is empty.
-const OPTIONAL: Kind = Kind::OptionalText(any_text);
-/// An address that is not set when it is empty.
-const ADDRESS: Kind = Kind::OptionalText(check_address);
-/// A text that may be empty.
-const TEXT: Kind = Kind::Text(any_text);
 
 directives! {
     section "Network";
@@ -446,8 +432,8 @@ directives! {
     /// The directory for the files of the [disk tier](disk-tier.md), on a local SSD. Only Shoal has this
     /// directive.
     disk_tier_dir: String = String::new(), "disk-tier-dir", OPTIONAL, [PROTECTED NEWER] => disk_tier;
-    /// The most bytes that the files of the disk tier may take. Values can fill four fifths of that. 0 turns the
-    /// tier off. Only Shoal has this directive.
+    /// The most bytes that the files of the disk tier may take. Values can fill four fifths of that. 0 turns
+    /// the tier off. Only Shoal has this directive.
     disk_tier_size_bytes: u64 = 0, "disk-tier-size", memory(0, LONG), [NEWER] => disk_tier;
     /// Whether the disk tier moves each value at once, even with free memory, for tests.
     disk_tier_eager: bool = false, "disk-tier-eager", Kind::Bool, [HIDDEN NEWER];

@@ -287,8 +287,8 @@ impl RequestReader {
         }
     }
 
-    /// Calls `visit` with up to `limit` requests behind the one that [`RequestReader::next`] has just returned.
-    /// It stops at the first one that is unusual or incomplete.
+    /// Calls `visit` with up to `limit` requests behind the one that [`RequestReader::next`] has just
+    /// returned. It stops at the first one that is unusual or incomplete.
     pub fn following(&self, limit: usize, mut visit: impl FnMut(Request<'_>)) {
         let mut rest =
             if self.complete { &self.buffer[self.start + self.position..self.filled] } else { &[] };

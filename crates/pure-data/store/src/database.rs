@@ -25,7 +25,6 @@ pub(crate) use tally::assert_tally;
 pub use tally::{Histogram, Tally};
 pub(crate) use visit::SegmentPlace;
 
-use crate::batch::Batch;
 use crate::entry::{Entry, ValueMut};
 use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, uses_idempotence};
 use crate::garbage::{Garbage, Lists};
@@ -453,73 +452,6 @@ impl Database {
     #[inline]
     pub fn set_access(&mut self, found: Found, clock: u32) {
         self.table_mut(found.slot()).item_mut(found.position()).set_access(clock);
-    }
-
-    #[inline]
-    fn save_before_change(&mut self, found: Found) {
-        if self.walk.is_some() {
-            self.save(found);
-        }
-    }
-
-    #[inline(never)]
-    fn save(&mut self, found: Found) {
-        if self.is_unsaved(found)
-            && let (Some(walk), Some(table)) = (&mut self.walk, &mut self.tables[usize::from(found.slot())])
-        {
-            walk.save(&mut table.item_mut(found.position()), true);
-        }
-    }
-
-    #[inline]
-    fn is_ahead(&self, place: HashedKey) -> bool {
-        self.walk.as_ref().is_some_and(|walk| walk.is_ahead(place))
-    }
-
-    /// Begins a walk over all keys, or over those of some slots. Returns their number.
-    pub(crate) fn begin_walk(&mut self, first: Batch, ranges: Option<&[(u16, u16)]>) -> usize {
-        debug_assert!(self.walk.is_none());
-        let mut slots = self.occupied.clone();
-        let mut count = self.length;
-        if let Some(ranges) = ranges {
-            slots.iter_mut().zip(slot_bits(ranges)).for_each(|(word, wanted)| *word &= wanted);
-            count =
-                ranges.iter().flat_map(|&(first, last)| first..=last).map(|slot| self.slot_len(slot)).sum();
-        }
-        self.walk = (count > 0).then(|| Box::new(Walk::new(first, slots)));
-        count
-    }
-
-    /// Continues the walk within a budget of copied bytes, and hands out what is saved.
-    /// Returns true if the walk is over.
-    pub(crate) fn continue_walk(&mut self, budget_bytes: &mut u64, take: &mut dyn FnMut(Batch)) -> bool {
-        let Some(walk) = &mut self.walk else { return true };
-        let is_over = walk.advance(&mut self.tables, budget_bytes);
-        walk.take_batch().into_iter().for_each(take);
-        if is_over {
-            self.walk = None;
-        }
-        is_over
-    }
-
-    /// Whether the running snapshot still needs an entry.
-    pub(crate) fn is_unsaved(&self, found: Found) -> bool {
-        self.is_ahead(found.place()) && !self.entry(found).is_saved()
-    }
-
-    /// Gives the running snapshot the plain form of an entry that it needs, before its walk arrives there.
-    pub(crate) fn save_early(&mut self, found: Found, mut plain: Entry) {
-        self.walk.iter_mut().for_each(|walk| walk.save(&mut plain, true));
-        self.entry_to_reform(found).set_saved(true);
-    }
-
-    pub(crate) fn abandon_walk(&mut self) {
-        self.walk.iter_mut().for_each(|walk| walk.abandon());
-    }
-
-    /// The size of the saved keys that were not handed out yet, in bytes.
-    pub(crate) fn saved_weight(&self) -> u64 {
-        self.walk.as_ref().map_or(0, |walk| walk.weight())
     }
 
     /// Reserves space for `keys` keys in all. Does nothing if the database has half of them, or has one table

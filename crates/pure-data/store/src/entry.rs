@@ -21,6 +21,7 @@
 
 mod image;
 mod layout;
+mod marks;
 mod shrunk;
 mod shrunk_word;
 mod value;
@@ -676,52 +677,6 @@ impl Entry {
     /// The type of a shrunk value of a module.
     pub(crate) fn flat_type(&self) -> Option<&'static FlatType> {
         self.shrunk()?.image.shape.flat_type
-    }
-
-    /// Whether the entry is among the candidates of its database.
-    #[inline]
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.header().key_length_and_marks & IS_WAITING != 0
-    }
-
-    /// Whether a command has used the candidate since it has joined the queue.
-    #[inline]
-    pub(crate) fn was_used(&self) -> bool {
-        self.header().key_length_and_marks & WAS_USED != 0
-    }
-
-    #[inline]
-    pub(crate) fn set_marks(&mut self, is_waiting: bool, was_used: bool) {
-        self.set_mark(IS_WAITING, is_waiting);
-        self.set_mark(WAS_USED, was_used);
-    }
-
-    /// Whether the disk tier counts the value among those that it can move.
-    #[inline]
-    pub(crate) fn is_movable(&self) -> bool {
-        self.header().key_length_and_marks & IS_MOVABLE != 0
-    }
-
-    #[inline]
-    pub(crate) fn set_movable(&mut self, is_movable: bool) {
-        self.set_mark(IS_MOVABLE, is_movable);
-    }
-
-    /// Whether a command has used the value since the hand of the disk tier has passed it.
-    #[inline]
-    pub(crate) fn is_recent(&self) -> bool {
-        self.header().key_length_and_marks & IS_RECENT != 0
-    }
-
-    #[inline]
-    pub(crate) fn set_recent(&mut self, is_recent: bool) {
-        self.set_mark(IS_RECENT, is_recent);
-    }
-
-    #[inline]
-    fn set_mark(&mut self, mark: u16, is_set: bool) {
-        let word = &mut self.header_mut().key_length_and_marks;
-        *word = *word & !mark | (u16::from(is_set) * mark);
     }
 
     /// Frees the plain copy of an open value.

@@ -143,7 +143,7 @@ impl Service for Node {
             || self.eviction.has_work()
             || self.defragmentation.has_work()
             || Compressor::has_work(&self.base)
-            || self.disk_tier.has_work()
+            || self.disk_tier.has_work(&self.base)
             || self.base.snapshots().has_work()
             || self.persistence.set_aside.has_work(&self.base)
             || self.long_reads.has_work(&self.base)

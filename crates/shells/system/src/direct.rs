@@ -7,8 +7,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Direct transfers need offsets, lengths and addresses that are multiples of the disk's sector. No usual disk
-/// has a larger one.
+/// Direct transfers need offsets, lengths and addresses that are multiples of the disk's sector. No usual
+/// disk has a larger one.
 pub const SECTOR_BYTES: usize = 4096;
 
 #[derive(Debug)]
@@ -110,7 +110,9 @@ impl Reader {
             buffer: rest.split_off_mut(..read.sector_bytes()).unwrap_or_default(),
             is_complete: false,
         }));
-        if let Some(queue) = self.0.as_mut().filter(|_| reads.len() > 1) {
+        if reads.len() > 1
+            && let Some(queue) = &mut self.0
+        {
             queue.read_all(&mut sectors);
         }
         let finish = |(read, own): (&Read<'_>, SectorRead<'_>)| {

@@ -118,7 +118,9 @@ impl SnapshotThread {
         let backlog = &mut self.state().backlog;
         backlog.weight += batch.weight();
         // A thread that has ended has reported its failure.
-        let _ = self.sender.as_ref().map(|sender| sender.send(batch));
+        if let Some(sender) = &self.sender {
+            let _ = sender.send(batch);
+        }
     }
 
     pub fn close(&mut self) {

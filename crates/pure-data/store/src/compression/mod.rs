@@ -245,9 +245,9 @@ impl Compression {
     /// cycle retires those that no value needs.
     pub(crate) fn note_flush(&mut self, databases: &[Database], flushed: usize) {
         let has_others =
-            databases.iter().enumerate().any(|(index, other)| index != flushed && !other.is_empty());
-        if self.treatment.has_learned_from(flushed) || !has_others && !databases[flushed].is_empty() {
-            self.treatment.forget(has_others);
+            || databases.iter().enumerate().any(|(index, other)| index != flushed && !other.is_empty());
+        if self.treatment.has_learned_from(flushed) || !databases[flushed].is_empty() && !has_others() {
+            self.treatment.forget(has_others());
             self.upkeep.note_forgotten();
         }
     }

@@ -119,7 +119,8 @@ pub struct FlatType {
     pub unflatten: fn(&[u8]) -> Module,
 }
 
-/// The types that have a number, in the order of their first use. Only JSON documents have a flat form so far.
+/// The types that have a number, in the order of their first use. Only JSON documents have a flat form so
+/// far.
 static FLAT_TYPES: [OnceLock<&'static FlatType>; 4] = [const { OnceLock::new() }; 4];
 
 impl FlatType {

@@ -157,7 +157,7 @@ impl TestFile {
     }
 
     fn run(&self, work: impl FnOnce(&mut State) -> TransferResult) -> TransferResult {
-        self.disk().ok_or("the disk is gone")?.run(work)
+        self.disk().ok_or("the test has dropped its disk")?.run(work)
     }
 }
 

@@ -22,8 +22,8 @@ const GARBAGE_SHARE: u64 = 8;
 pub(super) struct Compaction {
     /// The number of the segment that is being emptied, and its scan.
     running: Option<(u64, Scan)>,
-    /// The garbage that it has passed, less the bytes of new records since. New records wait while this is not
-    /// positive. So they cannot outrun it, and never wait for a whole segment.
+    /// The garbage that it has passed, less the bytes of new records since. New records wait while this is
+    /// not positive. So they cannot outrun it, and never wait for a whole segment.
     credit_bytes: i64,
 }
 

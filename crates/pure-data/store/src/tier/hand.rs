@@ -1,8 +1,8 @@
 //! Chooses the values that leave the memory. This is the algorithm CLOCK.
 //!
 //! The *hand* goes round all keys. It takes the mark of each value that was used since its last round, and
-//! chooses the others. It needs no memory for each key, and costs nothing while the data fit. The tier runs it
-//! only while the sums of the databases show enough to find.
+//! chooses the others. It needs no memory for each key, and costs nothing while the data fit. The tier runs
+//! it only while the sums of the databases show enough to find.
 
 use crate::database::{Database, Found, Handle, SegmentPlace};
 
@@ -48,7 +48,8 @@ impl Hand {
 }
 
 impl Cursor {
-    /// The next segment of a table, with its database. After the last one, it returns `None` and begins again.
+    /// The next segment of a table, with its database. After the last one, it returns `None` and begins
+    /// again.
     pub fn next_segment(&mut self, databases: &[Database]) -> Option<(usize, SegmentPlace)> {
         while let Some(database) = databases.get(self.database) {
             if !database.is_empty()

@@ -132,6 +132,7 @@ pub struct Tier {
     settings: Settings,
     writer: Writer,
     reads: Reads,
+    has_queued_reads: bool,
     /// The closed values that the running command has looked up, and their size.
     unannounced: Vec<(usize, Handle)>,
     unannounced_bytes: usize,
@@ -216,6 +217,7 @@ impl Tier {
             settings,
             writer,
             reads: Reads::default(),
+            has_queued_reads: false,
             unannounced: Vec::new(),
             unannounced_bytes: 0,
             snapshot_scan: None,
@@ -305,16 +307,22 @@ impl Tier {
         drop(entry);
         let max_bytes = (self.settings.limit_bytes / DEMAND_SHARE).max(BATCH_BYTES);
         self.reads.begin(database, found, demand, max_bytes, &self.writer.files.books);
+        self.has_queued_reads |= !demand.is_empty();
     }
 
     /// Begins the queued reads, and opens the values that have arrived. Call it in each turn.
     pub fn exchange(&mut self, data: &mut Data<'_>) {
         self.unannounced.clear();
         self.unannounced_bytes = 0;
-        if !self.reads.is_empty() {
-            self.writer.files.submit();
-            self.reads.end(data.databases);
-        }
+        self.has_queued_reads = false;
+        self.writer.files.submit();
+        self.reads.end(data.databases);
+    }
+
+    /// Whether reads may wait for the next [`Tier::exchange`].
+    #[inline]
+    pub fn has_queued_reads(&self) -> bool {
+        self.has_queued_reads
     }
 
     /// Works in the background for one slice. `free_bytes` is the memory that cold values may take when
@@ -405,12 +413,13 @@ impl Tier {
         self.snapshot_scan = scans.then(|| Scan::new(self.writer.files.segments()));
     }
 
-    /// Gives the snapshot the values of one block. Returns false if it is the turn of its walk. That walk takes
-    /// each value that the scan has missed, so a caller that cannot wait leaves all to it.
+    /// Gives the snapshot the values of one block. Returns false if it is the turn of its walk. That walk
+    /// takes each value that the scan has missed, so a caller that cannot wait leaves all to it.
     pub(crate) fn continue_snapshot(&mut self, data: &mut Data<'_>, budget_bytes: u64) -> bool {
-        let Some(scan) = self.snapshot_scan.as_mut().filter(|_| budget_bytes < u64::MAX) else {
-            return false;
-        };
+        if budget_bytes == u64::MAX {
+            self.end_snapshot();
+        }
+        let Some(scan) = &mut self.snapshot_scan else { return false };
         if budget_bytes > 0 {
             let step = scan.step(data.databases, |databases, live| {
                 if databases[live.database].is_unsaved(live.found) {

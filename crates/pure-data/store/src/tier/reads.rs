@@ -84,7 +84,8 @@ impl Reads {
         books: &Books,
     ) {
         let entry = database.entry(found);
-        let (Some(cold), Some(residents)) = (entry.cold(), database.residents()) else { return };
+        let Some(cold) = entry.cold() else { return };
+        let Some(residents) = database.residents() else { return };
         if cold.is_open || demand.plain_bytes >= max_bytes {
             return;
         }

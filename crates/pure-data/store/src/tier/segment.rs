@@ -1,5 +1,5 @@
-//! One append-only file of records. Each cold entry owns a count of its segment, so it stays readable wherever
-//! it goes.
+//! One append-only file of records. Each cold entry owns a count of its segment, so it stays readable
+//! wherever it goes.
 //!
 //! ```text
 //!  written blocks ┃ blocks that are being written ┃ the tail, which grows

@@ -207,7 +207,9 @@ impl Writer {
     /// Returns the work.
     fn recount(&mut self, databases: &mut [Database]) -> u64 {
         let next = self.recount.as_mut().and_then(|cursor| cursor.next_segment(databases));
-        self.recount = self.recount.filter(|_| next.is_some());
+        if next.is_none() {
+            self.recount = None;
+        }
         VISIT_WORK * (1 + next.map_or(0, |(index, segment)| databases[index].recount_residents(segment)))
     }
 

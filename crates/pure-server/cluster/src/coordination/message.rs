@@ -9,7 +9,7 @@ use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Message {
-    Report(Report),
+    Report(Box<Report>),
     Status(Status),
     Order(TaskOrder),
     Event(Event),
@@ -164,7 +164,7 @@ impl Message {
         let fields = Fields::parse(bytes)?;
         let attempt = || fields.value("attempt");
         Some(match fields.kind {
-            "report" => Self::Report(Report::read(&fields)?),
+            "report" => Self::Report(Box::new(Report::read(&fields)?)),
             "status" => Self::Status(Status::read(&fields)?),
             "order" => Self::Order(TaskOrder::read(&fields)?),
             "event" => Self::Event(Event {

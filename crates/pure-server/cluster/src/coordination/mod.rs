@@ -281,6 +281,7 @@ impl Coordination {
     fn handle(&mut self, turn: &mut Turn<'_>, from: NodeId, at: Monotonic, message: Message, chosen: NodeId) {
         match message {
             Message::Report(report) => {
+                let report = *report;
                 self.record.learn(turn, report.shared_goal.as_ref());
                 self.coordinator.iter_mut().for_each(|own| own.record_report(from, at, report.clone()));
             }
@@ -370,7 +371,7 @@ impl Coordination {
         if !self.reported.as_ref().is_some_and(is_known) {
             report.stamp_ms = turn.now.as_ms();
             self.reported = Some((report.clone(), coordinator, turn.now));
-            turn.send(vec![coordinator], &Message::Report(report));
+            turn.send(vec![coordinator], &Message::Report(Box::new(report)));
         }
     }
 

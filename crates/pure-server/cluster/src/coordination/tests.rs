@@ -23,6 +23,25 @@ fn order(task: Task) -> Message {
     Message::Order(TaskOrder { number: 4, stamp_ms: 9, primary: None, task })
 }
 
+const CONDITION: Condition = Condition {
+    level: Level::Replicated,
+    has_disk: true,
+    is_cut_off: true,
+    is_steady: false,
+    is_protected: true,
+    has_new_name: true,
+    limit_bytes: 1,
+    needed_bytes: 2,
+    databases: 16,
+    needed_databases: 4,
+    compresses: false,
+    saved_bytes: 0,
+    cold_bytes: 7,
+    tier_bytes: 8,
+    logins: 5,
+    sync_ms: 3,
+};
+
 #[test]
 fn every_message_survives_a_round_trip() {
     let report = Report {
@@ -37,24 +56,7 @@ fn every_message_survives_a_round_trip() {
             quorum: Standing::LacksPartner,
         },
         checkup: Some(Checkup {
-            condition: Condition {
-                level: Level::Replicated,
-                has_disk: true,
-                is_cut_off: true,
-                is_steady: false,
-                is_protected: true,
-                has_new_name: true,
-                limit_bytes: 1,
-                needed_bytes: 2,
-                databases: 16,
-                needed_databases: 4,
-                compresses: false,
-                saved_bytes: 0,
-                cold_bytes: 7,
-                tier_bytes: 8,
-                logins: 5,
-                sync_ms: 3,
-            },
+            condition: CONDITION,
             open_ports: vec![id(b'a'), id(b'b')],
             closed_ports: Vec::new(),
         }),
@@ -74,7 +76,7 @@ fn every_message_survives_a_round_trip() {
         shared_goal: None,
     };
     for message in [
-        Message::Report(report),
+        Message::Report(Box::new(report)),
         Message::Status(status),
         Message::Event(Event {
             node: id(b'a'),

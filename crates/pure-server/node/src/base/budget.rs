@@ -184,8 +184,9 @@ impl Base {
     }
 
     /// The part of the fixed memory that exceeds half of the budget. That memory is the replication backlog
-    /// of the chosen size, and the buffers of a snapshot, of compression and of the disk tier. Nothing that the node gives up
-    /// makes it smaller, so clients, replicas and snapshots would pay for it without end if it counted.
+    /// of the chosen size, and the buffers of a snapshot, of compression and of the disk tier. Nothing that
+    /// the node gives up makes it smaller, so clients, replicas and snapshots would pay for it without end if
+    /// it counted.
     fn fixed_beyond_budget_bytes(&self, snapshot_bytes: u64) -> u64 {
         let backlog_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
         let compression_bytes =

@@ -144,7 +144,7 @@ impl Base {
         }
         self.dataset.with_tier(|tier, data| {
             keys::for_each_with_value(command, request, |key| {
-                tier.fetch(data, *database, key, now.unix_ms(), demand)
+                tier.fetch(data, *database, key, now.unix_ms(), demand);
             });
         });
     }
@@ -156,7 +156,8 @@ impl Below<'_> {
     pub(super) fn end_cold_reads(&mut self) -> bool {
         let Base { cold_reads, dataset, .. } = self.base;
         let has_readers = cold_reads.len() > 0;
-        // A read can end at any moment. So the clients are chosen first, and then all their values are opened.
+        // A read can end at any moment. So the clients are chosen first, and then all their values are
+        // opened.
         let ready = Vec::from_iter(cold_reads.waiting.extract_if(.., |(_, demand)| demand.is_met()));
         let stream = cold_reads.stream.take_if(|(_, demand)| demand.is_met());
         dataset.with_tier(Tier::exchange);

@@ -2,7 +2,7 @@
 
 use super::{Base, Below, Housekeeping};
 use shoal_config::Config;
-use shoal_store::tier::{self, State};
+use shoal_store::tier::{self, State, Tier};
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskTier {
@@ -13,18 +13,17 @@ pub(crate) struct DiskTier {
 
 impl DiskTier {
     #[inline]
-    pub fn has_work(&self) -> bool {
-        self.has_work
+    pub fn has_work(&self, base: &Base) -> bool {
+        self.has_work || base.keys().tier().is_some_and(Tier::has_queued_reads)
     }
 
     pub fn run_slice(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
         let has_readers = below.end_cold_reads();
-        let settings = below.keys().tier().map(|tier| tier.settings());
+        let settings = below.keys().tier().map(Tier::settings);
         let free_bytes = match settings.filter(|settings| !settings.is_on()).map(|own| own.limit_bytes) {
             Some(limit_bytes) => limit_bytes.saturating_sub(housekeeping.apparent_bytes(below)),
             None => 0,
         };
-        // A suspended script may have borrowed a value.
         self.has_work = !below.is_script_running()
             && below.base.dataset.with_tier(|tier, data| tier.work(data, has_readers, free_bytes))
                 == Some(true);
@@ -38,7 +37,7 @@ impl DiskTier {
         if std::mem::replace(&mut self.trouble, trouble) == trouble {
             return;
         }
-        match (trouble, below.keys().tier().and_then(|tier| tier.error())) {
+        match (trouble, below.keys().tier().and_then(Tier::error)) {
             (None, _) => below.notice("The disk of the disk tier works again."),
             (Some(State::Failing), Some(error)) => {
                 let text = format!(
@@ -54,7 +53,8 @@ impl DiskTier {
     }
 }
 
-/// Checks that the disk tier can follow these directives. `used_bytes` is the memory that counts for the limit.
+/// Checks that the disk tier can follow these directives. `used_bytes` is the memory that counts for the
+/// limit.
 ///
 /// # Errors
 /// The reason, with what the operator can do.

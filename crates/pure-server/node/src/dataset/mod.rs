@@ -378,8 +378,8 @@ impl Dataset {
     }
 }
 
-/// The memory above which values are compressed or moved to the disk at once. Without `maxmemory`, half of the
-/// machine is left to other programs. `available_bytes` is 0 if it is unknown.
+/// The memory above which values are compressed or moved to the disk at once. Without `maxmemory`, half of
+/// the machine is left to other programs. `available_bytes` is 0 if it is unknown.
 #[inline]
 pub(crate) fn relief_limit_bytes(maxmemory_bytes: u64, available_bytes: u64) -> u64 {
     match (maxmemory_bytes, available_bytes) {

@@ -1,8 +1,8 @@
 //! The fast paths for key commands of ordinary clients.
 //!
 //! - The *fast* path is used if no special state applies. It adds no checks.
-//! - The *guarded* path is used with a memory limit, the disk tier, limited permissions, observers of keys or an older node,
-//!   and on a replica. It adds only the checks for these.
+//! - The *guarded* path is used with a memory limit, the disk tier, limited permissions, observers of keys or
+//!   an older node, and on a replica. It adds only the checks for these.
 //! - The *full* path has all checks. It is used with a pause, MONITOR or HOTKEYS, while data is loaded or
 //!   writers are slowed, and for a client that tracks keys.
 //!

@@ -47,7 +47,8 @@ impl ReadQueue {
         (result == 0).then(|| Self { context, depth })
     }
 
-    /// Marks the reads that have filled their buffers. The caller repeats the others, and so gets their errors.
+    /// Marks the reads that have filled their buffers. The caller repeats the others, and so gets their
+    /// errors.
     pub fn read_all(&mut self, reads: &mut [SectorRead<'_>]) {
         reads.chunks_mut(self.depth).for_each(|reads| self.read_together(reads));
     }
@@ -63,8 +64,8 @@ impl ReadQueue {
         }));
         let pointers = Vec::from_iter(blocks.iter_mut().map(std::ptr::from_mut));
         let mut events = vec![Event::default(); reads.len()];
-        // SAFETY: each pointer is that of a live control block. The system writes into the buffers until their
-        // events have arrived, and this function does not return or unwind before that.
+        // SAFETY: each pointer is that of a live control block. The system writes into the buffers until
+        // their events have arrived, and this function does not return or unwind before that.
         let submitted =
             unsafe { libc::syscall(libc::SYS_io_submit, self.context, pointers.len(), pointers.as_ptr()) };
         let submitted = usize::try_from(submitted).unwrap_or(0);

@@ -50,7 +50,8 @@ pub(super) fn require(member: &mut LinkedNode, arrival: Arrival, may_evict: MayE
     if facts.evicts && may_evict == MayEvict::All {
         return Ok(());
     }
-    // Nothing tells how far the values will shrink, or how many can be cold. Such a node is only watched while the keys arrive.
+    // Nothing tells how far the values will shrink, or how many can be cold. Such a node is only watched
+    // while the keys arrive.
     if facts.compresses || facts.tier.is_some() {
         return Ok(());
     }

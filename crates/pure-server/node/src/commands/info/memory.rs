@@ -10,7 +10,6 @@ use shoal_protocol::trouble::{Trouble, TroubleKind};
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 use shoal_state_machine::Now;
-use shoal_store::compression::Balance;
 use shoal_store::tier::Tier;
 
 #[derive(Clone, Debug, Default)]
@@ -182,8 +181,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     // Tables grow without a second table.
     lines.field("mem_overhead_db_hashtable_rehashing", 0);
     lines.field("active_defrag_running", node.defragmentation.state(now.monotonic).0);
-    lines.field("compression_enabled", u8::from(node.base.config().value_compression));
-    write_compression(node.base.keys().compression_balance(), lines);
+    write_compression(&node.base, lines);
     write_disk_tier(&node.base, lines);
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(
@@ -192,8 +190,10 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     );
 }
 
-fn write_compression(balance: Balance, lines: &mut Lines) {
+fn write_compression(base: &Base, lines: &mut Lines) {
+    let balance = base.keys().compression_balance();
     let usage = balance.usage;
+    lines.field("compression_enabled", u8::from(base.config().value_compression));
     lines.field("compressed_values", usage.values);
     lines.field("compressed_plain_bytes", usage.plain_bytes);
     lines.field("compression_saved_bytes", usage.saved_bytes());
