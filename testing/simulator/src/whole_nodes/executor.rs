@@ -183,7 +183,7 @@ impl Executor {
         let turn = run_turn(&mut self.node, &mut Turn { shell: &mut self.shell, host });
         let now_us = host.now().monotonic.0;
         // A turn that has waited may have missed input.
-        let is_busy = turn.has_more || now_us > began_us || !host.files().host.snapshots.is_empty();
+        let is_busy = turn.has_more || now_us > began_us || host.files().has_snapshot();
         let is_loading = matches!(self.stage, Stage::Loading(_));
         let times_us = [
             turn.wake_at.map(|at| at.0.max(now_us + TURN_US)),

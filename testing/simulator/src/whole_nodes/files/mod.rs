@@ -120,6 +120,11 @@ impl Files {
         }
     }
 
+    /// Whether [`Self::take_snapshot`] has something to return. A walk that waits for the disk needs no turn.
+    pub fn has_snapshot(&self) -> bool {
+        self.host.walk.is_none() && !self.host.snapshots.is_empty()
+    }
+
     /// Returns the target and the contents of a background snapshot that the node has begun since the last call.
     pub fn take_snapshot(&mut self) -> Option<(SnapshotTarget, Vec<u8>)> {
         // Clients then change keys that a walk has not reached.
