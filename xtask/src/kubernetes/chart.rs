@@ -117,7 +117,7 @@ const RENDERED: &[(&str, &[&str])] = &[
         &["ephemeral:", "storageClassName: \"fast\"", "requests: {storage: \"50Gi\"}"],
     ),
     ("valueCompression=true", &["value-compression yes"]),
-    ("diskTier.size=100gb", &["disk-tier-size 100gb", "mountPath: /tier"]),
+    ("diskTier.size=100gb", &["disk-tier-size 100gb", "- {name: tier, mountPath: /tier}"]),
     (
         "diskTier.size=100gb,diskTier.volumeSize=120Gi,diskTier.storageClass=ssd",
         &["storageClassName: \"ssd\"", "requests: {storage: \"120Gi\"}"],

@@ -51,8 +51,8 @@ export function nodeCard({ nodes, history }) {
   const ranges = node.slots
     .slice(0, RANGES_MAX)
     .map(([first, last]) => (first === last ? first : `${first}–${last}`));
-  /** @type {[string, Child][]} */
   const tier = node.disk_tier ?? undefined;
+  /** @type {[string, Child][]} */
   const facts = [
     ['Role', node.role],
     ['Problem', node.problem],
