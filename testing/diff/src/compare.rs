@@ -388,7 +388,7 @@ fn both_collections(_: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     // A set, hash or sorted set may have the large encoding on one server and the small one on the other.
     kinds.0 != 0
         && (kinds.0 == kinds.1
-            || matches!(kinds, (2, 11) | (4, 16) | (16, 25) | (5, 17) | (17, 5) | (21, 27)))
+            || matches!(kinds, (2, 11) | (4, 16) | (16 | 24, 25) | (5, 17) | (17, 5) | (21, 27)))
 }
 
 /// Accepts replies about streams with different idle times. Also ignores fields that exist only in 7.2 or depend on the
@@ -623,6 +623,7 @@ mod tests {
             ("OBJECT ENCODING hyperloglog:1", bulk("embstr"), bulk("raw"), Some("size-hint")),
             ("DUMP a", bulk("\u{4}ab"), bulk("\u{4}ba"), Some("payload")),
             ("DUMP a", bulk("\0ab"), bulk("\0ba"), None),
+            ("DUMP a", bulk("\u{18}ab"), bulk("\u{19}ba"), Some("payload")),
             ("DUMP a", bulk("\u{4}ab"), bulk("\u{5}ba"), None),
             ("ZSCORE a b", bulk("1e-20"), bulk("9.9999999999999995e-21"), Some("doubles")),
             ("ZSCORE a b", bulk("1"), bulk("2"), None),
