@@ -187,3 +187,30 @@ fn a_replica_without_its_link_is_not_counted_on() {
     facts_of(&mut layout.nodes[2]).link.as_mut().unwrap().is_up = false;
     assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except a and b."]);
 }
+
+/// The kinds of findings about a shard whose disk tiers have this state, size, and used and free bytes.
+fn tier_texts(policy: &str, state: &str, [size, used, free]: [u64; 3]) -> Vec<String> {
+    let info = format!(
+        "maxmemory_policy:{policy}\ndisk_tier_state:{state}\ndisk_tier_size:{size}\n\
+         disk_tier_used_bytes:{used}\ndisk_tier_free_bytes:{free}\n"
+    );
+    let mut texts = texts(&layout("aa", &info));
+    texts.dedup();
+    texts
+}
+
+#[test]
+fn a_disk_tier_that_cannot_work_is_reported() {
+    assert_eq!(tier_texts("noeviction", "ready", [1000, 100, 700]), [""; 0]);
+    assert_eq!(tier_texts("noeviction", "off", [0, 0, 0]), [""; 0]);
+    assert_eq!(tier_texts("noeviction", "draining", [0, 100, 0]), ["TierDraining"]);
+    assert_eq!(tier_texts("noeviction", "stalled", [1000, 100, 700]), ["TierFault"]);
+    assert_eq!(tier_texts("allkeys-lru", "failing", [1000, 100, 700]), ["TierFault"]);
+}
+
+#[test]
+fn a_full_disk_tier_is_reported_for_a_cache_only_if_its_disk_lacks_room() {
+    assert_eq!(tier_texts("noeviction", "ready", [1000, 790, 10]), ["TierNear"]);
+    assert_eq!(tier_texts("allkeys-lru", "full", [1000, 800, 0]), [""; 0]);
+    assert_eq!(tier_texts("allkeys-lru", "full", [1000, 400, 0]), ["TierNear"]);
+}
