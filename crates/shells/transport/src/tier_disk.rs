@@ -90,6 +90,7 @@ impl TierDisk {
         self.0.read_delay_us.store(delay_us, Ordering::Relaxed);
     }
 
+    /// Imitates a slow disk, if `disk-tier-read-delay` is set.
     fn delay_read(&self) {
         if let delay_us @ 1.. = self.0.read_delay_us.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_micros(delay_us.into()));
