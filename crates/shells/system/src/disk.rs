@@ -11,9 +11,10 @@
 //! safe. A forked child uses the disk too. So the functions here must not take a lock that another thread can
 //! hold.
 
+use crate::page_cache::CachedBytes;
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -224,23 +225,31 @@ fn replace_with(
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemDisk;
 
+#[derive(Debug)]
+struct SystemFile {
+    file: File,
+    /// The position of the next read.
+    position: u64,
+    cached: CachedBytes,
+}
+
 impl Disk for SystemDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(File::create(path)?))
+        Ok(SystemFile::new(File::create(path)?))
     }
 
     fn create_private(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         // Others may have opened an existing file already.
         let _ = fs::remove_file(path);
-        Ok(Box::new(OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?))
+        Ok(SystemFile::new(OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?))
     }
 
     fn append(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(OpenOptions::new().append(true).create(true).open(path)?))
+        Ok(SystemFile::new(OpenOptions::new().append(true).create(true).open(path)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {
-        Ok(Box::new(File::open(path)?))
+        Ok(SystemFile::new(File::open(path)?))
     }
 
     fn truncate(&self, path: &Path, size_bytes: u64) -> io::Result<()> {
@@ -269,32 +278,52 @@ impl Disk for SystemDisk {
     }
 }
 
-impl DiskFile for File {
+impl SystemFile {
+    fn new(file: File) -> Box<Self> {
+        Box::new(Self { file, position: 0, cached: CachedBytes::default() })
+    }
+}
+
+impl DiskFile for SystemFile {
     fn write(&self, bytes: &[u8]) -> io::Result<usize> {
-        let mut file = self;
-        Write::write(&mut file, bytes)
+        (&self.file).write(bytes).inspect(|count| self.cached.add(*count))
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.sync_data()
+        self.file.sync_data().inspect(|()| self.cached.release(&self.file, u64::MAX))
     }
 
     fn write_back(&self) -> io::Result<()> {
-        crate::own::write_back(self)
+        crate::own::write_back(&self.file).inspect(|()| self.cached.release(&self.file, u64::MAX))
     }
 
     fn size(&self) -> io::Result<u64> {
-        self.metadata().map(|metadata| metadata.len())
+        self.file.metadata().map(|metadata| metadata.len())
     }
 
     fn truncate(&self, size_bytes: u64) -> io::Result<()> {
-        self.set_len(size_bytes)?;
-        let mut file = self;
-        Seek::seek(&mut file, io::SeekFrom::Start(size_bytes)).map(drop)
+        self.file.set_len(size_bytes)?;
+        (&self.file).seek(SeekFrom::Start(size_bytes)).map(drop)
     }
 
     fn set_permissions(&self, permissions: Permissions) -> io::Result<()> {
-        File::set_permissions(self, permissions)
+        self.file.set_permissions(permissions)
+    }
+}
+
+impl Read for SystemFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read(buffer)?;
+        self.position += count as u64;
+        self.cached.add(count);
+        self.cached.release(&self.file, self.position);
+        Ok(count)
+    }
+}
+
+impl Seek for SystemFile {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to).inspect(|position| self.position = *position)
     }
 }
 

@@ -17,6 +17,7 @@ pub mod fatal;
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
+pub mod page_cache;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 mod portable;
 pub mod processors;

@@ -66,6 +66,13 @@ pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
     }
 }
 
+/// Drops the clean pages before `end`. If that fails, the system drops them when it needs the memory.
+pub(crate) fn drop_cached_pages(file: &std::fs::File, end: u64) {
+    // Without a length, the advice reaches to the end of the file.
+    let length = std::num::NonZeroU64::new(end).filter(|length| i64::try_from(length.get()).is_ok());
+    let _ = rustix::fs::fadvise(file, 0, length, rustix::fs::Advice::DontNeed);
+}
+
 /// Creates a file that never has a name. Some file systems refuse that.
 pub(crate) fn create_nameless(directory: &std::path::Path) -> io::Result<std::fs::File> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;

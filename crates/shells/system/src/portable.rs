@@ -33,6 +33,9 @@ pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
     file.sync_data()
 }
 
+/// Does nothing, because macOS has no such advice.
+pub(crate) fn drop_cached_pages(_: &std::fs::File, _: u64) {}
+
 /// Other systems read one range at a time.
 #[derive(Debug)]
 pub(crate) enum ReadQueue {}

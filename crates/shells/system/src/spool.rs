@@ -2,6 +2,7 @@
 //!
 //! Such a file has no name, so the system frees it when it is closed, even after a crash.
 
+use crate::page_cache::CachedBytes;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -21,6 +22,7 @@ pub struct SpoolFile {
     file: File,
     unsynced_bytes: u64,
     spares_disk: bool,
+    cached: CachedBytes,
 }
 
 impl SpoolFile {
@@ -47,18 +49,20 @@ impl SpoolFile {
         let path = directory.join(format!("temp-{}-spool-{number}", std::process::id()));
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         fs::remove_file(&path)?;
-        Ok(Self { file, unsynced_bytes: 0, spares_disk: false })
+        Ok(Self { file, unsynced_bytes: 0, spares_disk: false, cached: CachedBytes::default() })
     }
 
     /// # Errors
     /// The system's error, or the disk is nearly full. A part of the bytes may be written.
     pub fn write_at(&mut self, position: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, position)?;
+        self.cached.add(bytes.len());
         self.unsynced_bytes += bytes.len() as u64;
         if self.unsynced_bytes >= CHECK_EVERY_BYTES {
             self.unsynced_bytes = 0;
             // After a failed sync, the system may discard pages, and reads would return other bytes.
             self.file.sync_data().inspect_err(|_| drop(self.file.set_len(0)))?;
+            self.cached.release(&self.file, u64::MAX);
             self.check_room()?;
         }
         Ok(())
@@ -67,6 +71,8 @@ impl SpoolFile {
     /// # Errors
     /// The system's error, or the file ends too early.
     pub fn read_at(&self, position: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.cached.add(buffer.len());
+        self.cached.release(&self.file, position);
         self.file.read_exact_at(buffer, position)
     }
 

@@ -3,6 +3,7 @@
 
 use crate::disk::{self, DiskFile, DiskWriter, ReadFile, SharedDisk};
 use shoal_node::SnapshotFile as _;
+use shoal_system::page_cache::dirty_max_bytes;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
@@ -43,7 +44,7 @@ impl ReceivedSnapshot {
         let writing = self.writing.as_mut().ok_or(io::ErrorKind::NotFound)?;
         DiskWriter(&*writing.file).write_all(bytes)?;
         writing.unsynced_bytes += bytes.len();
-        if writing.unsynced_bytes >= SYNC_EVERY_BYTES {
+        if writing.unsynced_bytes >= dirty_max_bytes(SYNC_EVERY_BYTES) {
             writing.unsynced_bytes = 0;
             writing.file.sync()?;
         }
