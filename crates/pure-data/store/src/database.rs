@@ -438,12 +438,29 @@ impl Database {
     /// candidate.
     #[inline]
     fn begin_change(&mut self, found: Found) -> bool {
-        self.leave_residents(found);
-        self.leave_candidates(found)
+        self.has_sums() && self.leave_sums(found)
     }
 
     #[inline]
     fn end_change(&mut self, found: Found, was_waiting: bool) {
+        if self.has_sums() {
+            self.enter_sums(found, was_waiting);
+        }
+    }
+
+    #[inline]
+    fn has_sums(&self) -> bool {
+        self.candidates.is_some() || self.residents.is_some()
+    }
+
+    #[inline(never)]
+    fn leave_sums(&mut self, found: Found) -> bool {
+        self.leave_residents(found);
+        self.leave_candidates(found)
+    }
+
+    #[inline(never)]
+    fn enter_sums(&mut self, found: Found, was_waiting: bool) {
         self.enter_candidates(found, was_waiting);
         self.enter_residents(found);
     }

@@ -628,28 +628,29 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let Some(found) = found else { return self.insert(key, value, expiry.flatten()) };
         let clock = (!self.options.lfu).then(|| crate::access::lru_clock(self.now));
         let database = self.keyspace.0.database_mut(self.database_index);
-        let entry = database.entry(found);
-        let access = clock.unwrap_or_else(|| entry.access());
-        let before = entry.expiry_ms();
-        let after = expiry.unwrap_or(before);
-        // Replace the entry of a collection completely, because the database lists or counts some
-        // collections.
-        if entry.string_length().is_some_and(|length| length <= LAZY_FREE_BYTES)
-            && before.is_some() == after.is_some()
-            && !matches!(value, NewValue::Object(_))
-        {
-            database.edit_string(found, |entry| {
+        let (before, replacement) = database.edit_string(found, |entry| {
+            let access = clock.unwrap_or_else(|| entry.access());
+            let before = entry.expiry_ms();
+            let after = expiry.unwrap_or(before);
+            // Replace the entry of a collection completely, because the database lists or counts some
+            // collections.
+            if entry.string_length().is_some_and(|length| length <= LAZY_FREE_BYTES)
+                && before.is_some() == after.is_some()
+                && !matches!(value, NewValue::Object(_))
+            {
                 entry.set_access(access);
                 entry.set_value(value);
-            });
-            if before != after {
-                database.set_expiry(found, after);
+                return (before, None);
             }
-        } else {
             let mut replacement = Entry::new(key, value, after);
             replacement.set_access(access);
+            (before, Some(replacement))
+        });
+        if let Some(replacement) = replacement {
             let old = database.replace(found, replacement);
             self.keyspace.0.discard_entry(old);
+        } else if let Some(after) = expiry.filter(|after| *after != before) {
+            database.set_expiry(found, after);
         }
         found
     }
