@@ -42,6 +42,7 @@ const TOOLS: &[Tool] = &[
     Tool { probe: &["openssl", "version"], package: "openssl" },
     Tool { probe: &["script", "--version"], package: "bsdutils" },
     Tool { probe: &["unshare", "--version"], package: "util-linux" },
+    Tool { probe: &["fincore", "--version"], package: "util-linux-extra" },
     Tool { probe: &["systemd-analyze", "--version"], package: "systemd" },
     Tool { probe: &["dpkg-source", "--version"], package: "dpkg-dev" },
     Tool { probe: &["promtool", "--version"], package: "prometheus" },

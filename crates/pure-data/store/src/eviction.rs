@@ -145,14 +145,19 @@ impl EvictionPool {
         let mut samples = Vec::new();
         let mut best = Vec::new();
         let mut most_samples = 0;
+        // The room that a cold key frees on a failing disk is of no use, and it frees little memory.
+        let spares_cold = keyspace.tier().is_some_and(|tier| tier.error().is_some());
         for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
         {
             self.sweeps.resize_with(self.sweeps.len().max(index + 1), Sweep::default);
             samples.clear();
             samples.reserve(count + count / 8);
             database.sample(&mut self.sweeps[index], count, policy.volatile_only, &mut samples);
-            most_samples = most_samples.max(samples.len());
             let keys_per_sample = database.len() as f32 / samples.len() as f32;
+            if spares_cold && samples.iter().any(|sample| sample.entry.cold().is_none()) {
+                samples.retain(|sample| sample.entry.cold().is_none());
+            }
+            most_samples = most_samples.max(samples.len());
             best.extend(samples.iter().map(|&Sample { slot, spot, ref entry }| {
                 let score = match &mut adaptive {
                     Some(adaptive) => adaptive.rate_sample(entry.access(), keys_per_sample),

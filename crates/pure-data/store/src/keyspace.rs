@@ -175,6 +175,11 @@ impl Keyspace {
         Some(self.tier()?.balance(&self.databases))
     }
 
+    /// The memory of the disk tier that does not count for `maxmemory`.
+    pub fn tier_memory_bytes(&self) -> u64 {
+        self.tier().map_or(0, |tier| tier.memory_bytes(&self.databases))
+    }
+
     /// Passes the plain form of each cold entry to `visit`, with its database. It reads the files in order.
     pub(crate) fn for_each_cold(&self, visit: impl FnMut(usize, &Entry)) {
         if let Some(tier) = self.tier() {

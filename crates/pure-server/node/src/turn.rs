@@ -38,6 +38,7 @@ use shoal_server_core::{
 };
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::Hasher;
+use shoal_store::tier::Tier;
 use std::io::IoSlice;
 
 impl Service for Node {
@@ -647,8 +648,9 @@ impl Node {
     #[inline(never)]
     fn run_disk_tier(&mut self, now: Now, host: &mut dyn Host) {
         let had_stream = self.base.cold_reads().stream().is_some();
-        let housekeeping = self.housekeeping();
-        self.disk_tier.run_slice(&mut self.base.below(now, host), &housekeeping);
+        let is_draining = self.base.keys().tier().is_some_and(Tier::is_draining);
+        let housekeeping = is_draining.then(|| self.housekeeping());
+        self.disk_tier.run_slice(&mut self.base.below(now, host), housekeeping.as_ref());
         if had_stream && self.base.cold_reads().stream().is_none() && !self.base.is_script_running() {
             self.apply_stream(now, host);
         }

@@ -9,6 +9,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 pub const RESERVED_FILES: u64 = 32;
 /// Further files for links between nodes, as far as they need no privileges.
 const LINK_FILES: u64 = 4096;
+/// The files of a small disk tier. It needs as many again for each doubling beyond [`SMALL_TIER_BYTES`], and
+/// one more for each [`TIER_FILE_BYTES`]. `docs/development/disk-tier.md` has the sizes of its segments.
+const TIER_FILES: u64 = 40;
+const SMALL_TIER_BYTES: u64 = 128 << 20;
+const TIER_FILE_BYTES: u64 = 2 << 30;
 /// The step by which the requested limit is lowered until the operating system accepts it.
 const STEP: u64 = 16;
 /// The first attempt if the hard limit is unlimited. macOS has such a limit, but can refuse large values.
@@ -18,20 +23,26 @@ const FILES_MAX: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooFewFiles;
 
-/// Raises the limit of open files for `maxclients` clients, and logs the result as Redis does.
-/// Returns the number of clients that are possible.
+/// Raises the limit of open files for `maxclients` clients and a disk tier of this size, and logs the result as
+/// Redis does. Returns the number of clients that are possible.
 ///
 /// # Errors
 /// [`TooFewFiles`] if not even one client is possible.
-pub fn raise_file_limit(maxclients: u32) -> Result<u32, TooFewFiles> {
-    let possible = raise_for_clients(maxclients)?;
+pub fn raise_file_limit(maxclients: u32, tier_bytes: u64) -> Result<u32, TooFewFiles> {
+    let reserved = RESERVED_FILES + files_of_tier(tier_bytes);
+    let possible = raise_for_clients(maxclients, reserved)?;
     let (current, highest) = file_limits();
-    raise(current, highest, highest.min(u64::from(possible) + RESERVED_FILES + LINK_FILES));
+    raise(current, highest, highest.min(u64::from(possible) + reserved + LINK_FILES));
     Ok(possible)
 }
 
-fn raise_for_clients(maxclients: u32) -> Result<u32, TooFewFiles> {
-    let needed = u64::from(maxclients) + RESERVED_FILES;
+fn files_of_tier(size_bytes: u64) -> u64 {
+    let doublings = size_bytes.div_ceil(SMALL_TIER_BYTES).next_power_of_two().ilog2();
+    if size_bytes == 0 { 0 } else { TIER_FILES * (1 + u64::from(doublings)) + size_bytes / TIER_FILE_BYTES }
+}
+
+fn raise_for_clients(maxclients: u32, reserved: u64) -> Result<u32, TooFewFiles> {
+    let needed = u64::from(maxclients) + reserved;
     let (current, highest) = file_limits();
     if current >= needed {
         return Ok(maxclients);
@@ -44,7 +55,7 @@ fn raise_for_clients(maxclients: u32) -> Result<u32, TooFewFiles> {
         );
         return Ok(maxclients);
     }
-    if best <= RESERVED_FILES {
+    if best <= reserved {
         log_line!(
             Warning,
             "Your current 'ulimit -n' of {current} is not enough for the server to start. Please increase your open \
@@ -52,7 +63,7 @@ fn raise_for_clients(maxclients: u32) -> Result<u32, TooFewFiles> {
         );
         return Err(TooFewFiles);
     }
-    let fitting = u32::try_from(best - RESERVED_FILES).unwrap_or(maxclients);
+    let fitting = u32::try_from(best - reserved).unwrap_or(maxclients);
     log_line!(
         Warning,
         "You requested maxclients of {maxclients} requiring at least {needed} max file descriptors."
@@ -109,16 +120,17 @@ mod tests {
     #[test]
     fn the_limit_in_force_is_enough_for_few_clients() {
         let (current, _) = file_limits();
-        assert_eq!(raise_file_limit(10), Ok(10));
+        assert_eq!(raise_file_limit(10, 0), Ok(10));
         assert!(file_limits().0 >= current);
     }
 
     #[test]
     fn too_many_clients_are_reduced() {
-        let clients = raise_file_limit(u32::MAX).unwrap();
+        let clients = raise_file_limit(u32::MAX, 0).unwrap();
         let (current, _) = file_limits();
         assert!(clients < u32::MAX);
         assert!(u64::from(clients) + RESERVED_FILES <= current);
+        assert_eq!(raise_file_limit(u32::MAX, 100 << 30), Ok(clients - 490));
     }
 
     #[test]

@@ -73,8 +73,9 @@ impl Prepared {
             log_line!(Warning, "{warning}");
         }
         placement::apply(&prepared.config);
-        prepared.config.maxclients =
-            limits::raise_file_limit(prepared.config.maxclients).map_err(|limits::TooFewFiles| 1)?;
+        let possible =
+            limits::raise_file_limit(prepared.config.maxclients, prepared.config.disk_tier_size_bytes);
+        prepared.config.maxclients = possible.map_err(|limits::TooFewFiles| 1)?;
         Ok(prepared)
     }
 

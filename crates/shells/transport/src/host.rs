@@ -105,7 +105,7 @@ impl Reconfigure for ShellHost {
     }
 
     fn disk_tier(&mut self, config: &Config) -> Reconfigured {
-        self.tier_disk.set_read_delay(config.disk_tier_read_delay_us);
+        self.tier_disk.configure(config);
         Ok(())
     }
 

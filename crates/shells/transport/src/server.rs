@@ -107,7 +107,7 @@ impl Server {
         let start = |bus| BusHandle::start(bus, clock, Arc::clone(&log), Arc::clone(&waker));
         let bus = settings.bus.map(start).transpose()?;
         let tier_disk = TierDisk::new(Arc::clone(&waker), Arc::clone(&log));
-        tier_disk.set_read_delay(config.disk_tier_read_delay_us);
+        tier_disk.configure(config);
         node.set_tier_disk(Arc::new(tier_disk.clone()), settings.used_memory).map_err(io::Error::other)?;
         let mut host = ShellHost {
             tier_disk,

@@ -15,6 +15,7 @@ use crate::child_report::{ChildReport, Reporter};
 use crate::disk::{self, Disk, DiskWriter, ReadFile, SharedDisk};
 use crate::snapshot_thread::{Batches, Permit, Shared, SnapshotThread};
 use crate::spooled_pipe::{SpooledPipe, Spooling};
+use crate::tier_disk::UNREADABLE_VALUE_CODE;
 use mio::unix::pipe;
 use mio::{Interest, Registry, Token, Waker};
 use rustix::process::{
@@ -26,6 +27,7 @@ use shoal_node::{
 };
 use shoal_store::snapshot::{Chunk, Snapshot};
 use shoal_store::{Census, Keyspace};
+use shoal_system::page_cache::dirty_max_bytes;
 use shoal_system::processors::{Work, run_as};
 use shoal_system::spool::SpoolFile;
 use shoal_system::{Fork, close_sockets, end_with, exit_immediately, fork, give_way};
@@ -492,7 +494,7 @@ impl Job<'_> {
             let mut writer = BufWriter::with_capacity(WRITE_BUFFER_BYTES, DiskWriter(&*file));
             let size = self.write_keys(snapshot, &mut writer, |count| {
                 unsynced += count;
-                if sync_often && unsynced >= SYNC_EVERY_BYTES {
+                if sync_often && unsynced >= dirty_max_bytes(SYNC_EVERY_BYTES) {
                     unsynced = 0;
                     file.write_back()?;
                 }
@@ -567,6 +569,10 @@ fn finish(
         };
     }
     let _ = disk.remove(&child.temporary);
+    // The child has logged the reason.
+    if status.and_then(WaitStatus::exit_status) == Some(UNREADABLE_VALUE_CODE) {
+        exit_immediately(1);
+    }
     if let Some(signal) = status.and_then(WaitStatus::terminating_signal) {
         return Err(format!("terminated by signal {signal}"));
     }

@@ -8,14 +8,16 @@
 //! Threads begin when they are first needed. The tier limits the number of transfers.
 
 use mio::Waker;
+use shoal_config::Config;
 use shoal_event_loop::Log;
 use shoal_node::LogLevel;
 use shoal_store::tier::{Disk, Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 use shoal_system::direct::{DirectFile, Read, Reader, SECTOR_BYTES};
+use shoal_system::page_cache;
 use shoal_system::processors::{Work, run_as};
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,6 +30,9 @@ const READS_MAX_BYTES: usize = 512 << 10;
 /// The number of threads on a system that gives each of them one read at a time.
 const SERIAL_THREADS_MAX: usize = 32;
 
+/// The exit code with which a forked child tells the server that a cold value cannot be read.
+pub(crate) const UNREADABLE_VALUE_CODE: i32 = 3;
+
 /// Clones are the same disk.
 #[derive(Clone, Debug)]
 pub struct TierDisk(Arc<Shared>);
@@ -36,11 +41,20 @@ struct Shared {
     reads: Queue<Job>,
     writes: Queue<WriterJob>,
     is_serial: AtomicBool,
-    read_delay_us: AtomicU32,
+    read_delay: ReadDelay,
     /// The directory about which the log has had its warnings.
     checked_directory: Mutex<String>,
+    server_process: u32,
     waker: Arc<Waker>,
     log: Arc<dyn Log>,
+}
+
+/// Imitates a slow disk for `disk-tier-read-delay`. A change ends the running delays, so a test can hold
+/// reads for as long as it needs.
+#[derive(Default)]
+struct ReadDelay {
+    duration: Mutex<Duration>,
+    has_changed: Condvar,
 }
 
 struct Queue<T> {
@@ -79,22 +93,17 @@ impl TierDisk {
             reads: Queue::new(),
             writes: Queue::new(),
             is_serial: AtomicBool::new(false),
-            read_delay_us: AtomicU32::new(0),
+            read_delay: ReadDelay::default(),
             checked_directory: Mutex::default(),
+            server_process: std::process::id(),
             waker,
             log,
         }))
     }
 
-    pub fn set_read_delay(&self, delay_us: u32) {
-        self.0.read_delay_us.store(delay_us, Ordering::Relaxed);
-    }
-
-    /// Imitates a slow disk, if `disk-tier-read-delay` is set.
-    fn delay_read(&self) {
-        if let delay_us @ 1.. = self.0.read_delay_us.load(Ordering::Relaxed) {
-            std::thread::sleep(Duration::from_micros(delay_us.into()));
-        }
+    pub fn configure(&self, config: &Config) {
+        self.0.read_delay.set(Duration::from_micros(config.disk_tier_read_delay_us.into()));
+        page_cache::set_scarce(config.disk_tier_size_bytes > 0);
     }
 
     fn warn_about(&self, directory: &str, file: &DirectFile) {
@@ -148,7 +157,7 @@ impl TierDisk {
                 jobs.iter().take(reads_max).take_while(fits).count().max(1)
             });
             self.wake_reader();
-            self.delay_read();
+            self.0.read_delay.pass();
             let results = reader.read_all(&Vec::from_iter(jobs.iter().map(Job::read)));
             for (job, result) in jobs.iter().zip(results) {
                 job.end(result.map_err(|error| error.to_string()));
@@ -193,7 +202,7 @@ impl TierFile {
 
 impl SegmentFile for TierFile {
     fn read(&self, offset: u64, length: usize) -> TransferResult {
-        self.disk.delay_read();
+        self.disk.0.read_delay.pass();
         self.file().read(offset, length).map_err(|error| error.to_string())
     }
 
@@ -220,7 +229,8 @@ impl SegmentFile for TierFile {
             self.directory
         );
         self.disk.0.log.write(LogLevel::Warning, &text);
-        shoal_system::exit_immediately(1)
+        let is_child = std::process::id() != self.disk.0.server_process;
+        shoal_system::exit_immediately(if is_child { UNREADABLE_VALUE_CODE } else { 1 })
     }
 }
 
@@ -252,6 +262,21 @@ impl WriterJob {
                 );
             }
             Self::Close(file) => drop(file),
+        }
+    }
+}
+
+impl ReadDelay {
+    fn set(&self, duration: Duration) {
+        *lock(&self.duration) = duration;
+        self.has_changed.notify_all();
+    }
+
+    fn pass(&self) {
+        let guard = lock(&self.duration);
+        let duration = *guard;
+        if !duration.is_zero() {
+            drop(self.has_changed.wait_timeout_while(guard, duration, |present| *present == duration));
         }
     }
 }

@@ -352,8 +352,14 @@ impl Reconfigure for Program {
         super::startup::check_snapshot_method(config)
     }
 
+    fn disk_tier(&mut self, config: &Config) -> Reconfigured {
+        self.file_limit(config).map_err(|reason| format!("the disk tier needs open files too. {reason}"))
+    }
+
     fn file_limit(&mut self, config: &Config) -> Reconfigured {
-        let possible = shoal_process::limits::raise_file_limit(config.maxclients).unwrap_or(0);
+        let possible =
+            shoal_process::limits::raise_file_limit(config.maxclients, config.disk_tier_size_bytes)
+                .unwrap_or(0);
         if possible < config.maxclients {
             return Err(format!(
                 "The operating system is not able to handle the specified number of clients, try with {possible}"

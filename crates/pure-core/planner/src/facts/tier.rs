@@ -21,6 +21,8 @@ pub struct Tier {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TierFault {
+    /// Old values that a snapshot still needs fill the files.
+    Held,
     /// A read or a write has not ended for several seconds.
     Stalled,
     /// A file cannot be created or written, with this error.
@@ -34,6 +36,7 @@ impl Tier {
         let error = || printable(info_field(info, "disk_tier_error").unwrap_or_default());
         let fault = match info_field(info, "disk_tier_state")? {
             "off" => return None,
+            "held" => Some(TierFault::Held),
             "stalled" => Some(TierFault::Stalled),
             "failing" => Some(TierFault::Failing(error())),
             _ => None,
@@ -49,6 +52,10 @@ impl Tier {
             waiting_clients: number("disk_tier_waiting_clients"),
             fault,
         })
+    }
+
+    pub fn has_working_disk(&self) -> bool {
+        matches!(self.fault, None | Some(TierFault::Held))
     }
 
     /// The most bytes that it can hold.

@@ -204,6 +204,7 @@ fn a_disk_tier_that_cannot_work_is_reported() {
     assert_eq!(tier_texts("noeviction", "ready", [1000, 100, 700]), [""; 0]);
     assert_eq!(tier_texts("noeviction", "off", [0, 0, 0]), [""; 0]);
     assert_eq!(tier_texts("noeviction", "draining", [0, 100, 0]), ["TierDraining"]);
+    assert_eq!(tier_texts("noeviction", "held", [1000, 100, 700]), ["TierFault"]);
     assert_eq!(tier_texts("noeviction", "stalled", [1000, 100, 700]), ["TierFault"]);
     assert_eq!(tier_texts("allkeys-lru", "failing", [1000, 100, 700]), ["TierFault"]);
 }

@@ -44,7 +44,7 @@ fn condition(facts: &Facts) -> Condition {
     let word = facts.durability.as_ref().map_or("", |durability| &durability.level);
     Condition {
         level: Level::ALL.into_iter().find(|level| level.word() == word).unwrap_or(Level::Async),
-        has_disk: !facts.has_full_disk() && facts.tier.as_ref().is_none_or(|tier| tier.fault.is_none()),
+        has_disk: !facts.has_full_disk() && facts.tier.as_ref().is_none_or(Tier::has_working_disk),
         is_cut_off: false,
         is_steady: true,
         is_protected: false,

@@ -125,6 +125,10 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             ),
             FREE_SPACE,
         ),
+        Problem::TierFault(Node { address, .. }, TierFault::Held) => (
+            format!("Writers wait at {address}, because old values that a snapshot needs fill its disk tier"),
+            "Raise disk-tier-size, or disconnect the replica or the backup that receives this snapshot.",
+        ),
         Problem::TierFault(Node { address, .. }, TierFault::Stalled) => (
             format!("The disk tier of {address} has had no answer from its disk for several seconds"),
             "Writers and the readers of cold values wait. Check that disk, or promote a replica.",

@@ -80,6 +80,17 @@ impl TestDisk {
         std::mem::replace(&mut self.state().damaged_reads, count)
     }
 
+    /// Changes bits in all files for good. `distance` returns the number of bytes up to the next one.
+    pub fn damage_files(&self, mut distance: impl FnMut() -> usize) {
+        for file in &mut self.state().files {
+            let mut position = distance();
+            while let Some(byte) = file.get_mut(position) {
+                *byte ^= 1;
+                position += distance();
+            }
+        }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,5 @@
-//! Frees the disk: copies the live records of the emptiest segment, and drops that segment.
+//! Frees the disk: copies the live records of the emptiest segment, and drops that segment. It also empties
+//! the segments in an earlier `disk-tier-dir`.
 //!
 //! A segment stays until its last entry has left it. So a fault here could waste room, but not lose a value.
 
@@ -75,7 +76,9 @@ impl Compaction {
             Step::Block(_) if has_failed => self.running = None,
             Step::Block(bytes) => {
                 let max_bytes = files.segment_bytes(record_bytes).cast_signed();
-                self.credit_bytes = (self.credit_bytes + bytes.cast_signed() - live_bytes).min(max_bytes);
+                // A change of the directory has no garbage to gain, and must not stop the writers.
+                let kept_bytes = if files.is_left_behind(*number) { 0 } else { live_bytes };
+                self.credit_bytes = (self.credit_bytes + bytes.cast_signed() - kept_bytes).min(max_bytes);
             }
             Step::AwaitsDisk => {}
             Step::End => {
@@ -89,8 +92,9 @@ impl Compaction {
 }
 
 fn choose(files: &Files, record_bytes: u64, target: Target) -> Option<&Arc<Segment>> {
-    if target == Target::Memory {
-        return files.segments().next();
+    let oldest = files.segments().next()?;
+    if target == Target::Memory || files.is_left_behind(oldest.number) {
+        return Some(oldest);
     }
     let wanted_bytes = record_bytes / 100 * FILES_MAX_PERCENT + files.segment_bytes(0);
     if files.listed_bytes() <= wanted_bytes.min(files.room_bytes() - files.room_bytes() / FREE_SHARE) {

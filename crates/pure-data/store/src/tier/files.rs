@@ -24,6 +24,8 @@ const WRITES_MAX: usize = 4;
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
     directory: String,
+    /// The number of the first segment in that directory.
+    first_number: u64,
     /// `disk-tier-size`, and the part of it for which the disk has room.
     size_bytes: u64,
     room_bytes: u64,
@@ -45,6 +47,7 @@ impl Files {
         Self {
             disk: Arc::clone(&settings.disk),
             directory: String::new(),
+            first_number: 0,
             size_bytes: 0,
             room_bytes: 0,
             segments: BTreeMap::new(),
@@ -57,8 +60,11 @@ impl Files {
         }
     }
 
-    /// Existing segments stay in their directory.
     pub fn configure(&mut self, settings: &Settings) {
+        if self.directory != settings.directory {
+            self.first_number = self.books.segments.read();
+            self.error = None;
+        }
         if (&self.directory, self.size_bytes) != (&settings.directory, settings.size_bytes) {
             self.complete_active();
             self.directory.clone_from(&settings.directory);
@@ -107,6 +113,18 @@ impl Files {
     pub fn complete_segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
         let active = self.active.as_ref().map(|(segment, _)| segment.number);
         self.segments().filter(move |segment| Some(segment.number) != active)
+    }
+
+    /// Whether the files have records beyond those of the keys. A snapshot or a flush holds these, and will
+    /// free them.
+    pub fn will_shrink(&self, record_bytes: u64) -> bool {
+        let live_bytes: u64 = self.segments().map(|segment| segment.live_bytes()).sum();
+        live_bytes > record_bytes || self.books.file_bytes.read() > self.listed_bytes
+    }
+
+    /// Whether a segment is in an earlier `disk-tier-dir`.
+    pub fn is_left_behind(&self, number: u64) -> bool {
+        number < self.first_number
     }
 
     /// Whether the writes leave room for another record.
@@ -160,6 +178,8 @@ impl Files {
                 segment.note_written(write);
                 false
             }
+            // Compaction copies its records from there to the new directory.
+            Some(Err(_)) if segment.number < self.first_number => false,
             Some(Err(error)) => {
                 self.error.get_or_insert_with(|| error.clone());
                 true

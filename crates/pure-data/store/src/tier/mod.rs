@@ -14,6 +14,7 @@ mod files;
 mod hand;
 mod reads;
 mod record;
+mod rule;
 mod scan;
 mod segment;
 mod writer;
@@ -22,6 +23,7 @@ pub use disk::{Disk, Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 pub use reads::Demand;
 pub(crate) use reads::ParallelReads;
 pub(crate) use record::Extent;
+pub use rule::Rule;
 pub(crate) use segment::Segment;
 
 use crate::database::{Database, Found, Handle, Sums};
@@ -81,6 +83,8 @@ pub enum State {
     Ready,
     /// The records fill the capacity.
     Full,
+    /// Old values that a snapshot still needs fill the files, so writers wait for its end.
+    Held,
     /// A transfer has not ended for several seconds.
     Stalled,
     /// A file cannot be created or written.
@@ -185,6 +189,7 @@ impl State {
         match self {
             Self::Ready => "ready",
             Self::Full => "full",
+            Self::Held => "held",
             Self::Stalled => "stalled",
             Self::Failing => "failing",
             Self::Draining => "draining",
@@ -197,6 +202,11 @@ impl Balance {
     /// The bytes that further records may have.
     pub fn free_bytes(&self) -> u64 {
         self.capacity_bytes.saturating_sub(self.record_bytes)
+    }
+
+    /// Whether the cold values of a second dataset like this one would fit. It gets no memory for values.
+    pub fn has_room_for_copy(&self) -> bool {
+        self.values == 0 || self.free_bytes() >= self.record_bytes + self.movable_bytes
     }
 }
 
@@ -241,6 +251,11 @@ impl Tier {
         !self.writer.files.is_empty()
     }
 
+    /// Whether the tier is turned off, and may still have cold values.
+    pub fn is_draining(&self) -> bool {
+        !self.settings.is_on() && self.has_files()
+    }
+
     /// The reason of [`State::Failing`].
     pub fn error(&self) -> Option<&str> {
         self.writer.files.error()
@@ -256,6 +271,7 @@ impl Tier {
             false => State::Draining,
             true if files.error().is_some() => State::Failing,
             true if sums.record_bytes >= capacity_bytes => State::Full,
+            true if self.writer.is_held(sums) => State::Held,
             true => State::Ready,
         };
         Balance {
@@ -288,10 +304,12 @@ impl Tier {
         }
     }
 
-    /// The memory of the blocks on their way to the disk and back. It has a fixed bound.
-    pub fn memory_bytes(&self) -> u64 {
+    /// The memory that is not data: the blocks on their way to the disk and back. It includes the memory of
+    /// reads as far as no value can make room for them, because a read must not cost a key.
+    pub(crate) fn memory_bytes(&self, databases: &[Database]) -> u64 {
         let scans = self.snapshot_scan.iter().chain(self.writer.scan());
-        self.writer.files.memory_bytes() + scans.map(Scan::memory_bytes).sum::<u64>()
+        let block_bytes = self.writer.files.memory_bytes() + scans.map(Scan::memory_bytes).sum::<u64>();
+        block_bytes + self.writer.lacking_bytes(databases, self.reads.memory_max_bytes())
     }
 
     /// Queues the read of a key's value if it is cold, and adds it to the demand of a request.
@@ -400,7 +418,7 @@ impl Tier {
     /// Keeps the memory within its limit while a file is loaded.
     pub(crate) fn load(&mut self, data: &mut Data<'_>) {
         let Settings { used_bytes, limit_bytes, .. } = self.settings;
-        while let bytes @ 1.. = used_bytes().saturating_sub(limit_bytes + self.memory_bytes()) {
+        while let bytes @ 1.. = used_bytes().saturating_sub(limit_bytes + self.memory_bytes(data.databases)) {
             if self.relieve(data, Need { bytes, ..Need::ALL }) == Relief::Exhausted {
                 return;
             }

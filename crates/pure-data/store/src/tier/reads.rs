@@ -1,6 +1,6 @@
 //! Reads cold values in the background, before a command or a snapshot needs them.
 
-use super::disk::Transfer;
+use super::disk::{PAGE_BYTES, Transfer};
 use super::record::{Extent, Owner};
 use super::scan::find_entry;
 use super::segment::Books;
@@ -13,6 +13,8 @@ use std::sync::Arc;
 /// A snapshot has this many reads at a time, unless they reach this size.
 const PARALLEL_MAX: usize = 64;
 const PARALLEL_MAX_BYTES: usize = 1 << 20;
+/// The shell has buffers for at most this many reads at a time.
+const TRANSFERS_MAX: usize = 256;
 
 /// The reads for the commands that wait.
 #[derive(Debug, Default)]
@@ -59,7 +61,7 @@ impl Demand {
 
     /// Whether all its reads have ended.
     pub fn is_met(&mut self) -> bool {
-        while self.transfers.pop_if(|transfer| transfer.has_ended()).is_some() {}
+        self.transfers.retain(|transfer| !transfer.has_ended());
         self.is_empty()
     }
 }
@@ -67,6 +69,11 @@ impl Demand {
 impl Reads {
     pub fn is_empty(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// The most memory that the running reads take. The disk reads whole pages.
+    pub fn memory_max_bytes(&self) -> u64 {
+        2 * self.plain_bytes + (2 * PAGE_BYTES * self.running.len().min(TRANSFERS_MAX)) as u64
     }
 
     pub fn oldest(&self) -> Option<&Arc<Transfer>> {
@@ -149,8 +156,8 @@ impl ParallelReads {
                 continue;
             };
             cold.segment.file.wait(&transfer);
-            cold.segment.with_records(cold.extent, Some(&transfer), |records| {
-                visit(&cold.segment.to_plain(&entry, records[0].1));
+            cold.segment.with_record(cold.extent, Some(&transfer), |record| {
+                visit(&cold.segment.to_plain(&entry, record));
             });
         }
     }
@@ -158,6 +165,6 @@ impl ParallelReads {
 
 fn open(entry: &Entry, read: &Transfer) {
     if let Some(cold) = entry.cold().filter(|cold| !cold.is_open) {
-        cold.segment.with_records(cold.extent, Some(read), |records| cold.segment.open(entry, records[0].1));
+        cold.segment.with_record(cold.extent, Some(read), |record| cold.segment.open(entry, record));
     }
 }

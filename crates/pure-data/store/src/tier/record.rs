@@ -6,6 +6,7 @@
 //!
 //! The checksum also covers the place of the record. So it detects a disk that returns another record.
 
+use super::Rule;
 use crate::database::Handle;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -83,7 +84,8 @@ impl<'a> Record<'a> {
             dictionary: (word >> LENGTH_BITS) as u8,
             body: rest.get(..(word & ((1 << LENGTH_BITS) - 1)) as usize)?,
         };
-        (*stored == checksum(segment, offset, &covered[..record.length() - CHECKSUM_BYTES])).then_some(record)
+        let is_intact = *stored == checksum(segment, offset, &covered[..record.length() - CHECKSUM_BYTES]);
+        (is_intact || !Rule::Checksum.applies()).then_some(record)
     }
 
     /// Reads all records of an extent, each with its own extent. Returns `None` if one is damaged.
@@ -98,6 +100,20 @@ impl<'a> Record<'a> {
             at += record.length();
         }
         Some(records)
+    }
+
+    /// Finds the intact records of a damaged block. The checksum covers the place of a record, so no other
+    /// bytes pass for one.
+    pub fn salvage(segment: u64, block: Extent, bytes: &'a [u8]) -> Vec<(Extent, Self)> {
+        let mut records = Vec::new();
+        let mut at = 0;
+        while at < bytes.len() {
+            let offset = block.offset + at as u32;
+            let record = Self::read(segment, offset, &bytes[at..]);
+            records.extend(record.map(|record| (Extent { offset, length: record.length() as u32 }, record)));
+            at += record.map_or(1, Self::length);
+        }
+        records
     }
 }
 

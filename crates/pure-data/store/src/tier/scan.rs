@@ -1,11 +1,13 @@
 //! Reads segments in the order of their files, and finds the entries of their records.
 
+use super::Rule;
 use super::disk::Transfer;
 use super::record::{Extent, Owner, Record};
 use super::segment::Segment;
 use crate::database::{Database, Found};
 use crate::entry::Entry;
 use std::collections::VecDeque;
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
 /// The number of blocks that are read at a time.
@@ -68,11 +70,9 @@ impl Scan {
         }
         let Some((segment, block, read)) = self.reads.pop_front() else { return Step::End };
         if let Some(segment) = segment.upgrade() {
-            segment.with_records(block, Some(&read), |records| {
-                for &(extent, record) in records {
-                    if let Some(live) = Live::find(databases, &segment, extent, record) {
-                        visit(databases, live);
-                    }
+            visit_block(databases, &segment, block, Some(&read), |databases, extent, record| {
+                if let Some(live) = Live::find(databases, &segment, extent, record) {
+                    visit(databases, live);
                 }
             });
         }
@@ -126,7 +126,9 @@ pub(super) fn find_entry(
     let usual = Some(owner.database as usize).filter(|index| databases.get(*index).is_some_and(has_number));
     let index = usual.or_else(|| databases.iter().position(has_number))?;
     let points_there = |entry: &Entry| {
-        entry.cold().is_some_and(|cold| cold.segment.number == segment && cold.extent == extent)
+        entry.cold().is_some_and(|cold| {
+            cold.segment.number == segment && cold.extent == extent || !Rule::SameRecord.applies()
+        })
     };
     Some((index, databases[index].find_near(owner.handle, points_there)?))
 }
@@ -134,10 +136,38 @@ pub(super) fn find_entry(
 /// Like a [`Scan`], for keys that do not change. It waits for each block, and needs no other thread.
 pub(super) fn visit_all(databases: &[Database], segment: &Segment, mut visit: impl FnMut(Live<'_>)) {
     for block in (0..).map_while(|number| segment.block(number)) {
-        segment.with_records(block, None, |records| {
-            let live =
-                records.iter().filter_map(|&(extent, record)| Live::find(databases, segment, extent, record));
-            live.for_each(&mut visit);
+        visit_block(databases, segment, block, None, |databases, extent, record| {
+            Live::find(databases, segment, extent, record).into_iter().for_each(&mut visit);
         });
     }
+}
+
+/// Passes the intact records of a block to `visit`. Damage ends the process only if it has hit the value of a
+/// key.
+fn visit_block<D: Deref<Target = [Database]>>(
+    mut databases: D,
+    segment: &Segment,
+    block: Extent,
+    read: Option<&Transfer>,
+    mut visit: impl FnMut(&mut D, Extent, Record<'_>),
+) {
+    let outcome = segment.with_records(block, read, |records| {
+        records.iter().for_each(|&(extent, record)| visit(&mut databases, extent, record));
+    });
+    let Err(reason) = outcome else { return };
+    let bytes = segment.read(block).unwrap_or_default();
+    let records = Record::salvage(segment.number, block, &bytes);
+    let is_lost = |extent: Extent| {
+        (block.offset..block.offset + block.length).contains(&extent.offset)
+            && records.iter().all(|(intact, _)| *intact != extent)
+    };
+    for database in databases.iter() {
+        database.for_each(|entry| {
+            if entry.cold().is_some_and(|cold| cold.segment.number == segment.number && is_lost(cold.extent))
+            {
+                segment.file.give_up(&reason);
+            }
+        });
+    }
+    records.into_iter().for_each(|(extent, record)| visit(&mut databases, extent, record));
 }

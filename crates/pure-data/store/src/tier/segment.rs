@@ -6,6 +6,7 @@
 //!  on the disk    ┃ still in memory, where reads find them
 //! ```
 
+use super::Rule;
 use super::disk::{Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 use super::record::{Extent, Owner, Record};
 use crate::entry::{Entry, Flat};
@@ -108,7 +109,7 @@ impl Segment {
     /// Returns the flat bytes of a value, and waits for the disk if necessary.
     pub fn read_value(&self, extent: Extent, plain_bytes: usize) -> Vec<u8> {
         self.books.blocking_reads.add(self.contents().find(extent).is_none().into());
-        self.with_records(extent, None, |records| self.decode(records[0].1, plain_bytes).into_owned())
+        self.with_record(extent, None, |record| self.decode(record, plain_bytes).into_owned())
     }
 
     pub(super) fn live_bytes(&self) -> u64 {
@@ -177,7 +178,9 @@ impl Segment {
         contents.tail_offset += bytes.len() as u32;
         self.books.file_bytes.add(bytes.len() as u64);
         let bytes = Arc::new(bytes);
-        contents.unwritten.push((offset, Arc::clone(&bytes)));
+        if Rule::WriteFirst.applies() {
+            contents.unwritten.push((offset, Arc::clone(&bytes)));
+        }
         Some(self.queue(offset.into(), Order::Write(bytes)))
     }
 
@@ -204,29 +207,43 @@ impl Segment {
         }
     }
 
-    /// Passes the checked records of an extent to `visit`. `read` is a read of that extent, if there is one.
-    /// Without its bytes, this waits for the disk. Ends the process if the records cannot be read.
+    /// Passes a checked record to `visit`. `read` is a read of its extent, if there is one. Without its bytes,
+    /// this waits for the disk. Ends the process if the record cannot be read.
+    pub(super) fn with_record<R>(
+        &self,
+        extent: Extent,
+        read: Option<&Transfer>,
+        visit: impl FnOnce(Record<'_>) -> R,
+    ) -> R {
+        self.with_records(extent, read, |records| visit(records[0].1))
+            .unwrap_or_else(|reason| self.file.give_up(&reason))
+    }
+
+    /// Like [`Segment::with_record`], for a block.
+    ///
+    /// # Errors
+    /// The reason why one of the records cannot be read.
     pub(super) fn with_records<R>(
         &self,
         extent: Extent,
         read: Option<&Transfer>,
         visit: impl FnOnce(&[(Extent, Record<'_>)]) -> R,
-    ) -> R {
+    ) -> Result<R, String> {
         let check = |bytes| Record::read_all(self.number, extent, bytes);
         if let Some(records) = read.and_then(Transfer::bytes).and_then(check) {
-            return visit(&records);
+            return Ok(visit(&records));
         }
         let mut reason = String::new();
         for _ in 0..READ_ATTEMPTS {
             match self.read(extent) {
                 Ok(bytes) => match Record::read_all(self.number, extent, &bytes) {
-                    Some(records) => return visit(&records),
+                    Some(records) => return Ok(visit(&records)),
                     None => "its checksum is wrong".clone_into(&mut reason),
                 },
                 Err(error) => reason = error,
             }
         }
-        self.file.give_up(&reason)
+        Err(reason)
     }
 
     /// The plain form of a cold entry with this record.
@@ -252,7 +269,7 @@ impl Segment {
             .map_or(record.body.into(), |own| own.decompress(record.body, plain_bytes).into())
     }
 
-    fn read(&self, extent: Extent) -> TransferResult {
+    pub(super) fn read(&self, extent: Extent) -> TransferResult {
         self.read_unwritten(extent)
             .map_or_else(|| self.file.read(extent.offset.into(), extent.length as usize), Ok)
     }

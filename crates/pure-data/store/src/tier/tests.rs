@@ -7,6 +7,8 @@ use crate::compression::Mode;
 use crate::data_digest::keyspace_digest;
 use crate::database::{Layout, assert_tally};
 use crate::digest::Digest;
+use crate::eviction::tests::{evict_one, policy};
+use crate::eviction::{EvictionPool, Ranking};
 use crate::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use crate::testing::{Fixture, GivenUp, TestDisk};
 use shoal_protocol::OwnedRequest;
@@ -51,6 +53,11 @@ impl Rig {
             used_bytes: || 0,
             is_eager: false,
         });
+    }
+
+    fn move_to(&mut self, directory: &str) {
+        let settings = self.fixture.keyspace.tier().unwrap().settings().clone();
+        self.fixture.keyspace.set_tier(Settings { directory: directory.to_owned(), ..settings });
     }
 
     fn run(&mut self, words: &[&str]) -> Vec<u8> {
@@ -173,7 +180,8 @@ fn run_beside_a_plain_keyspace(seed: u64) {
             0 => rig.disk.set_error(rng.chance(1, 3).then_some("Input/output error")),
             1 => rig.disk.set_room(rng.chance(1, 3).then(|| rng.below(1 << 20))),
             2 => rig.resize([0, 1 << 20, 1 << 20, 2 << 20][rng.index(4)]),
-            3..6 => _ = rig.fixture.keyspace.with_tier(|tier, _| tier.pass_time(REVIEW_US)),
+            3 => rig.move_to(&format!("tier{}", rng.below(2))),
+            4..6 => _ = rig.fixture.keyspace.with_tier(|tier, _| tier.pass_time(REVIEW_US)),
             6..9 => _ = rig.disk.damage_reads(1),
             9 if snapshot.is_none() => snapshot = Some(rig.begin_snapshot()),
             10..40 => {
@@ -289,6 +297,77 @@ fn damaged_bytes_are_read_again_and_then_end_the_process() {
         let end = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| read(&mut rig))).unwrap_err();
         assert_eq!(end.downcast_ref::<GivenUp>().unwrap().0, "its checksum is wrong");
     }
+}
+
+#[test]
+fn damage_in_the_record_of_a_deleted_key_ends_nothing() {
+    for position in [5, 500] {
+        let mut rig = Rig::filled(100);
+        let database = rig.fixture.keyspace.database(0);
+        let offset = database.entry(database.find(b"7").unwrap()).cold().unwrap().extent.offset as usize;
+        rig.run(&["DEL", "7"]);
+        let digest = keyspace_digest(&rig.fixture.keyspace);
+        let mut distances = [offset + position].into_iter();
+        rig.disk.damage_files(|| distances.next().unwrap_or(1 << 30));
+        assert_eq!(keyspace_digest(&rig.fixture.keyspace), digest);
+        rig.resize(0);
+        rig.rest();
+        assert_eq!((rig.balance().state, keyspace_digest(&rig.fixture.keyspace)), (State::Off, digest));
+    }
+}
+
+#[test]
+fn writers_wait_for_the_room_that_a_snapshot_holds_after_a_flush() {
+    let mut rig = Rig::filled(3000);
+    let mut running = rig.begin_snapshot();
+    rig.run(&["FLUSHALL"]);
+    drop(rig.fixture.keyspace.take_garbage());
+    (0..3000).for_each(|number| rig.set(number));
+    rig.move_all();
+    assert!(rig.balance().values < 1000);
+    assert_eq!(rig.fixture.keyspace.relieve(Need { blocks: false, ..Need::ALL }), Relief::AwaitsDisk);
+    assert_eq!(rig.balance().state, State::Held);
+    while !rig.continue_snapshot(&mut running) {
+        rig.disk.end_all();
+    }
+    rig.check_snapshot(running);
+    drop(rig.fixture.keyspace.take_garbage());
+    rig.move_all();
+    assert_eq!(rig.balance().values, 3000);
+}
+
+#[test]
+fn another_directory_ends_a_failure_and_takes_all_values() {
+    let mut rig = Rig::filled(1000);
+    rig.disk.set_error(Some("Input/output error"));
+    (1000..2000).for_each(|number| rig.set(number));
+    rig.move_all();
+    assert_eq!(rig.balance().state, State::Failing);
+    let digest = keyspace_digest(&rig.fixture.keyspace);
+    let written_bytes = rig.traffic().written_bytes;
+    rig.disk.set_error(None);
+    rig.move_to("other");
+    assert_eq!(rig.balance().state, State::Ready);
+    rig.move_all();
+    rig.move_all();
+    assert_eq!((rig.balance().values, keyspace_digest(&rig.fixture.keyspace)), (2000, digest));
+    assert!(rig.traffic().written_bytes - written_bytes >= rig.balance().record_bytes);
+}
+
+#[test]
+fn eviction_spares_the_cold_keys_of_a_failing_tier() {
+    let mut rig = Rig::filled(2000);
+    rig.disk.set_error(Some("Input/output error"));
+    rig.fixture.now_ms += 10_000;
+    (2000..3500).for_each(|number| rig.set(number));
+    rig.move_all();
+    let values = rig.balance().values;
+    assert!(values < 3300, "{values}");
+    let pool = &mut EvictionPool::default();
+    for _ in 0..100 {
+        evict_one(&mut rig.fixture, pool, policy(Ranking::LeastRecentlyUsed, false)).unwrap();
+    }
+    assert_eq!(rig.balance().values, values);
 }
 
 #[test]

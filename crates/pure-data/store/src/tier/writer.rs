@@ -5,7 +5,7 @@ use super::files::Files;
 use super::hand::{Cursor, Hand, Motion};
 use super::record::Owner;
 use super::scan::{Scan, Step};
-use super::{Data, Settings};
+use super::{Data, Rule, Settings};
 use crate::database::{Database, Found, Sums};
 use crate::entry::{COMPRESSED_MAX_BYTES, Entry, FLAT_MAX_BYTES, Flat};
 use crate::relief::{Need, Relief};
@@ -95,9 +95,29 @@ impl Writer {
         unreserved_bytes.min(movable_bytes + self.closable_bytes())
     }
 
+    /// The part of the running reads and of the reserved open values for which the disk lacks the room to
+    /// take other values.
+    pub fn lacking_bytes(&self, databases: &[Database], read_bytes: u64) -> u64 {
+        let wanted_bytes = read_bytes + self.open_bytes().min(self.reserved_bytes);
+        // The size of the files spares the sums, which take longer.
+        let upper_sums =
+            Sums { record_bytes: self.files.listed_bytes() + self.files.memory_bytes(), ..Sums::default() };
+        if self.room_bytes(upper_sums) >= wanted_bytes {
+            return 0;
+        }
+        wanted_bytes.saturating_sub(self.room_bytes(Sums::of_all(databases)))
+    }
+
     /// Whether the disk has room, and enough memory holds values for the hand to find them quickly.
     pub fn can_move(&self, sums: Sums) -> bool {
         self.room_bytes(sums) > 0 && sums.movable_bytes + self.open_bytes() > self.reserved_bytes
+    }
+
+    /// Whether only the end of a snapshot can make room for new records.
+    pub fn is_held(&self, sums: Sums) -> bool {
+        self.scan().is_none()
+            && !self.compaction.leaves_room(&self.files)
+            && self.files.will_shrink(sums.record_bytes)
     }
 
     /// Takes one step of the background work. Returns whether more is ready.
@@ -182,16 +202,17 @@ impl Writer {
             Obstacle::Writes => Step::AwaitsDisk,
             Obstacle::Compaction => self.compaction.step(databases, &mut self.files, Target::Disk),
         };
-        // Segments that only a snapshot still needs will be free soon.
-        let will_have_room = self.files.books.file_bytes.read() > self.files.listed_bytes();
         match step {
             Step::Block(_) => Relief::Continues,
+            Step::AwaitsDisk if !Rule::WritersWait.applies() => Relief::Exhausted,
             Step::AwaitsDisk if blocks => {
                 self.wait();
                 Relief::Continues
             }
             Step::AwaitsDisk => Relief::AwaitsDisk,
-            Step::End if will_have_room && !blocks => Relief::AwaitsDisk,
+            Step::End if !blocks && self.files.will_shrink(Sums::of_all(databases).record_bytes) => {
+                Relief::AwaitsDisk
+            }
             Step::End => Relief::Exhausted,
         }
     }

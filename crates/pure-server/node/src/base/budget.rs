@@ -19,7 +19,6 @@ use shoal_config::{Config, MemoryLimit};
 use shoal_state_machine::Monotonic;
 use shoal_store::compression::Compression;
 use shoal_store::context::MemoryGauge;
-use shoal_store::tier::Tier;
 
 /// The program, its stacks and the gaps in its pages need this size, and this part of the available memory
 /// (1/24).
@@ -191,7 +190,7 @@ impl Base {
         let backlog_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
         let compression_bytes =
             self.dataset.keys().compression().map_or(0, |own| own.size_bytes() + own.foreign_bytes());
-        let tier_bytes = self.dataset.keys().tier().map_or(0, Tier::memory_bytes);
+        let tier_bytes = self.dataset.keys().tier_memory_bytes();
         let fixed_bytes =
             backlog_bytes + compression_bytes + tier_bytes + snapshot_bytes.min(SNAPSHOT_BUFFERS_BYTES);
         fixed_bytes.saturating_sub(self.budget.buffer_max_bytes())

@@ -6,6 +6,7 @@ use super::{Base, Below, Needs};
 use crate::host::Action;
 use shoal_protocol::{Command, CommandId, Request, RequestReader, keys, number};
 use shoal_server_core::{ClientKind, Handle, Session};
+use shoal_spanning::{Message, Verb};
 use shoal_state_machine::Now;
 use shoal_store::tier::{Demand, Tier};
 
@@ -142,9 +143,39 @@ impl Base {
             *database =
                 index.filter(|index| *index < self.dataset.keys().database_count()).unwrap_or(*database);
         }
+        if command.id == CommandId::Span {
+            return self.fetch_for_span(now, request, demand);
+        }
+        self.fetch_keys(now, *database, command, request, demand);
+    }
+
+    /// A commit cannot wait, so the values of queued commands are read when these arrive.
+    fn fetch_for_span(&mut self, now: Now, request: &Request<'_>, demand: &mut Demand) {
+        let Some(Message { verb: Verb::Run(steps) | Verb::Queue(steps), .. }) = Message::parse(request)
+        else {
+            return;
+        };
+        for step in steps {
+            let request = step.words.request();
+            if let Ok(command) = self.core.names.find(&request)
+                && step.database < self.dataset.keys().database_count()
+            {
+                self.fetch_keys(now, step.database, command, &request, demand);
+            }
+        }
+    }
+
+    fn fetch_keys(
+        &mut self,
+        now: Now,
+        database: usize,
+        command: &Command,
+        request: &Request<'_>,
+        demand: &mut Demand,
+    ) {
         self.dataset.with_tier(|tier, data| {
             keys::for_each_with_value(command, request, |key| {
-                tier.fetch(data, *database, key, now.unix_ms(), demand);
+                tier.fetch(data, database, key, now.unix_ms(), demand);
             });
         });
     }

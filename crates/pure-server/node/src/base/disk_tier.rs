@@ -17,13 +17,11 @@ impl DiskTier {
         self.has_work || base.keys().tier().is_some_and(Tier::has_queued_reads)
     }
 
-    pub fn run_slice(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+    /// Only a tier that [is draining](Tier::is_draining) needs `housekeeping`.
+    pub fn run_slice(&mut self, below: &mut Below<'_>, housekeeping: Option<&Housekeeping>) {
         let has_readers = below.end_cold_reads();
-        let settings = below.keys().tier().map(Tier::settings);
-        let free_bytes = match settings.filter(|settings| !settings.is_on()).map(|own| own.limit_bytes) {
-            Some(limit_bytes) => limit_bytes.saturating_sub(housekeeping.apparent_bytes(below)),
-            None => 0,
-        };
+        let limit_bytes = below.keys().tier().map_or(0, |tier| tier.settings().limit_bytes);
+        let free_bytes = housekeeping.map_or(0, |own| limit_bytes.saturating_sub(own.apparent_bytes(below)));
         self.has_work = !below.is_script_running()
             && below.base.dataset.with_tier(|tier, data| tier.work(data, has_readers, free_bytes))
                 == Some(true);

@@ -22,7 +22,7 @@ use shoal_state_machine::Monotonic;
 use shoal_store::compression::Compression;
 use shoal_store::context::EventClass;
 use shoal_store::eviction::{EvictionPolicy, EvictionPool, Ranking, Victim};
-use shoal_store::tier::{State, Tier};
+use shoal_store::tier::State;
 
 /// The node checks the time and the used memory after this number of keys.
 const KEYS_PER_LOOK: usize = 16;
@@ -59,7 +59,7 @@ impl Housekeeping {
             + base.changes.exported.memory_bytes()
             + base.dataset.keys().accounted_bytes()
             + base.dataset.keys().compression().map_or(0, Compression::size_bytes)
-            + base.dataset.keys().tier().map_or(0, Tier::memory_bytes)
+            + base.dataset.keys().tier_memory_bytes()
     }
 
     /// The memory that does not count for the limit.

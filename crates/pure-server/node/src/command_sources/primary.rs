@@ -8,9 +8,10 @@ use crate::prefetch::prefetch_next_keys;
 use crate::replication::{ReplicaLink, Stop};
 use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, Request};
-use shoal_server_core::{Handle, RequestStatus};
+use shoal_server_core::{Close, Handle, RequestStatus};
 use shoal_state_machine::Now;
 use shoal_store::prefetch::REQUESTS_MAX;
+use shoal_store::tier;
 
 impl Node {
     /// Runs the commands that have arrived, and adds their bytes to this node's own stream.
@@ -27,6 +28,10 @@ impl Node {
         let mut incomplete = None;
         let mut count = 0;
         let outcome = loop {
+            // A link that is closing runs no command, so its commands must not count as applied either.
+            if self.base.core().close_of(handle) != Close::No && tier::Rule::StillWaiting.applies() {
+                break Ok(true);
+            }
             if count % REQUESTS_MAX == 1 && !reader.is_idle() {
                 prefetch_next_keys(&mut self.base, handle, &mut reader);
             }

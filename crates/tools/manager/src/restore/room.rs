@@ -4,7 +4,7 @@ use super::delivery::{Delivery, has_slots};
 use crate::client::LinkedNode;
 use crate::error::{Outcome, fail};
 use shoal_client::wait_for;
-use shoal_planner::facts::Facts;
+use shoal_planner::facts::{Facts, Tier};
 use shoal_planner::plans::step::{Arrival, shown_bytes};
 use shoal_protocol::info::info_count;
 use std::collections::BTreeMap;
@@ -42,6 +42,8 @@ struct Reading {
     has_keys: bool,
     free_bytes: u64,
     is_compressing: bool,
+    /// See [`directives_of`].
+    directives: &'static str,
 }
 
 /// Refuses keys that cannot fit beside those of a primary.
@@ -50,21 +52,24 @@ pub(super) fn require(member: &mut LinkedNode, arrival: Arrival, may_evict: MayE
     if facts.evicts && may_evict == MayEvict::All {
         return Ok(());
     }
-    // Nothing tells how far the values will shrink, or how many can be cold. Such a node is only watched
-    // while the keys arrive.
-    if facts.compresses || facts.tier.is_some() {
+    // Nothing tells how far the values will shrink. Such a node is only watched while the keys arrive.
+    if facts.compresses {
         return Ok(());
     }
-    let needed_bytes = arrival.bytes.max(facts.counted_memory_bytes + arrival.new_bytes);
-    if facts.memory_max_bytes == 0 || needed_bytes <= facts.memory_max_bytes || arrival.keys == 0 {
+    let held_bytes = facts.counted_memory_bytes + facts.tier.as_ref().map_or(0, |tier| tier.used_bytes);
+    let max_bytes = facts.memory_max_bytes + facts.tier.as_ref().map_or(0, Tier::capacity_bytes);
+    let needed_bytes = arrival.bytes.max(held_bytes + arrival.new_bytes);
+    if facts.memory_max_bytes == 0 || needed_bytes <= max_bytes || arrival.keys == 0 {
         return Ok(());
     }
+    let limit = if facts.tier.is_some() { "its memory and its disk tier hold" } else { "its maxmemory is" };
     fail!(
-        "{} would need at least {} with the restored keys, but its maxmemory is {}. It would evict keys, or refuse them. \
-         Raise maxmemory, or restore fewer keys.{}",
+        "{} would need at least {} with the restored keys, but {limit} {}. It would evict keys, or refuse them. \
+         Raise {}, or restore fewer keys.{}",
         member.node.address(),
         shown_bytes(needed_bytes),
-        shown_bytes(facts.memory_max_bytes),
+        shown_bytes(max_bytes),
+        directives_of(&facts),
         if facts.evicts { may_evict.advice() } else { "" }
     )
 }
@@ -122,7 +127,8 @@ impl Evictions {
                 self.first.get(&address).is_some_and(|first| first.has_keys && !self.may_evict.allows(first));
             if is_guarded && !self.gets_room(delivery, &address, 2 * grown_bytes / scale as u64) {
                 fail!(
-                    "{address} is about to evict keys, so the restore has stopped. Raise maxmemory.{}",
+                    "{address} is about to evict keys, so the restore has stopped. Raise {}.{}",
+                    now.directives,
                     self.may_evict.advice()
                 );
             }
@@ -165,6 +171,11 @@ impl Evictions {
     }
 }
 
+/// The directives that give a node more room.
+fn directives_of(facts: &Facts) -> &'static str {
+    if facts.tier.is_some() { "disk-tier-size or maxmemory" } else { "maxmemory" }
+}
+
 /// A node that does not answer is left out. The next key notices its failure.
 fn readings(delivery: &mut Delivery<'_>) -> BTreeMap<String, Reading> {
     let read = |member: &mut LinkedNode| {
@@ -177,6 +188,7 @@ fn readings(delivery: &mut Delivery<'_>) -> BTreeMap<String, Reading> {
             has_keys: facts.keys() > 0,
             free_bytes: (facts.memory_max_bytes + movable_bytes).saturating_sub(facts.counted_memory_bytes),
             is_compressing: info_count(&info, "compression_running") > 0,
+            directives: directives_of(&facts),
         };
         Some((member.node.address(), reading))
     };

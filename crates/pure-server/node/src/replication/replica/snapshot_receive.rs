@@ -19,6 +19,8 @@
 //! | `swapdb` | another ID | `-LOADING` | old data |
 //! | `swapdb` | the same ID | see the old data | old data |
 //!
+//! `swapdb` acts as `disabled` if the disk tier has no room for a second dataset.
+//!
 //! The complete file replaces the snapshot file, so a restart finds it.
 
 use super::gate::{Clearance, Keeper, Passage};
@@ -98,7 +100,9 @@ pub(in crate::replication) enum Arrival {
 fn kind_of(base: &Base, origin: Option<(ReplicationId, u64)>) -> Option<LoadKind> {
     let is_empty = base.keys().is_empty();
     let has_own_history = origin.is_some_and(|(id, _)| id == base.stream().id());
+    let lacks_room = base.keys().tier_balance().is_some_and(|balance| !balance.has_room_for_copy());
     match base.config().repl_diskless_load {
+        DisklessLoad::SwapDatabase if lacks_room => None,
         DisklessLoad::SwapDatabase if has_own_history => Some(LoadKind::Async),
         DisklessLoad::SwapDatabase => Some(LoadKind::Blocking),
         DisklessLoad::OnEmptyDatabase if is_empty => Some(LoadKind::Blocking),
