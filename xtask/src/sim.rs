@@ -44,7 +44,10 @@ pub struct Options {
     /// With whole nodes: make the nodes durable, and allow no lost write and no stale read
     #[arg(long, requires = "whole")]
     linearizable: bool,
-    /// With --linearizable or --histories: ignore one safety rule, so that seeds must fail
+    /// With whole nodes: run only the seeds that draw a disk tier, which are a quarter
+    #[arg(long, requires = "whole")]
+    disk_tier: bool,
+    /// With --linearizable, --histories or --disk-tier: ignore one safety rule, so that seeds must fail
     #[arg(long, value_name = "RULE", requires = "whole")]
     without: Option<String>,
     /// Simulate replication between whole nodes instead of a cluster
@@ -128,6 +131,7 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(options.histories.then_some("--histories"));
     cargo.args(options.ordinary_histories.then_some("--ordinary-histories"));
     cargo.args(options.linearizable.then_some("--linearizable"));
+    cargo.args(options.disk_tier.then_some("--disk-tier"));
     cargo.args(options.without.as_ref().map(|rule| format!("--without={rule}")));
     cargo.args(options.containers.then_some("--containers"));
     cargo.args(log.then_some("--log")).args(checksums.then_some("--checksums"));

@@ -4,7 +4,9 @@
 #![allow(clippy::print_stdout, reason = "a command-line tool prints its results")]
 
 use clap::Parser;
-use shoal_simulator::{CountingAllocator, Failure, Options, Promise, Report, Simulation, Waiver};
+use shoal_simulator::{
+    CountingAllocator, Failure, Options, Promise, Report, Simulation, Waiver, draws_disk_tier,
+};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::ExitCode;
@@ -34,6 +36,8 @@ struct Arguments {
     ordinary_histories: bool,
     #[arg(long)]
     linearizable: bool,
+    #[arg(long)]
+    disk_tier: bool,
     #[arg(long)]
     without: Option<Waiver>,
     #[arg(long)]
@@ -81,7 +85,10 @@ fn main() -> ExitCode {
     let options =
         Options { nodes, promise, waived: arguments.without, log: arguments.log || arguments.checksums };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut done, mut checksums) = (0_u64, BTreeMap::new());
+    let seeds = (first..end).filter(|seed| !arguments.disk_tier || draws_disk_tier(*seed));
+    let count = seeds.clone().count();
+    let mut done = 0_u64;
+    let mut checksums = BTreeMap::new();
     let see = |seed, result: &Result<Report, Failure>| {
         let log = result.as_ref().map_or_else(|failure| &failure.log, |report| &report.log);
         if arguments.log {
@@ -99,10 +106,10 @@ fn main() -> ExitCode {
                 .hash(&mut hasher);
             checksums.insert(seed, hasher.finish());
         } else if done.is_multiple_of(100) {
-            println!("{done} of {} seeds", end - first);
+            println!("{done} of {count} seeds");
         }
     };
-    let summary = arguments.simulation().run_seeds(first..end, options, threads, see);
+    let summary = arguments.simulation().run_seeds(seeds, options, threads, see);
     for (seed, checksum) in &checksums {
         println!("{seed} {checksum:016x}");
     }

@@ -54,4 +54,4 @@ pub use scale::{KillReport, ScaleOptions, ScaleProgress, ScaleReport, run_scale}
 pub use scenario::{FaultRates, Formation, Sabotage, Scenario};
 pub use soak::{Case, Soak};
 pub use steps::{Step, StepFault, StepFaultKind, Victim};
-pub use whole_nodes::{CountingAllocator, Promise};
+pub use whole_nodes::{CountingAllocator, Promise, draws_disk_tier};

@@ -7,6 +7,7 @@ use crate::{play, proxy, replication, sentinel};
 use shoal_replication::ProofRule;
 use shoal_replication::quorum::Rule;
 use shoal_state_machine::take_situations;
+use shoal_store::tier;
 use shoal_upstream::resending;
 use std::sync::{Mutex, PoisonError};
 
@@ -55,6 +56,7 @@ pub enum Waiver {
     Spanning(shoal_spanning::Rule),
     Resending(resending::Rule),
     Proof(ProofRule),
+    Tier(tier::Rule),
 }
 
 /// All safety rules of `durability`.
@@ -96,9 +98,11 @@ impl std::str::FromStr for Waiver {
         let is_named = |rule: &dyn std::fmt::Debug| format!("{rule:?}") == name;
         let of_durability = RULES.into_iter().find(|rule| is_named(rule)).map(Self::Durability);
         let of_spans = shoal_spanning::Rule::ALL.into_iter().find(|rule| is_named(rule)).map(Self::Spanning);
-        let others =
-            [Self::Resending(resending::Rule::BlockedWrites), Self::Proof(ProofRule::CompareLineages)];
-        let other = others.into_iter().find(|waiver| format!("{waiver:?}").ends_with(&format!("({name})")));
+        let mut others =
+            vec![Self::Resending(resending::Rule::BlockedWrites), Self::Proof(ProofRule::CompareLineages)];
+        others.extend(tier::Rule::ALL.map(Self::Tier));
+        let other =
+            others.iter().copied().find(|waiver| format!("{waiver:?}").ends_with(&format!("({name})")));
         of_durability.or(of_spans).or(other).ok_or_else(|| {
             format!("the rules are {RULES:?}, {:?} and those in {others:?}", shoal_spanning::Rule::ALL)
         })
@@ -117,6 +121,7 @@ impl Simulation {
             Some(Waiver::Spanning(rule)) => return rule.without(run),
             Some(Waiver::Resending(rule)) => return rule.without(run),
             Some(Waiver::Proof(rule)) => return rule.without(run),
+            Some(Waiver::Tier(rule)) => return rule.without(run),
             None => {}
         }
         take_situations().for_each(drop);

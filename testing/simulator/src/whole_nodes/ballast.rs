@@ -8,6 +8,7 @@ use super::plan::Values;
 use shoal_exercise::Exercise;
 use shoal_node::testing::show;
 use shoal_protocol::value::Value;
+use shoal_state_machine::Rng;
 
 const MODULE_COMMANDS: usize = 100;
 const UNEVEN_COUNT: usize = 4;
@@ -16,6 +17,10 @@ const LARGE_BYTES: usize = 2 * 1024 * 1024;
 /// The memory limit leaves room for all other keys, clients and the backlog, but not for a copy of the large
 /// value.
 pub(super) const LIMIT_BYTES: usize = LARGE_BYTES * 7 / 4;
+/// The values that need the disk tier have one and a half times the size of this memory limit.
+pub(super) const TIER_LIMIT_BYTES: usize = 2 * 1024 * 1024;
+const TIER_VALUE_BYTES: usize = 48 * 1024;
+const TIER_VALUES: usize = TIER_LIMIT_BYTES * 3 / 2 / TIER_VALUE_BYTES;
 
 #[derive(Default)]
 pub(super) struct Ballast {
@@ -50,6 +55,13 @@ impl Ballast {
             values.push((format!("{key}-large"), text.into_bytes()));
             if cluster.used_memory_of(node) < LARGE_BYTES as u64 {
                 return Err("the memory is not measured: the program needs CountingAllocator".to_owned());
+            }
+        }
+        if cluster.settings.values == Values::BeyondLimit {
+            for index in 0..TIER_VALUES {
+                let text = varied_text(&mut cluster.network.rng);
+                operator.ask(cluster, node, &format!("SET {key}-cold-{index} {text}"))?;
+                values.push((format!("{key}-cold-{index}"), text.into_bytes()));
             }
         }
         Ok(Self { slot: key.slot, values, of_modules: Vec::new() })
@@ -136,9 +148,15 @@ impl Ballast {
     }
 }
 
+/// Letters that compression shrinks too little to fit.
+fn varied_text(rng: &mut Rng) -> String {
+    let bytes = (0..TIER_VALUE_BYTES / 8).flat_map(|_| rng.next_u64().to_le_bytes());
+    bytes.map(|byte| char::from(b'0' + byte % 64)).collect()
+}
+
 /// Checks that no node that answers has evicted a key.
 pub(super) fn check_evictions(operator: &mut Operator, cluster: &mut Cluster) -> Result<(), String> {
-    if cluster.settings.values != Values::NearLimit {
+    if !cluster.settings.values.has_limit() {
         return Ok(());
     }
     for node in cluster.nodes().collect::<Vec<_>>() {

@@ -2,7 +2,7 @@
 //! file of this simulation uses the node directly.
 
 use super::files::{CONFIGURATION_FILE, Files};
-use super::heap::outside;
+use super::heap::{Account, outside};
 use super::network::{Actor, Network, Socket};
 use super::sabotage::Sabotage;
 use super::sockets::{Sockets, Wired, Wiring};
@@ -19,7 +19,9 @@ use shoal_sentinel::SentinelHost;
 use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::Keyspace;
+use shoal_store::testing::GivenUp;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 /// The number of bytes that are loaded or written in one step. Small files also need several steps.
@@ -50,6 +52,8 @@ pub(super) struct Executor {
     stage: Stage,
     shell: Shell,
     tier_disk: TierDisk,
+    /// The reason why a real process would have ended in the last turn.
+    given_up: Option<String>,
 }
 
 enum Stage {
@@ -111,9 +115,22 @@ impl Executor {
             has_cancelled_shutdown: false,
         };
         let tier_disk = TierDisk::new(settings.seed);
+        let used_bytes: fn() -> u64 = match settings.config.maxmemory_bytes {
+            0 => || 0,
+            _ => || Account::current().used_bytes().try_into().unwrap_or(0),
+        };
         let mut node = Node::new(settings, now)?;
-        node.set_tier_disk(Arc::new(tier_disk.disk.clone()), || 0)?;
-        Ok(Self { node, stage: Stage::New, shell, tier_disk })
+        node.set_tier_disk(Arc::new(tier_disk.disk.clone()), used_bytes)?;
+        Ok(Self { node, stage: Stage::New, shell, tier_disk, given_up: None })
+    }
+
+    pub fn damage_tier(&mut self) {
+        self.tier_disk.damage();
+    }
+
+    /// The reason why the node could not read a cold value. It must then get no further turn.
+    pub fn given_up(&self) -> Option<&str> {
+        self.given_up.as_deref()
     }
 
     pub fn cluster_config(&self) -> ClusterConfig {
@@ -161,6 +178,14 @@ impl Executor {
     /// # Errors
     /// The node cannot load its files.
     pub fn turn(&mut self, host: &mut impl NodeHost) -> Result<Option<u64>, String> {
+        catch_unwind(AssertUnwindSafe(|| self.take_turn(host))).unwrap_or_else(|payload| {
+            let given_up = payload.downcast::<GivenUp>().unwrap_or_else(|other| resume_unwind(other));
+            self.given_up = Some(given_up.0);
+            Ok(None)
+        })
+    }
+
+    fn take_turn(&mut self, host: &mut impl NodeHost) -> Result<Option<u64>, String> {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Serving) {
             Stage::New if !self.node.core().config.cluster_enabled => Stage::Loading(self.begin_load(host)?),
             Stage::New => Stage::Waiting(self.begin_load(host)?),

@@ -13,6 +13,8 @@ const HEADER_BYTES: usize = 16;
 thread_local! {
     static CURRENT: Cell<u8> = const { Cell::new(Account::OUTSIDE.0) };
     static BALANCES: [Cell<i64>; ACCOUNTS] = const { [const { Cell::new(0) }; ACCOUNTS] };
+    /// The balances at the start of each node's process.
+    static IDLE_BALANCES: [Cell<i64>; ACCOUNTS] = const { [const { Cell::new(0) }; ACCOUNTS] };
 }
 
 /// The global allocator that simulations of whole nodes need for memory limits.
@@ -43,6 +45,21 @@ impl Account {
     /// Only differences have a meaning, because earlier runs can leave blocks behind.
     pub fn balance_bytes(self) -> i64 {
         BALANCES.with(|balances| balances[usize::from(self.0)].get())
+    }
+
+    /// The account that is being charged.
+    pub fn current() -> Self {
+        Self(CURRENT.get())
+    }
+
+    /// Notes the start of a process.
+    pub fn mark_idle(self) {
+        IDLE_BALANCES.with(|balances| balances[usize::from(self.0)].set(self.balance_bytes()));
+    }
+
+    /// The growth of the balance since that start.
+    pub fn used_bytes(self) -> i64 {
+        self.balance_bytes() - IDLE_BALANCES.with(|balances| balances[usize::from(self.0)].get())
     }
 
     fn add(self, bytes: i64) {

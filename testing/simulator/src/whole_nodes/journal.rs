@@ -56,6 +56,7 @@ const NUMBERS: &[&str] = &[
     "inherited slots",
     "changes of users",
     "damaged directories",
+    "ends at damaged tiers",
     "full disks",
     "wrong clocks",
     "longest outage in ms",

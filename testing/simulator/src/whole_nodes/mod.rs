@@ -50,6 +50,7 @@
 //! 18. In calm times, no worker gets an error. These include coordinated failovers and moving slots.
 //! 19. A key keeps its time to live through all faults and moves. It exists until that time, and on no node afterwards.
 //! 20. A forwarding port sends no error that reports an outage, unless `cluster-forwarding-errors` is on.
+//! 21. A node with a disk tier ends by itself only if the files of that tier are damaged.
 //!
 //! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled.
 //! A full disk also counts until a failed save has been tried again.
@@ -96,6 +97,8 @@ mod tellers;
 #[cfg(test)]
 mod tests;
 mod tier_disk;
+#[cfg(test)]
+mod tier_tests;
 mod users;
 mod verdict;
 mod watcher;
@@ -106,6 +109,7 @@ pub use heap::CountingAllocator;
 pub use history::Promise;
 use plan::Plan;
 pub(crate) use plan::Topology;
+pub use plan::draws_disk_tier;
 use world::World;
 
 /// Runs one seed of a cluster whose nodes forward.

@@ -1,5 +1,5 @@
 //! The disk of one process's disk tier. Transfers end late and in any order, the disk stalls, and a read can
-//! return a wrong bit.
+//! return a wrong bit. The files can also be damaged for good.
 
 use super::heap::outside;
 use shoal_state_machine::Rng;
@@ -12,6 +12,8 @@ const STALL_SHARE: u64 = 500;
 const STALL_MAX_US: u64 = 100_000;
 /// One in this many transfers is followed by a damaged read. The node reads again, and gets the right bytes.
 const DAMAGED_SHARE: u64 = 50;
+/// Lasting damage changes one in about this many bytes, so it hits most records.
+const DAMAGE_DISTANCE_BYTES: usize = 40;
 
 pub(super) struct TierDisk {
     pub disk: TestDisk,
@@ -23,6 +25,10 @@ pub(super) struct TierDisk {
 impl TierDisk {
     pub fn new(seed: u64) -> Self {
         Self { disk: TestDisk::with_runner(|work| outside(work)), rng: Rng::new(seed), next_us: None }
+    }
+
+    pub fn damage(&mut self) {
+        self.disk.damage_files(|| 1 + self.rng.index(2 * DAMAGE_DISTANCE_BYTES));
     }
 
     /// Ends some of the running transfers, if their time has come.

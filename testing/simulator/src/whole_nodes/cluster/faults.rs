@@ -1,6 +1,6 @@
 //! The effects of faults on processes, disks and the network.
 
-use super::{Cluster, Event, Member};
+use super::{Cluster, Event, Member, Program};
 use crate::circumstances::Circumstance;
 use crate::whole_nodes::bus::Bus;
 use crate::whole_nodes::clients::Clients;
@@ -10,6 +10,8 @@ use shoal_cluster::view::ViewRole;
 
 /// The time after which a process that has ended by itself starts again.
 pub(super) const RESTART_US: u64 = 500_000;
+/// The longest time for which a node runs with a damaged disk tier.
+const DAMAGED_MAX_US: u64 = 30_000;
 /// No run lasts this long.
 const FOR_GOOD_US: u64 = 24 * 3600 * 1_000_000;
 
@@ -41,7 +43,12 @@ impl Cluster {
     pub(super) fn cause(&mut self, fault: Fault, nodes: &[usize], for_us: u64) {
         let until_us = self.network.now_us() + for_us;
         self.journal.record_event(fault.circumstance());
+        // The watch of the holdings would read the damaged values too.
+        let may_damage_tier = self.settings.has_disk_tier() && self.holdings.is_none();
         match fault {
+            Fault::Kill if may_damage_tier && self.network.rng.chance(1, 2) => {
+                nodes.iter().for_each(|&node| self.damage_tier(node, for_us));
+            }
             Fault::Kill
             | Fault::PowerCut
             | Fault::LoseKeys
@@ -136,6 +143,44 @@ impl Cluster {
             _ => return,
         }
         self.journal.count("damaged directories", 1);
+    }
+
+    pub(super) fn has_damaged_tier(&self) -> bool {
+        self.members
+            .iter()
+            .flat_map(|member| &member.process)
+            .any(|process| process.damaged_until_us.is_some())
+    }
+
+    /// Handles a node that has ended by itself in this life, because it could not read a cold value.
+    pub(super) fn handle_unreadable_value(&mut self, node: usize, life: u64, reason: &str) {
+        self.record(|| format!("n{node} cannot read a cold value: {reason}"));
+        self.journal.count("ends at damaged tiers", 1);
+        if self.members[node].life == life && !self.end_damaged(node) {
+            self.journal.fail(format!("n{node} ends although its tier is intact: {reason}"));
+            self.crash(node, Fault::Kill, RESTART_US);
+        }
+    }
+
+    /// Returns false if the node has no process with a damaged disk tier.
+    pub(super) fn end_damaged(&mut self, node: usize) -> bool {
+        let Some(until_us) = self.members[node].process.as_ref().and_then(|own| own.damaged_until_us) else {
+            return false;
+        };
+        self.crash(node, Fault::Kill, until_us.saturating_sub(self.network.now_us()));
+        true
+    }
+
+    /// Takes the place of a kill, because the node must end as soon as it reads a cold value.
+    fn damage_tier(&mut self, node: usize, down_us: u64) {
+        let now_us = self.network.now_us();
+        let Some(process) = &mut self.members[node].process else { return };
+        let Some(Program::Node(executor)) = &mut process.executor else {
+            return self.crash(node, Fault::Kill, down_us);
+        };
+        executor.damage_tier();
+        process.damaged_until_us.get_or_insert(now_us + down_us);
+        self.schedule(now_us + down_us.min(DAMAGED_MAX_US), Event::EndDamaged(node));
     }
 
     fn signal(&mut self, node: usize, fault: Fault, for_us: u64) {

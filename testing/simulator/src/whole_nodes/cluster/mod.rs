@@ -14,7 +14,7 @@ use super::files::{CONFIGURATION_FILE, Files};
 use super::heap::Account;
 use super::journal::Journal;
 use super::network::{Actor, Network};
-use super::plan::{Fault, Settings, Topology, Values};
+use super::plan::{Fault, Settings, Topology};
 use super::sabotage::Sabotage;
 use super::watcher::{Watcher, ready_states};
 use crate::addresses::address;
@@ -72,8 +72,6 @@ struct Member {
     /// The number of processes that have ended.
     life: u64,
     crowded_until_us: u64,
-    /// The balance of its account at the start of the process.
-    idle_bytes: i64,
 }
 
 struct Process {
@@ -91,6 +89,8 @@ struct Process {
     /// After SIGTERM: how long the node stays down.
     terminated_for_us: Option<u64>,
     has_signal: bool,
+    /// After damage to its disk tier: the time at which the node starts again.
+    damaged_until_us: Option<u64>,
     /// The number of turns since the executor has last had nothing to do.
     busy_turns: u32,
 }
@@ -102,8 +102,14 @@ enum Program {
 
 #[derive(Debug)]
 enum Event {
-    Fault { fault: Fault, nodes: Vec<usize>, for_us: u64 },
+    Fault {
+        fault: Fault,
+        nodes: Vec<usize>,
+        for_us: u64,
+    },
     Start(usize),
+    /// Kills a process that has not noticed the damage to its disk tier.
+    EndDamaged(usize),
     NetworkRecovers,
     DiskRecovers(usize),
 }
@@ -250,7 +256,8 @@ impl Cluster {
     /// Lets time pass.
     pub fn run_for(&mut self, time_us: u64) -> Result<(), String> {
         self.run_until(self.network.now_us() + time_us, |_| None::<()>);
-        if self.network.now_us() >= self.next_verdict_us {
+        // A sample could read a damaged value outside of a turn.
+        if self.network.now_us() >= self.next_verdict_us && !self.has_damaged_tier() {
             self.next_verdict_us = self.network.now_us() + VERDICT_INTERVAL_US;
             super::verdict::check(self).unwrap_or_else(|text| self.journal.fail(text));
         }
@@ -292,11 +299,11 @@ impl Cluster {
     /// The memory that a process has allocated since its start. Without a limit the number is fixed, because
     /// it varies a little with the earlier runs of the thread.
     pub fn used_memory_of(&self, node: usize) -> u64 {
-        let Member { files, idle_bytes, .. } = &self.members[node];
-        if self.settings.values != Values::NearLimit {
+        let files = &self.members[node].files;
+        if !self.settings.values.has_limit() {
             return files.host.facts.used_memory_bytes;
         }
-        files.encoder_bytes.saturating_add_signed(Account::of_node(node).balance_bytes() - idle_bytes)
+        files.encoder_bytes.saturating_add_signed(Account::of_node(node).used_bytes())
     }
 
     /// Returns the nodes that were part of a takeover since the last call, without those that the operator has forced.
@@ -325,6 +332,7 @@ impl Cluster {
                 Event::Fault { fault, nodes, for_us } => self.cause(fault, &nodes, for_us),
                 Event::Start(node) if !self.members[node].is_present => {}
                 Event::Start(node) => self.start(node).unwrap_or_else(|text| self.fail(node, &text)),
+                Event::EndDamaged(node) => _ = self.end_damaged(node),
                 Event::DiskRecovers(node) => self.members[node].files.fillers -= 1,
                 Event::NetworkRecovers => self.network.quality = Quality::good(),
             }
@@ -366,6 +374,11 @@ impl Cluster {
         };
         drop(charging);
         self.running = outer;
+        if let Program::Node(executor) = &executor
+            && let Some(reason) = executor.given_up()
+        {
+            return self.handle_unreadable_value(node, life, reason);
+        }
         if let Program::Node(executor) = &executor
             && let Some(keys) = executor.keyspace().filter(|_| self.members[node].life == life)
         {
@@ -417,7 +430,7 @@ impl Cluster {
             });
             (Program::Node(Box::new(executor)), bus)
         };
-        member.idle_bytes = Account::of_node(node).balance_bytes();
+        Account::of_node(node).mark_idle();
         member.process = Some(Process {
             bus,
             executor: Some(program),
@@ -429,6 +442,7 @@ impl Cluster {
             executor_sleeps_until_us: 0,
             terminated_for_us: None,
             has_signal: false,
+            damaged_until_us: None,
             busy_turns: 0,
         });
         for actor in [Actor::Bus(node), Actor::Executor(node)] {

@@ -1,6 +1,6 @@
 //! Names the settings, faults and steps of a plan for the list of [pairs that have met](crate::circumstances).
 
-use super::{Durability, Fault, Settings, Step, Storage, Topology, Values};
+use super::{Durability, Fault, Settings, Step, Storage, Topology};
 use crate::circumstances::Circumstance;
 
 impl Settings {
@@ -16,8 +16,8 @@ impl Settings {
             (self.contents.has_modules && self.topology == Topology::Cluster, Circumstance::Search),
             (self.contents.has_expiry, Circumstance::Expiry),
             (self.contents.has_backup_marks, Circumstance::BackupMarks),
-            (self.values == Values::NearLimit, Circumstance::MemoryLimit),
-            (self.directives.contains(&super::DISK_TIER[0]), Circumstance::DiskTier),
+            (self.values.has_limit(), Circumstance::MemoryLimit),
+            (self.has_disk_tier(), Circumstance::DiskTier),
             (self.has_slow_replicas, Circumstance::SlowReplicas),
             (self.databases() > 1, Circumstance::Databases),
         ];

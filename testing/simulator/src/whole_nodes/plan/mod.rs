@@ -6,7 +6,7 @@ mod outages;
 mod spanning;
 mod varied;
 
-use super::ballast::LIMIT_BYTES;
+use super::ballast::{LIMIT_BYTES, TIER_LIMIT_BYTES};
 use super::clients::{Clients, TIMEOUT_US};
 use super::history::Promise;
 use super::ordering::Pace;
@@ -48,7 +48,7 @@ const FEW_CLIENTS: (&str, &str) = ("maxclients", "200");
 const SPLIT: (&str, &str) = ("cluster-forwarding-split", "yes");
 const TWO_DATABASES: (&str, &str) = ("cluster-databases", "2");
 /// Each value becomes cold after each use. The files are so small that compaction runs often.
-const DISK_TIER: [(&str, &str); 3] =
+pub(super) const DISK_TIER: [(&str, &str); 3] =
     [("disk-tier-dir", "tier"), ("disk-tier-size", "1mb"), ("disk-tier-eager", "yes")];
 
 #[derive(Clone, Debug)]
@@ -107,6 +107,8 @@ pub(super) enum Values {
     Uneven,
     /// The nodes also have a memory limit, and one value takes most of it.
     NearLimit,
+    /// The values exceed the memory limit, and the disk tier moves them only when that is necessary.
+    BeyondLimit,
 }
 
 /// The value of the directive `durability`.
@@ -252,8 +254,11 @@ impl Plan {
         // Small nodes give even short lists and streams inner nodes to compress.
         settings.directives.push(("list-max-listpack-size", pick(compression, &["-2", "1", "3"])));
         settings.directives.push(("stream-node-max-entries", pick(compression, &["100", "1", "3"])));
-        if Rng::new(seed ^ 0x636f_6c64).chance(1, 4) {
+        if draws_disk_tier(seed) {
             settings.directives.extend(DISK_TIER);
+            if settings.values == Values::NearLimit && compression.chance(1, 2) {
+                settings.values = Values::BeyondLimit;
+            }
         }
         if rng.chance(1, 2) {
             settings.directives.push(TWO_DATABASES);
@@ -264,6 +269,17 @@ impl Plan {
         let sizes = vec![settings.replicas + 1; settings.shards];
         let episodes = (0..EPISODES).map(|_| Dice::new(&settings, &sizes, rng).episode()).collect();
         Self { settings, episodes, promise }
+    }
+}
+
+/// Whether the whole nodes of this seed have a disk tier.
+pub fn draws_disk_tier(seed: u64) -> bool {
+    Rng::new(seed ^ 0x636f_6c64).chance(1, 4)
+}
+
+impl Values {
+    pub fn has_limit(self) -> bool {
+        matches!(self, Self::NearLimit | Self::BeyondLimit)
     }
 }
 
@@ -292,6 +308,10 @@ impl Settings {
     /// The number of databases with keys.
     pub fn databases(&self) -> usize {
         1 + usize::from(self.directives.contains(&TWO_DATABASES))
+    }
+
+    pub fn has_disk_tier(&self) -> bool {
+        self.directives.contains(&DISK_TIER[0])
     }
 
     pub fn forwards(&self) -> bool {
@@ -337,6 +357,10 @@ impl Settings {
             Values::NearLimit => {
                 format!("maxmemory {LIMIT_BYTES}\nrepl-backlog-size 16kb\nrdbcompression no\n")
             }
+            Values::BeyondLimit => format!(
+                "maxmemory {TIER_LIMIT_BYTES}\nrepl-backlog-size 16kb\nrdbcompression no\ndisk-tier-size 32mb\n\
+                 disk-tier-eager no\n"
+            ),
             Values::Small | Values::Uneven => String::new(),
         };
         let user = if self.forwards() { format!("user {} {}\n", USER.0, USER.1) } else { String::new() };
@@ -433,6 +457,9 @@ impl<'a> Dice<'a> {
             6 => Some(Step::Command(primary, "CLUSTER CANCELSLOTMIGRATIONS")),
             7 | 8 if storage == Storage::Snapshots => Some(Step::Command(self.anyone(), "BGSAVE")),
             7 | 8 => Some(Step::Command(self.anyone(), "BGREWRITEAOF")),
+            9 if lossy.is_none() && self.settings.has_disk_tier() => {
+                Some(Step::Command(self.replica(), "CLIENT KILL TYPE master"))
+            }
             _ => None,
         });
         steps
