@@ -34,7 +34,11 @@ pub struct Options {
     /// smaller cluster. Does not need root
     #[arg(long, group = "production", conflicts_with_all = ["seconds", "spanning", "experiment", "proxy", "tls"])]
     libraries: bool,
-    /// The number of faults [default: 50 with --queues, 30 with --tools, 20 with --libraries]
+    /// Instead, fill that cluster with five times its memory, kill its nodes, add a shard and restore a backup. Does not need
+    /// root
+    #[arg(long, group = "production", conflicts_with_all = ["seconds", "durability", "spanning", "experiment", "proxy", "tls"])]
+    disk_tier: bool,
+    /// The number of faults [default: 50 with --queues, 30 with --tools, otherwise 20]
     #[arg(long, value_name = "N", requires = "production")]
     kills: Option<u64>,
     /// Let the clients use a proxy in front of the cluster
@@ -63,6 +67,7 @@ pub fn run(options: Options) -> Outcome<()> {
         queues,
         tools,
         libraries,
+        disk_tier,
         kills,
         proxy,
         tls,
@@ -84,6 +89,7 @@ pub fn run(options: Options) -> Outcome<()> {
         .args(queues.then_some("--queues"))
         .args(tools.then_some("--tools"))
         .args(libraries.then_some("--libraries"))
+        .args(disk_tier.then_some("--disk-tier"))
         .args(kills.map(|count| ["--kills".to_owned(), count.to_string()]).into_iter().flatten())
         .args(proxy.then_some("--proxy"))
         .args(tls.then_some("--tls"))

@@ -17,11 +17,13 @@
 //!
 //! The module [`strict`] has the runs for the directive `durability`, which allow no loss at a failover. The module
 //! [`queues`] has a run of its own, for workers on forwarding ports, and [`tools`] has one for a backup and a standby.
-//! The run of [`libraries`] compares real workers on a forwarding port with those on one Redis.
+//! The run of [`libraries`] compares real workers on a forwarding port with those on one Redis, and that of
+//! [`disk_tier`] has more data than memory.
 
 pub mod client;
 pub mod cluster;
 pub mod disk;
+pub mod disk_tier;
 pub mod faults;
 pub mod libraries;
 pub mod load;

@@ -7,7 +7,7 @@ use shoal_chaos::network::Network;
 use shoal_chaos::run::{Settings, run};
 use shoal_chaos::strict::porcupine;
 use shoal_chaos::variety::Variety;
-use shoal_chaos::{libraries, queues, tools};
+use shoal_chaos::{disk_tier, libraries, queues, tools};
 use shoal_state_machine::Rng;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const USAGE: &str = "Usage: shoal-chaos --program PATH [--seed S] [--seconds N] [--nodes N] [--clients N] [--proxy] [--tls] [--keep]
                    [--durability async|replicated|disk] [--spanning] [--experiment [--replicas 1|2]]
-       shoal-chaos --program PATH --queues|--tools|--libraries [--kills N] [--seed S] [--keep]
+       shoal-chaos --program PATH --queues|--tools|--libraries|--disk-tier [--kills N] [--seed S] [--keep]
 
 Runs a cluster of PATH, each node in a network namespace, under faults and load, and compares in the end. Takes root's
 rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.
@@ -30,11 +30,14 @@ and XREADGROUP must lose no job without an error. It needs user namespaces, but 
 may set data aside or list a loss, no tool may end, and both must have all confirmed writes.
 --libraries lets Celery, BullMQ and other libraries work on that cluster, and kills or freezes a primary N times, by default 20. Each
 library must survive if it survives the same faults of one Redis. With --durability async, the cluster has only six nodes
-and is not durable. It needs Python, Node.js and micromamba.";
+and is not durable. It needs Python, Node.js and micromamba.
+--disk-tier fills that cluster with five times its memory, kills a node N times, by default 20, adds a shard and restores a backup.
+No confirmed write may be lost.";
 
 const DEFAULT_KILLS: u64 = 50;
 const DEFAULT_FAULTS_WITH_TOOLS: u64 = 30;
 const DEFAULT_FAULTS_WITH_LIBRARIES: u64 = 20;
+const DEFAULT_KILLS_WITH_DISK_TIER: u64 = 20;
 /// The options of `unshare` for a run on the production set-up. The end of its first process ends all others.
 const NAMESPACES: [&str; 7] =
     ["--user", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
@@ -53,6 +56,7 @@ enum Workload {
     Queues,
     Tools,
     Libraries,
+    DiskTier,
 }
 
 fn main() -> ExitCode {
@@ -77,6 +81,10 @@ fn main() -> ExitCode {
             Some(Workload::Libraries) => {
                 let faults = arguments.kills.unwrap_or(DEFAULT_FAULTS_WITH_LIBRARIES);
                 libraries::run(settings, directory, faults, say)
+            }
+            Some(Workload::DiskTier) => {
+                let kills = arguments.kills.unwrap_or(DEFAULT_KILLS_WITH_DISK_TIER);
+                disk_tier::run(&settings.program, directory, settings.seed, kills, say)
             }
             None => run(settings, prefix, directory, say),
         }
@@ -131,6 +139,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--queues" => arguments.workload = Some(Workload::Queues),
             "--tools" => arguments.workload = Some(Workload::Tools),
             "--libraries" => arguments.workload = Some(Workload::Libraries),
+            "--disk-tier" => arguments.workload = Some(Workload::DiskTier),
             "--kills" => arguments.kills = Some(number(value()?)?),
             "--keep" => settings.keep = true,
             "--inside" => arguments.inside = Some((value()?.clone(), value()?.into())),
@@ -203,7 +212,7 @@ fn outside(words: &[String], arguments: &Arguments) -> Result<(), String> {
     let settings = &arguments.settings;
     let is_production = arguments.workload.is_some();
     if arguments.kills.is_some() && !is_production {
-        return Err("--kills needs --queues, --tools or --libraries".to_owned());
+        return Err("--kills needs --queues, --tools, --libraries or --disk-tier".to_owned());
     }
     if matches!(arguments.workload, Some(Workload::Libraries)) {
         libraries::install()?;

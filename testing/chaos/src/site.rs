@@ -14,6 +14,8 @@ use std::time::Duration;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(180);
 const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
+/// The machines of a fourth shard. Each has one node.
+const FURTHER_HOSTS: [&str; 3] = ["127.0.0.4", "127.0.0.5", "127.0.0.6"];
 const PORTS: [u16; 3] = [7000, 7001, 7002];
 const FORWARDING_PORTS: [u16; 3] = [8000, 8001, 8002];
 const OPTIONS: &str = "--shards 3 --replicas 2 --durable --forwarding --maxmemory 75% --metrics-port 9121";
@@ -26,6 +28,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(crate) struct Site {
     program: PathBuf,
+    directory: PathBuf,
     /// The directory and the `shoal up` of each machine.
     machines: Vec<(PathBuf, Daemon)>,
 }
@@ -53,24 +56,55 @@ impl Site {
         Self::start_with(program, directory, ASYNC_OPTIONS)
     }
 
+    /// Gives each node this memory, and a disk tier.
+    pub fn start_with_disk_tier(program: &Path, directory: &Path, memory_bytes: u64) -> Outcome<Self> {
+        Self::start_with(program, directory, &format!("--shards 3 {}", tier_options(memory_bytes)))
+    }
+
+    /// Starts three more machines with a disk tier, and lets the cluster begin to fill a fourth shard.
+    pub fn add_shard(&mut self, memory_bytes: u64) -> Outcome<()> {
+        self.start_machines(FURTHER_HOSTS, &format!("--shards 4 --nodes 1 {}", tier_options(memory_bytes)))?;
+        self.run_tool(&["cli", "--cluster", "goal", &nodes()[0].to_string(), "--cluster-shards", "4"])?;
+        Ok(wait_for("the fourth shard has slots", LIMIT, || {
+            let is_further = |share: &Share| FURTHER_HOSTS.contains(&share.primary.host.as_str());
+            shares().is_ok_and(|shares| shares.iter().any(is_further))
+        })?)
+    }
+
+    /// Runs a command of `shoal` with the password.
+    pub fn run_tool(&self, words: &[&str]) -> Outcome<()> {
+        let mut command = Command::new(&self.program);
+        command.args(words).current_dir(&self.directory).env("REDISCLI_AUTH", PASSWORD);
+        let finished = process::caught(&mut command, LIMIT)?;
+        if finished.success {
+            Ok(())
+        } else {
+            Err(format!("shoal {} fails:\n{}", words.join(" "), finished.output))
+        }
+    }
+
     fn start_with(program: &Path, directory: &Path, options: &str) -> Outcome<Self> {
         process::run(Command::new("ip").args(["link", "set", "lo", "up"]))?;
         // Each machine has its own working directory.
         let program =
-            &std::path::absolute(program).map_err(|error| format!("{}: {error}", program.display()))?;
-        let start = |host: &str| {
-            let directory = directory.join(host);
+            std::path::absolute(program).map_err(|error| format!("{}: {error}", program.display()))?;
+        let mut site = Self { program, directory: directory.to_owned(), machines: Vec::new() };
+        site.start_machines(HOSTS, options)?;
+        site.wait_until_well()?;
+        Ok(site)
+    }
+
+    fn start_machines(&mut self, hosts: [&str; 3], options: &str) -> Outcome<()> {
+        for host in hosts {
+            let directory = self.directory.join(host);
             std::fs::create_dir(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-            let mut command = Command::new(program);
+            let mut command = Command::new(&self.program);
             command.args(["up", "--join", &HOSTS.join(","), "--address", host]).args(options.split(' '));
             command.env("SHOAL_CLUSTER_SECRET", "the secret of this test").env("SHOAL_PASSWORD", PASSWORD);
             let supervisor = Daemon::spawn(command.current_dir(&directory), &directory.join("output"))?;
-            Ok((directory, supervisor))
-        };
-        let machines = HOSTS.into_iter().map(start).collect::<Outcome<_>>()?;
-        let site = Self { program: program.to_owned(), machines };
-        site.wait_until_well()?;
-        Ok(site)
+            self.machines.push((directory, supervisor));
+        }
+        Ok(())
     }
 
     /// Waits until `shoal status` is content on all machines.
@@ -168,6 +202,13 @@ pub(crate) fn enter(rng: &mut Rng) -> Option<Client> {
         client.run(&["CLIENT", "CAPA", "errors"]).ok()?;
     }
     Some(client)
+}
+
+fn tier_options(memory_bytes: u64) -> String {
+    format!(
+        "--replicas 2 --durable --forwarding --maxmemory {memory_bytes} --disk-tier {}",
+        16 * memory_bytes
+    )
 }
 
 fn connect(host: &str, port: u16) -> Option<Client> {
