@@ -2,7 +2,7 @@
 //! written.
 //!
 //! ```text
-//! libraries ──▶ Redis ──▶ datasets: files of commands ──▶ memory, cache, queues ──▶ tables
+//! libraries ──▶ Redis ──▶ datasets: files of commands ──▶ memory, disk_tier, cache, queues ──▶ tables
 //! ```
 //!
 //! All figures are the memory or the CPU time of a server. The speed of this client does not count, so the
@@ -10,6 +10,7 @@
 
 mod cache;
 mod datasets;
+mod disk_tier;
 mod memory;
 mod queues;
 
@@ -45,6 +46,8 @@ pub struct Options {
 enum Part {
     /// The memory of each dataset, beside Redis and Valkey
     Memory,
+    /// The memory and the files of all datasets with a disk tier
+    DiskTier,
     /// The CPU time of a write to a full cache
     Cache,
     /// The CPU time of a short queue and of a consumer group
@@ -66,6 +69,10 @@ pub fn run(options: Options) -> Outcome<()> {
         println!("{}", memory::table(&usages)?);
         rows.extend(memory::rows(&usages));
     }
+    if is_selected(Part::DiskTier) {
+        eprintln!("measuring disk-tier…");
+        rows.extend(disk_tier::measure(&binary, &datasets)?);
+    }
     Core::Load.enter();
     if is_selected(Part::Cache) {
         eprintln!("measuring cache…");
@@ -86,7 +93,14 @@ pub fn run(options: Options) -> Outcome<()> {
 /// Starts Shoal with or without `value-compression`.
 fn start_shoal(binary: &str, core: Core, compresses: bool) -> Outcome<Server> {
     let setting = if compresses { "yes" } else { "no" };
-    let arguments = ["--value-compression", setting, "--enable-debug-command", "yes"];
+    let arguments = [
+        "--value-compression",
+        setting,
+        "--enable-debug-command",
+        "yes",
+        "--enable-protected-configs",
+        "yes",
+    ];
     Server::start_with(Kind::Shoal, binary, core, &arguments)
 }
 

@@ -16,6 +16,7 @@ mod cluster;
 mod commands;
 pub mod compression;
 mod costs;
+mod disk_tier;
 mod durability;
 mod elements;
 mod everysec;
@@ -106,6 +107,8 @@ pub struct Size {
     /// The duration of `churn`, and its `maxmemory`.
     pub churn: Duration,
     pub churn_mib: u64,
+    /// The keys of the parts about the disk tier.
+    pub tier_keys: u64,
     /// The files of `records`, with one JSON object in each line.
     pub records: &'static [PathBuf],
     /// The path of RedisTimeSeries, for `series`.
@@ -134,6 +137,7 @@ const FULL: Size = Size {
     trace_reads: 2_000_000,
     churn: Duration::from_secs(30 * 60),
     churn_mib: 1024,
+    tier_keys: 1_000_000,
     records: &[],
     timeseries_module: None,
 };
@@ -160,6 +164,7 @@ const QUICK: Size = Size {
     trace_reads: 200_000,
     churn: Duration::from_secs(20),
     churn_mib: 128,
+    tier_keys: 1_000_000,
     records: &[],
     timeseries_module: None,
 };
@@ -169,6 +174,8 @@ const QUICK: Size = Size {
 enum Peers {
     Servers(&'static [Kind]),
     Twemproxy,
+    /// Kvrocks, and memcached with its extstore.
+    DiskStores,
     /// Shoal, built with the profile `dist`.
     Dist,
 }
@@ -193,7 +200,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 41] = [
+const PARTS: [(&str, Measure, Peers); 44] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -232,6 +239,9 @@ const PARTS: [(&str, Measure, Peers); 41] = [
     ("defrag", Measure::One(fragments::measure_deletions), NEWEST),
     ("snapshots", Measure::One(snapshots::measure), NEWEST),
     ("misses", Measure::One(misses::measure), NEWEST),
+    ("disk-tier", Measure::One(disk_tier::peers::measure), Peers::DiskStores),
+    ("disk-tier-routes", Measure::One(disk_tier::routes::measure), NONE),
+    ("disk-tier-costs", Measure::One(disk_tier::costs::measure), NONE),
     ("churn", Measure::Long(fragments::measure_churn), NEWEST),
     ("hostile", Measure::One(hostile::measure), REDIS),
     ("profiles", Measure::Both(profiles::measure), Peers::Dist),
@@ -263,6 +273,10 @@ pub struct Options {
     /// The duration of the part `churn` [default: 30]
     #[arg(long, value_name = "MINUTES")]
     churn_minutes: Option<u16>,
+    /// The keys of the parts `disk-tier` and `disk-tier-routes`, with 128 MiB of memory for each million. Does
+    /// not change the documents.
+    #[arg(long, value_name = "MILLIONS", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    tier_keys: Option<u16>,
     /// The data sets of the part `records`, with one JSON object in each line
     #[arg(long, value_name = "FILE,FILE", value_delimiter = ',')]
     records: Vec<PathBuf>,
@@ -290,7 +304,8 @@ pub struct Options {
 /// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the
 /// documents.
 pub fn run(options: Options) -> Outcome<()> {
-    let (size, renews_documents) = (options.size(), !options.quick && options.commands.is_empty());
+    let size = options.size();
+    let renews_documents = !options.quick && options.commands.is_empty() && options.tier_keys.is_none();
     let Options { json, only, profile, binary, baseline, dist_binary, render, .. } = options;
     if render {
         return page::write(&results::read()?);
@@ -353,6 +368,7 @@ impl Options {
         if !self.stall_elements.is_empty() {
             size.stall_elements = self.stall_elements.clone().leak();
         }
+        size.tier_keys = self.tier_keys.map_or(size.tier_keys, |millions| u64::from(millions) * 1_000_000);
         size.churn =
             self.churn_minutes.map_or(size.churn, |minutes| Duration::from_secs(u64::from(minutes) * 60));
         size
@@ -375,6 +391,7 @@ impl Peers {
             Self::Twemproxy => {
                 Ok(vec![format!("twemproxy {}", server::version("nutcracker", "nutcracker-")?)])
             }
+            Self::DiskStores => disk_tier::peers::names(),
             Self::Dist => Ok(vec![format!("Shoal {}, profile dist", env!("CARGO_PKG_VERSION"))]),
         }
     }

@@ -4,6 +4,7 @@ use super::server::Server;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_harness::{Outcome, process};
 use shoal_protocol::value::Value;
+use shoal_state_machine::Rng;
 use std::ops::Range;
 use std::process::Command;
 
@@ -20,6 +21,14 @@ const _: () = assert!(VALUE.len() as u64 == VALUE_BYTES);
 /// The request that sets a key. The load generators name the same keys `key:__rand_int__`.
 pub fn set(number: u64) -> Vec<String> {
     vec!["SET".to_owned(), format!("key:{number:012}"), VALUE.to_owned()]
+}
+
+/// Draws a rank below `ranks` by Zipf's law. It inverts the continuous form of the distribution.
+pub fn zipf_rank(random: &mut Rng, ranks: u64, exponent: f64) -> u64 {
+    let uniform = random.next_u64() as f64 / u64::MAX as f64;
+    let power = 1.0 - exponent;
+    let rank = (((ranks as f64).powf(power) - 1.0) * uniform + 1.0).powf(1.0 / power);
+    rank as u64 - 1
 }
 
 /// Connects to a server of this machine. A busy server may take any time for a reply.

@@ -5,7 +5,7 @@
 //! coarse, and their LFU counters hardly decay.
 
 use super::Size;
-use super::loader::connect;
+use super::loader::{connect, zipf_rank};
 use super::report::Row;
 use super::server::{Core, Server};
 use shoal_client::Client;
@@ -66,7 +66,9 @@ fn replay(servers: Vec<Option<Server>>, trace: Trace, reads: u64) -> Outcome<Vec
         servers.into_iter().map(|server| server.map(cache).transpose()).collect::<Outcome<_>>()?;
     let (mut random, value, mut counted) = (Rng::new(1), "x".repeat(VALUE_BYTES), 0);
     for start in (0..reads).step_by(STEP as usize) {
-        let key = |at| format!("key:{:012}", trace(at, reads / PERIODS, zipf_rank(&mut random)));
+        let key = |at| {
+            format!("key:{:012}", trace(at, reads / PERIODS, zipf_rank(&mut random, RANKS, ZIPF_EXPONENT)))
+        };
         let request: Vec<String> =
             ["MGET".to_owned()].into_iter().chain((start..start + STEP).map(key)).collect();
         let weight = u64::from(start >= reads / 4);
@@ -101,11 +103,4 @@ fn read_through(client: &mut Client, request: &[String], value: &str) -> Outcome
         }
     }
     Ok(misses)
-}
-
-/// Draws a rank below [`RANKS`], by inverting the continuous form of the distribution.
-fn zipf_rank(random: &mut Rng) -> u64 {
-    let (uniform, power) = (random.next_u64() as f64 / u64::MAX as f64, 1.0 - ZIPF_EXPONENT);
-    let rank = (((RANKS as f64).powf(power) - 1.0) * uniform + 1.0).powf(1.0 / power);
-    rank as u64 - 1
 }

@@ -197,6 +197,10 @@ impl Server {
         self.named(text.parse().map_err(|_| format!("INFO has no number {field}")))
     }
 
+    pub fn process_id(&self) -> u32 {
+        self.process.id()
+    }
+
     pub fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -258,8 +262,13 @@ impl Server {
 
     /// The highest value of its resident memory so far, in bytes.
     pub fn peak_bytes(&self) -> u64 {
-        memory_of(self.process.id(), "VmHWM:")
+        peak_bytes(self.process.id())
     }
+}
+
+/// The highest resident memory of a process so far, in bytes.
+pub fn peak_bytes(process: u32) -> u64 {
+    memory_of(process, "VmHWM:")
 }
 
 /// The resident memory of a process in bytes.
