@@ -74,6 +74,8 @@ fn files(records: &[Record<'_>]) -> Outcome<Vec<(String, String)>> {
             ("collections", table_of(records, "collections")),
             ("charts", images.join("\n")),
             ("compression", table(&compression)),
+            ("disk-tier", table_of(records, "disk-tier")),
+            ("disk-tier-routes", table_of(records, "disk-tier-routes")),
             ("workloads", table_of(records, "workloads")),
             ("headline", headline(records)),
             ("failover", table_of(records, "failover")),

@@ -17,7 +17,7 @@ use shoal_system::page_cache;
 use shoal_system::processors::{Work, run_as};
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -53,7 +53,9 @@ struct Shared {
 /// reads for as long as it needs.
 #[derive(Default)]
 struct ReadDelay {
-    duration: Mutex<Duration>,
+    delay_us: AtomicU32,
+    /// Only a delayed read takes it, because a forked child must not need a lock.
+    change: Mutex<()>,
     has_changed: Condvar,
 }
 
@@ -102,7 +104,7 @@ impl TierDisk {
     }
 
     pub fn configure(&self, config: &Config) {
-        self.0.read_delay.set(Duration::from_micros(config.disk_tier_read_delay_us.into()));
+        self.0.read_delay.set(config.disk_tier_read_delay_us);
         page_cache::set_scarce(config.disk_tier_size_bytes > 0);
     }
 
@@ -267,16 +269,19 @@ impl WriterJob {
 }
 
 impl ReadDelay {
-    fn set(&self, duration: Duration) {
-        *lock(&self.duration) = duration;
+    fn set(&self, delay_us: u32) {
+        let _guard = lock(&self.change);
+        self.delay_us.store(delay_us, Ordering::Relaxed);
         self.has_changed.notify_all();
     }
 
     fn pass(&self) {
-        let guard = lock(&self.duration);
-        let duration = *guard;
-        if !duration.is_zero() {
-            drop(self.has_changed.wait_timeout_while(guard, duration, |present| *present == duration));
+        let present_us = || self.delay_us.load(Ordering::Relaxed);
+        if let delay_us @ 1.. = present_us() {
+            let delay = Duration::from_micros(delay_us.into());
+            drop(
+                self.has_changed.wait_timeout_while(lock(&self.change), delay, |()| present_us() == delay_us),
+            );
         }
     }
 }

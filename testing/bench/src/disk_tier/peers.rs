@@ -68,7 +68,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let shoal = data.start_shoal(binary, &[])?;
     let refused = target_of(&shoal).fill(0..data.keys)?;
     let lost = target_of(&shoal).count_missing(data.keys)?;
-    let mut rows = vec![
+    let own_rows = [
         Row::alone(
             "keys lost or refused in a fill at full speed".to_owned(),
             "keys",
@@ -90,13 +90,13 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let contenders = [own, kvrocks.contender(), memcached.contender()];
     let [ours, theirs @ ..] =
         of_each(&contenders, |footprint| Ok(footprint.written_bytes()? as f64 / data.value_bytes() as f64))?;
-    rows.push(Row::below(
+    let mut rows = vec![Row::below(
         "written bytes per byte of a fill".to_owned(),
         "bytes",
         ours,
         theirs,
         FILL_WRITTEN_MAX,
-    ));
+    )];
     let drop_caches = || contenders[1..].iter().for_each(|peer| peer.footprint.drop_cache());
     drop_caches();
     for case in &CASES {
@@ -105,6 +105,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let [ours, theirs @ ..] = of_each(&contenders, |footprint| Ok(footprint.memory_bytes()? as f64 / MIB))?;
     let name = "memory with the page cache, in the fill and the reads".to_owned();
     rows.push(Row::below(name, "MiB", ours, theirs, data.scaled(RESIDENT_MAX_MIB) as f64));
+    rows.extend(own_rows);
     Ok(rows)
 }
 

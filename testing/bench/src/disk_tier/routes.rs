@@ -134,7 +134,10 @@ fn move_slots(binary: &str, data: Data) -> Outcome<[Row; 2]> {
     let source = filled(source, data)?;
     let [sent, received] = memory_of_both(&source, &target, || {
         let mut client = connect(source.port)?;
-        client.run(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "16383", "NODE", &id])?;
+        // A node that gives all 16,384 slots away at once always becomes a replica.
+        client.run(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "0", "NODE", &id])?;
+        await_reply(&source, &["CLUSTER", "NODES"], "connected 1-16383")?;
+        client.run(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "1", "16383", "NODE", &id])?;
         Ok(wait_for("the slots have moved", LIMIT, || {
             client.run(&["DBSIZE"]).is_ok_and(|reply| reply.as_integer() == Some(0))
         })?)
