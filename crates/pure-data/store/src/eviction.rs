@@ -14,6 +14,7 @@ use crate::database::{Sample, Sweep};
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
 use crate::table::{Item, Spot};
+use crate::tier::State;
 use shoal_state_machine::{Now, Rng};
 
 /// The maximum number of candidates.
@@ -22,6 +23,8 @@ const CANDIDATES_MAX: usize = 32;
 /// passes.
 const SAMPLES_MIN: usize = 2;
 const SAMPLES_MAX: usize = 64;
+/// A search for keys that are not cold takes this many times the samples, because most keys can be cold.
+const SPARING_FACTOR: usize = 16;
 /// The number of random bits that decide between equal scores.
 const TIE_BITS: u32 = 16;
 const SCORE_MAX: u64 = u64::MAX >> TIE_BITS;
@@ -71,6 +74,8 @@ pub struct EvictionPool {
     policy: Option<EvictionPolicy>,
     /// The sweep of each database.
     sweeps: Vec<Sweep>,
+    /// The candidates have no cold value.
+    spares_cold: bool,
 }
 
 /// The inputs of a choice besides the data.
@@ -103,7 +108,15 @@ impl EvictionPool {
         }
         let mut adaptive = keyspace.adaptive.take();
         let victim = self.take_candidate(keyspace, context.policy).or_else(|| {
+            // A cold key frees little memory, unless another value can take its place on the disk. A tier
+            // whose disk has lost room gives its keys up in turn with the others, and not all at once.
+            self.spares_cold = keyspace.tier_balance().is_some_and(|balance| {
+                balance.state == State::Failing || balance.is_overfull() && !self.spares_cold
+            });
             self.find_candidates(keyspace, adaptive.as_deref_mut(), context);
+            if self.candidates.is_empty() && std::mem::take(&mut self.spares_cold) {
+                self.find_candidates(keyspace, adaptive.as_deref_mut(), context);
+            }
             self.take_candidate(keyspace, context.policy)
         });
         if let (Some(adaptive), Some(victim)) = (&mut adaptive, &victim) {
@@ -145,16 +158,15 @@ impl EvictionPool {
         let mut samples = Vec::new();
         let mut best = Vec::new();
         let mut most_samples = 0;
-        // The room that a cold key frees on a failing disk is of no use, and it frees little memory.
-        let spares_cold = keyspace.tier().is_some_and(|tier| tier.error().is_some());
+        let drawn = if self.spares_cold { count * SPARING_FACTOR } else { count };
         for (index, database) in keyspace.databases().enumerate().filter(|(_, database)| !database.is_empty())
         {
             self.sweeps.resize_with(self.sweeps.len().max(index + 1), Sweep::default);
             samples.clear();
             samples.reserve(count + count / 8);
-            database.sample(&mut self.sweeps[index], count, policy.volatile_only, &mut samples);
+            database.sample(&mut self.sweeps[index], drawn, policy.volatile_only, &mut samples);
             let keys_per_sample = database.len() as f32 / samples.len() as f32;
-            if spares_cold && samples.iter().any(|sample| sample.entry.cold().is_none()) {
+            if self.spares_cold {
                 samples.retain(|sample| sample.entry.cold().is_none());
             }
             most_samples = most_samples.max(samples.len());

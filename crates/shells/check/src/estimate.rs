@@ -28,6 +28,7 @@ pub(crate) struct Estimate {
     /// The memory and the records if each value is in the disk tier that can be, without compression.
     resident_bytes: u64,
     record_bytes: u64,
+    largest_record_bytes: u64,
 }
 
 impl Estimate {
@@ -77,7 +78,9 @@ impl Estimate {
                 let cold = entry.with_plain(ColdSize::of);
                 self.plain_bytes += plain_bytes + TABLE_BYTES;
                 self.resident_bytes += cold.map_or(plain_bytes, |cold| cold.memory_bytes) + TABLE_BYTES;
-                self.record_bytes += cold.map_or(0, |cold| cold.record_bytes);
+                let record_bytes = cold.map_or(0, |cold| cold.record_bytes);
+                self.record_bytes += record_bytes;
+                self.largest_record_bytes = self.largest_record_bytes.max(record_bytes);
                 self.compressed_bytes += entry.size_bytes(0) as u64 + TABLE_BYTES;
             });
             drop(keys.database_mut(index).clear());
@@ -89,7 +92,7 @@ impl Estimate {
             "plain_bytes": self.plain_bytes,
             "compressed_bytes": self.compressed_bytes,
             "disk_tier_memory_bytes": tier::limit_for(self.resident_bytes),
-            "disk_tier_size_bytes": tier::size_for(self.record_bytes),
+            "disk_tier_size_bytes": tier::size_for(self.record_bytes, self.largest_record_bytes),
         })
     }
 
@@ -98,7 +101,7 @@ impl Estimate {
         let plain = mebibytes(self.plain_bytes);
         let compressed = mebibytes(self.compressed_bytes);
         let resident = mebibytes(tier::limit_for(self.resident_bytes));
-        let disk = mebibytes(tier::size_for(self.record_bytes));
+        let disk = mebibytes(tier::size_for(self.record_bytes, self.largest_record_bytes));
         format!(
             "[info] Shoal needs about {plain:.1} MiB for these keys, or {compressed:.1} MiB with value-compression.\n\
              [info] With the disk tier, it needs at least {resident:.1} MiB of memory and a disk-tier-size of {disk:.1} MiB.\n\

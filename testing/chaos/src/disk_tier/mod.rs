@@ -51,7 +51,7 @@ pub fn run(program: &Path, directory: &Path, seed: u64, kills: u64, say: impl Fn
     Ok(())
 }
 
-/// The fourth shard is ordered after half of the kills, so the next one meets its moving slots.
+/// The fourth shard is ordered after half of the kills. These continue as soon as it has its first slots.
 fn cause_faults(site: &mut Site, kills: u64, rng: &mut Rng, say: impl Fn(&str)) -> Outcome<()> {
     for kill in 1..=kills {
         if kill == kills.div_ceil(2) {

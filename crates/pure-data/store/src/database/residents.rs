@@ -8,6 +8,9 @@ use crate::entry::{Entry, Flat};
 use crate::table::Item;
 use std::ops::Range;
 
+/// The longest text of an integer with 64 bits.
+const INTEGER_MAX_BYTES: usize = 20;
+
 #[derive(Debug)]
 pub(crate) struct Residents {
     /// The number of the database in its records. It stays when databases are swapped.
@@ -85,8 +88,13 @@ impl Residents {
 
     fn enter(&mut self, entry: &mut Entry) {
         let is_short = entry.compressed().is_none_or(|own| own.plain_bytes < self.movable_sizes.end);
-        entry.set_movable(is_short && self.movable_sizes.contains(&held_bytes(entry)));
-        self.sums = self.sums.combine(Sums::of(entry), |sum, own| sum + own);
+        let bytes = held_bytes(entry);
+        entry.set_movable(is_short && self.movable_sizes.contains(&bytes));
+        if entry.is_movable() {
+            self.sums.movable_bytes += bytes as u64;
+        } else {
+            self.sums = self.sums.combine(Sums::of(entry), |sum, own| sum + own);
+        }
     }
 }
 
@@ -191,7 +199,14 @@ impl Database {
 }
 
 /// The memory of a value that has one block. It is 0 for other values, and for cold ones.
+#[inline]
 fn held_bytes(entry: &Entry) -> usize {
+    // The header has the length of a string. A shorter one can be an integer, which has no block.
+    if !entry.is_shrunk()
+        && let Some(length) = entry.string_length().filter(|length| *length > INTEGER_MAX_BYTES)
+    {
+        return length;
+    }
     match entry.plain_value() {
         Some(value) => Flat::size_of(value),
         None => entry.compressed().map_or(0, |compressed| compressed.frame.len()),

@@ -1,9 +1,9 @@
 //! The segments of a keyspace, the writes to them, and the room that they may take.
 
-use super::Settings;
 use super::disk::{Disk, Order, Transfer};
 use super::record::{Extent, Owner};
 use super::segment::{Books, Counter, Segment};
+use super::{SIZE_MIN_BYTES, Settings};
 use shoal_compression::Dictionary;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -88,7 +88,8 @@ impl Files {
 
     /// The size of a new segment beside these records.
     pub fn segment_bytes(&self, record_bytes: u64) -> u64 {
-        let max_bytes = (self.room_bytes / SEGMENT_SHARE).min(SEGMENT_MAX_BYTES);
+        // The padding of a smaller segment would look like garbage, so compaction would never end.
+        let max_bytes = (self.room_bytes.max(SIZE_MIN_BYTES) / SEGMENT_SHARE).min(SEGMENT_MAX_BYTES);
         (record_bytes / SEGMENT_SHARE).max(SEGMENT_MIN_BYTES).min(max_bytes)
     }
 

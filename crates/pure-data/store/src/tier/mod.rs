@@ -168,9 +168,9 @@ impl ColdSize {
     }
 }
 
-/// The `disk-tier-size` for records of this size.
-pub fn size_for(record_bytes: u64) -> u64 {
-    record_bytes.div_ceil(files::CAPACITY_FIFTHS) * 5
+/// The `disk-tier-size` for records of this size, of which the largest has `largest_bytes`.
+pub fn size_for(record_bytes: u64, largest_bytes: u64) -> u64 {
+    (record_bytes.div_ceil(files::CAPACITY_FIFTHS) * 5).max(largest_bytes * MOVABLE_MAX_SHARE)
 }
 
 /// The `maxmemory` for keys and resident values of this size.
@@ -202,6 +202,11 @@ impl Balance {
     /// The bytes that further records may have.
     pub fn free_bytes(&self) -> u64 {
         self.capacity_bytes.saturating_sub(self.record_bytes)
+    }
+
+    /// Whether the records exceed the capacity by more than the last one can, because the disk has lost room.
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.record_bytes > self.capacity_bytes + 2 * self.capacity_bytes / MOVABLE_MAX_SHARE
     }
 
     /// Whether the cold values of a second dataset like this one would fit. It gets no memory for values.
@@ -271,8 +276,9 @@ impl Tier {
             false => State::Draining,
             true if files.error().is_some() => State::Failing,
             true if sums.record_bytes >= capacity_bytes => State::Full,
-            true if self.writer.is_held(sums) => State::Held,
-            true => State::Ready,
+            true if !self.writer.lacks_files() => State::Ready,
+            true if files.will_shrink(sums.record_bytes) => State::Held,
+            true => State::Full,
         };
         Balance {
             state,

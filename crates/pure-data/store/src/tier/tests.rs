@@ -359,6 +359,7 @@ fn eviction_spares_the_cold_keys_of_a_failing_tier() {
     let mut rig = Rig::filled(2000);
     rig.disk.set_error(Some("Input/output error"));
     rig.fixture.now_ms += 10_000;
+    rig.run(&["SELECT", "1"]);
     (2000..3500).for_each(|number| rig.set(number));
     rig.move_all();
     let values = rig.balance().values;
@@ -368,6 +369,40 @@ fn eviction_spares_the_cold_keys_of_a_failing_tier() {
         evict_one(&mut rig.fixture, pool, policy(Ranking::LeastRecentlyUsed, false)).unwrap();
     }
     assert_eq!(rig.balance().values, values);
+}
+
+#[test]
+fn a_disk_that_has_lost_room_gives_up_its_keys_in_turn_with_the_others() {
+    let mut rig = Rig::filled(2000);
+    rig.disk.set_room(Some(rig.disk.used_bytes()));
+    rig.rest();
+    rig.fixture.now_ms += 10_000;
+    (2000..2300).for_each(|number| rig.set(number));
+    let pool = &mut EvictionPool::default();
+    for _ in 0..128 {
+        evict_one(&mut rig.fixture, pool, policy(Ranking::LeastRecentlyUsed, false)).unwrap();
+    }
+    assert!((1920..1960).contains(&rig.balance().values), "{:?}", rig.balance());
+}
+
+#[test]
+fn a_tier_with_hardly_any_room_is_full_and_rests() {
+    let mut rig = Rig::new(4 << 20);
+    rig.disk.set_room(Some(40 << 10));
+    rig.rest();
+    (0..100).for_each(|number| rig.set(number));
+    let need = Need { blocks: true, ..Need::ALL };
+    assert!((0..1000).any(|_| rig.fixture.keyspace.relieve(need) == Relief::Exhausted));
+    rig.rest();
+    assert_eq!((rig.balance().state, rig.traffic().copied_bytes), (State::Full, 0));
+}
+
+#[test]
+fn the_size_for_large_values_lets_them_move() {
+    let mut rig = Rig::new(size_for(2 * 100_020, 100_020));
+    rig.run(&["MSET", "a", &"a".repeat(100_000), "b", &"b".repeat(100_000)]);
+    rig.move_all();
+    assert_eq!(rig.balance().values, 2);
 }
 
 #[test]

@@ -113,11 +113,9 @@ impl Writer {
         self.room_bytes(sums) > 0 && sums.movable_bytes + self.open_bytes() > self.reserved_bytes
     }
 
-    /// Whether only the end of a snapshot can make room for new records.
-    pub fn is_held(&self, sums: Sums) -> bool {
-        self.scan().is_none()
-            && !self.compaction.leaves_room(&self.files)
-            && self.files.will_shrink(sums.record_bytes)
+    /// Whether the files leave no room for a record, and no compaction is making some.
+    pub fn lacks_files(&self) -> bool {
+        self.scan().is_none() && !self.compaction.leaves_room(&self.files)
     }
 
     /// Takes one step of the background work. Returns whether more is ready.

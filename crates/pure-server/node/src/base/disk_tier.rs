@@ -93,6 +93,16 @@ pub(crate) fn check_disk_tier(base: &Base, config: &Config, used_bytes: u64) -> 
             balance.record_bytes
         ));
     }
+    let is_moving = base.keys().tier().is_some_and(|tier| tier.settings().directory != settings.directory);
+    if let Some(balance) = balance.filter(|_| is_moving)
+        && let Some(free_bytes) = settings.disk.free_bytes(&settings.directory)
+        && balance.record_bytes > tier::capacity_bytes(free_bytes)
+    {
+        return Err(format!(
+            "the cold values take {} bytes, and the disk of that directory has too little room for them",
+            balance.record_bytes
+        ));
+    }
     let file = settings.disk.create(&settings.directory);
     file.map(drop).map_err(|error| format!("disk-tier-dir cannot be used: {error}"))
 }
