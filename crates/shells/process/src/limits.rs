@@ -23,8 +23,8 @@ const FILES_MAX: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooFewFiles;
 
-/// Raises the limit of open files for `maxclients` clients and a disk tier of this size, and logs the result as
-/// Redis does. Returns the number of clients that are possible.
+/// Raises the limit of open files for `maxclients` clients and a disk tier of this size, and logs the result
+/// as Redis does. Returns the number of clients that are possible.
 ///
 /// # Errors
 /// [`TooFewFiles`] if not even one client is possible.

@@ -1,7 +1,7 @@
 //! Keeps large files out of the page cache while a server has more data than memory.
 //!
-//! The page cache counts for the memory of a container. A snapshot that is larger than the memory would fill it
-//! for nothing, because its pages are gone before anyone reads them again.
+//! The page cache counts for the memory of a container. A snapshot that is larger than the memory would fill
+//! it for nothing, because its pages are gone before anyone reads them again.
 
 use crate::own;
 use std::fs::File;
@@ -17,7 +17,8 @@ static IS_SCARCE: AtomicBool = AtomicBool::new(false);
 #[derive(Debug, Default)]
 pub(crate) struct CachedBytes(AtomicU64);
 
-/// Decides whether the files of [`crate::disk::SystemDisk`] and spool files leave the page cache after their use.
+/// Decides whether the files of [`crate::disk::SystemDisk`] and spool files leave the page cache after their
+/// use.
 pub fn set_scarce(is_scarce: bool) {
     IS_SCARCE.store(is_scarce, Ordering::Relaxed);
 }

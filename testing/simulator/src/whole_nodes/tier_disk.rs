@@ -1,5 +1,5 @@
 //! The disk of one process's disk tier. Transfers end late and in any order, the disk stalls, and a read can
-//! return a wrong bit. The files can also be damaged for good.
+//! return a wrong bit. The files can also be damaged permanently.
 
 use super::heap::outside;
 use shoal_state_machine::Rng;

@@ -80,7 +80,7 @@ impl TestDisk {
         std::mem::replace(&mut self.state().damaged_reads, count)
     }
 
-    /// Changes bits in all files for good. `distance` returns the number of bytes up to the next one.
+    /// Changes bits in all files permanently. `distance` returns the number of bytes up to the next one.
     pub fn damage_files(&self, mut distance: impl FnMut() -> usize) {
         for file in &mut self.state().files {
             let mut position = distance();

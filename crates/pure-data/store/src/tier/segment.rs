@@ -207,8 +207,8 @@ impl Segment {
         }
     }
 
-    /// Passes a checked record to `visit`. `read` is a read of its extent, if there is one. Without its bytes,
-    /// this waits for the disk. Ends the process if the record cannot be read.
+    /// Passes a checked record to `visit`. `read` is a read of its extent, if there is one. Without its
+    /// bytes, this waits for the disk. Ends the process if the record cannot be read.
     pub(super) fn with_record<R>(
         &self,
         extent: Extent,

@@ -94,7 +94,8 @@ pub(crate) fn check_disk_tier(base: &Base, config: &Config, used_bytes: u64) -> 
         ));
     }
     let is_moving = base.keys().tier().is_some_and(|tier| tier.settings().directory != settings.directory);
-    if let Some(balance) = balance.filter(|_| is_moving)
+    if is_moving
+        && let Some(balance) = balance
         && let Some(free_bytes) = settings.disk.free_bytes(&settings.directory)
         && balance.record_bytes > tier::capacity_bytes(free_bytes)
     {
