@@ -370,6 +370,8 @@ fn the_policy_applies_at_a_full_disk_and_deletions_free_it() {
 
     assert_eq!(server.call(&["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]), "OK");
     fill(&server);
+    // A full cache also evicts before a read, so the next replies would otherwise count different keys.
+    assert_eq!(server.call(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]), "OK");
     let kept: usize = server.call(&["DBSIZE"]).parse().unwrap();
     assert!(kept.abs_diff(stored) < stored / 10, "{kept} after {stored}");
     assert!(number(&server, "disk_tier_file_bytes") <= 8 << 20);
