@@ -1,48 +1,86 @@
-//! Finds the node for a key, and for a redirection.
-//! The caller owns the connections, and decides when to repeat a request.
+//! Finds the node for a slot, and for a redirection.
 
+use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 
 /// The owner of each slot. A node is named by its index, in the order in which the map got the nodes.
-#[derive(Clone, Debug, Default)]
+/// A server outside a cluster is one node with all slots.
+#[derive(Clone, Debug)]
 pub struct SlotMap {
-    nodes: Vec<Node>,
-    /// Further hosts under which redirections can name these nodes.
-    aliases: Vec<(usize, String)>,
-    owners: Vec<Option<usize>>,
+    nodes: Vec<Endpoint>,
+    owners: Vec<Option<u16>>,
+}
+
+/// A node of a [`SlotMap`].
+#[derive(Clone, Debug, Default)]
+pub struct Endpoint {
+    pub host: String,
+    pub port: i64,
+    /// A further host under which redirections can name the node.
+    alias: Option<String>,
+    /// Whether the node was a primary with slots when the map was made.
+    is_owner: bool,
+    importing: Vec<u16>,
+}
+
+impl Endpoint {
+    /// `host:port`.
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
+impl Default for SlotMap {
+    fn default() -> Self {
+        Self { nodes: Vec::new(), owners: vec![None; usize::from(SLOT_COUNT)] }
+    }
 }
 
 impl SlotMap {
     /// Gives each primary its slots. If several claim a slot, the last one has it.
-    pub fn new(nodes: Vec<Node>) -> Self {
-        let mut owners = vec![None; usize::from(SLOT_COUNT)];
-        for (index, node) in nodes.iter().enumerate().filter(|(_, node)| !node.is_replica()) {
-            node.slots.iter().for_each(|slot| owners[usize::from(*slot)] = Some(index));
+    pub fn of_nodes<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Self {
+        let mut map = Self::default();
+        for node in nodes {
+            let index = map.add(&node.host, node.port);
+            map.nodes[index].importing.extend(node.importing.keys());
+            if !node.is_replica() {
+                map.assign(index, &node.slots.iter().copied().collect());
+            }
         }
-        Self { nodes, aliases: Vec::new(), owners }
+        map
     }
 
     /// Adds a node without slots, and returns its index.
-    pub fn add(&mut self, host: &str, port: u16) -> usize {
-        self.nodes.push(Node::at(host, port.into()));
+    pub fn add(&mut self, host: &str, port: i64) -> usize {
+        self.nodes.push(Endpoint { host: host.to_owned(), port, ..Endpoint::default() });
         self.nodes.len() - 1
     }
 
+    /// Makes a node the owner of these slots.
+    pub fn assign(&mut self, index: usize, slots: &SlotRanges) {
+        self.nodes[index].is_owner |= !slots.is_empty();
+        for &(first, last) in slots.as_slice() {
+            if let Some(owners) = self.owners.get_mut(usize::from(first)..=usize::from(last)) {
+                owners.fill(u16::try_from(index).ok());
+            }
+        }
+    }
+
     /// Records that the cluster knows a node under another host than the caller does.
-    pub fn add_alias(&mut self, index: usize, host: &str) {
-        self.aliases.push((index, host.to_owned()));
+    pub fn set_alias(&mut self, index: usize, host: &str) {
+        self.nodes[index].alias = Some(host.to_owned());
     }
 
     /// The node with this index.
-    pub fn node(&self, index: usize) -> &Node {
+    pub fn node(&self, index: usize) -> &Endpoint {
         &self.nodes[index]
     }
 
     /// Returns `None` if no node has this slot.
     pub fn owner(&self, slot: u16) -> Option<usize> {
-        *self.owners.get(usize::from(slot))?
+        self.owners.get(usize::from(slot))?.map(usize::from)
     }
 
     /// The owner of the slot of a key.
@@ -50,39 +88,31 @@ impl SlotMap {
         self.owner(key_slot(key))
     }
 
-    /// Returns the node that a redirection names. MOVED also makes it the owner of the slot.
-    ///
-    /// `None` means that the map is out of date. It lacks the node, or MOVED names one that was not a primary
-    /// with slots.
-    pub fn follow(&mut self, Redirection { is_ask, slot, host, port }: &Redirection) -> Option<usize> {
-        let is_named = |(index, node): &(usize, &Node)| {
-            node.port == i64::from(*port)
-                && (node.host == *host || self.aliases.contains(&(*index, host.clone())))
-        };
-        let (index, node) = self.nodes.iter().enumerate().find(is_named)?;
-        if !is_ask {
-            let may_own = !node.is_replica() && !node.slots.is_empty();
-            if !may_own {
-                return None;
-            }
-            *self.owners.get_mut(usize::from(*slot))? = Some(index);
+    /// Gives a slot to the node that `MOVED` names. Returns false if the map lacks that node, or if the node
+    /// had no slots. Then more has changed than one slot, for example in a failover.
+    pub(crate) fn follow_moved(&mut self, moved: &Redirection) -> bool {
+        let owner = self.find(moved).filter(|&index| self.nodes[index].is_owner && moved.slot < SLOT_COUNT);
+        if let Some(owner) = owner {
+            self.assign(owner, &SlotRanges::one(moved.slot));
         }
-        Some(index)
+        owner.is_some()
     }
-}
 
-/// Reads the error MOVED or ASK of the node at `sender_host`.
-/// An error without a host means the host of its sender.
-pub fn redirection_in(error: &[u8], sender_host: &str) -> Option<Redirection> {
-    let mut redirection = Redirection::parse(error)?;
-    if redirection.host.is_empty() {
-        sender_host.clone_into(&mut redirection.host);
+    /// Returns the node that `ASK` names, and adds it if necessary.
+    pub(crate) fn follow_ask(&mut self, ask: &Redirection) -> usize {
+        // The error can have a host name, which the map lacks.
+        let importer = || self.nodes.iter().position(|node| node.importing.contains(&ask.slot));
+        self.find(ask).or_else(importer).unwrap_or_else(|| self.add(&ask.host, ask.port.into()))
     }
-    Some(redirection)
+
+    fn find(&self, Redirection { host, port, .. }: &Redirection) -> Option<usize> {
+        let has_host = |node: &Endpoint| node.host == *host || node.alias.as_ref() == Some(host);
+        self.nodes.iter().position(|node| node.port == i64::from(*port) && has_host(node))
+    }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use shoal_protocol::cluster_nodes::parse_nodes;
 
@@ -90,45 +120,43 @@ mod tests {
 a h:1@11 master - 0 0 1 connected 0-99
 b h:2@12 master - 0 0 2 connected 100-16000
 c h:3@13 slave a 0 0 1 connected 16001
-d h:4@14 master - 0 0 3 connected
+d h:4@14 master - 0 0 3 connected [7-<-a]
 ";
 
-    fn follow(map: &mut SlotMap, error: &str) -> Option<usize> {
-        map.follow(&redirection_in(error.as_bytes(), "h").unwrap())
+    pub(crate) fn map() -> SlotMap {
+        SlotMap::of_nodes(&parse_nodes(NODES).unwrap())
     }
 
-    #[test]
-    fn addresses_are_read() {
-        let read = |error: &str| {
-            redirection_in(error.as_bytes(), "h")
-                .map(|found| (found.is_ask, format!("{}:{}", found.host, found.port)))
-        };
-        assert_eq!(read("ASK 5 10.0.0.1:7000"), Some((true, "10.0.0.1:7000".to_owned())));
-        assert_eq!(read("ASK 5 :7000"), Some((true, "h:7000".to_owned())));
-        assert_eq!(read("MOVED 5 10.0.0.1:7000"), Some((false, "10.0.0.1:7000".to_owned())));
-        assert_eq!(read("TRYAGAIN 5 h:1"), None);
+    fn redirection(error: &str) -> Redirection {
+        Redirection::parse(error.as_bytes()).unwrap()
     }
 
     #[test]
     fn only_moved_changes_an_owner() {
-        let mut map = SlotMap::new(parse_nodes(NODES).unwrap());
+        let mut map = map();
         assert_eq!([5, 100, 16001, u16::MAX].map(|slot| map.owner(slot)), [Some(0), Some(1), None, None]);
-        assert_eq!(follow(&mut map, "ASK 5 h:4"), Some(3));
+        assert_eq!(map.follow_ask(&redirection("ASK 5 h:4")), 3);
         assert_eq!(map.owner(5), Some(0));
-        assert_eq!(follow(&mut map, "MOVED 5 :2"), Some(1));
+        assert!(map.follow_moved(&redirection("MOVED 5 h:2")));
         assert_eq!([5, 6].map(|slot| map.owner(slot)), [Some(1), Some(0)]);
     }
 
     #[test]
-    fn a_redirection_can_show_that_the_map_is_old() {
-        let mut map = SlotMap::new(parse_nodes(NODES).unwrap());
-        for error in ["MOVED 5 h:3", "MOVED 5 h:4", "MOVED 5 other:2", "MOVED 60000 h:2", "ASK 5 h:9"] {
-            assert_eq!(follow(&mut map, error), None, "{error}");
+    fn moved_can_show_that_the_map_is_old() {
+        let mut map = map();
+        for error in ["MOVED 5 h:3", "MOVED 5 h:4", "MOVED 5 other:2", "MOVED 60000 h:2"] {
+            assert!(!map.follow_moved(&redirection(error)), "{error}");
             assert_eq!(map.owner(5), Some(0), "{error}");
         }
-        map.add_alias(1, "other");
-        assert_eq!(follow(&mut map, "MOVED 5 other:2"), Some(1));
-        assert_eq!(map.add("h", 9), 4);
-        assert_eq!(follow(&mut map, "ASK 5 h:9"), Some(4));
+        map.set_alias(1, "other");
+        assert!(map.follow_moved(&redirection("MOVED 5 other:2")));
+    }
+
+    #[test]
+    fn ask_finds_the_importing_node_under_any_name_or_adds_a_node() {
+        let mut map = map();
+        assert_eq!(map.follow_ask(&redirection("ASK 7 name:4")), 3);
+        assert_eq!([(); 2].map(|()| map.follow_ask(&redirection("ASK 5 h:9"))), [4, 4]);
+        assert_eq!(map.node(4).port, 9);
     }
 }

@@ -343,14 +343,10 @@ impl<'a> GroupCheck<'a> {
         let has_own = settings.sentinel_password.is_empty();
         let password = if has_own { &settings.own_password } else { &settings.sentinel_password };
         let mut client = connect(address)?;
-        let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", self.name];
-        let reply = log_in(&mut client, &settings.sentinel_user, password).and_then(|()| client.run(&words));
-        let reply = reply.map_err(|error| error.to_string())?;
-        let Some([host, port]) = reply.as_elements() else {
-            return Err("it does not watch this group".to_owned());
-        };
-        let port = port.as_text().and_then(|port| port.parse().ok()).unwrap_or(0);
-        Ok(Address::new(host.as_text().unwrap_or_default(), port))
+        let primary = log_in(&mut client, &settings.sentinel_user, password)
+            .and_then(|()| shoal_client::primary_of_group(&mut client, self.name))?;
+        let (host, port) = primary.ok_or("it does not watch this group")?;
+        Ok(Address::new(host, port))
     }
 }
 

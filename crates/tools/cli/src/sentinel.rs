@@ -1,6 +1,6 @@
 //! Finds the primary of a group through its Sentinels.
 
-use shoal_client::{Address, Client, Timeouts, io_error_text, wait_for};
+use shoal_client::{Address, Client, Timeouts, io_error_text, primary_of_group, wait_for};
 use shoal_manager::Login;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::address::host_and_port;
@@ -61,18 +61,15 @@ impl Group {
     fn ask(&self, sentinel: &Address, login: &Login) -> Result<(String, i64), String> {
         let client = Client::connect(sentinel, Timeouts::all(SENTINEL_TIMEOUT));
         let mut client = client.map_err(|error| io_error_text(&error))?;
-        let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name];
-        let mut reply = client.run(&words);
+        let mut reply = primary_of_group(&mut client, &self.name);
         if let (Err(error), Some(words)) = (&reply, login.words())
             && error.code() == Some(ErrorCode::NoAuth)
         {
-            client.run(&words).map_err(|error| error.to_string())?;
-            reply = client.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name]);
+            client.run(&words)?;
+            reply = primary_of_group(&mut client, &self.name);
         }
-        let reply = reply.map_err(|error| error.to_string())?;
-        let Some([host, port]) = reply.as_elements() else { return Err("this group is unknown".to_owned()) };
-        let port = port.as_text().and_then(|port| port.parse().ok()).ok_or("the reply has no port")?;
-        Ok((host.as_text().unwrap_or_default().into_owned(), port))
+        let (host, port) = reply?.ok_or("this group is unknown")?;
+        Ok((host, port.into()))
     }
 
     /// Waits until the Sentinels name a primary that accepts connections. `None` if this takes too long.

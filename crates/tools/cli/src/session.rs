@@ -17,10 +17,10 @@ use crate::options::{Options, ProtocolChoice};
 use crate::text::lossy;
 use hints::Hints;
 use replies::Replies;
-use shoal_client::{Address, Client, ClientError, io_error_text, redirection_in};
+use shoal_client::{Address, Client, ClientError, io_error_text};
 use shoal_protocol::ErrorCode;
-use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
+use shoal_routing::{Hop, PAUSE_MS, Pace, REDIRECTIONS_MAX, Trail};
 use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use state::Transaction;
@@ -30,14 +30,6 @@ use std::time::Duration;
 
 /// The interval at which a wait for messages checks for Ctrl-C.
 const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The maximum number of redirections for a command.
-/// More of them mean that the nodes redirect it in a circle.
-const REDIRECTIONS_MAX: u32 = 16;
-/// The number of redirections that are followed without a delay.
-/// After these the client waits, because the nodes may still reach agreement after a failover.
-const REDIRECTIONS_AT_ONCE: u32 = 5;
-const REDIRECTION_DELAY: Duration = Duration::from_millis(100);
 
 /// A command could not be completed. The reason has been printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,8 +70,9 @@ pub(crate) struct Session {
     reads_from_replicas: bool,
     /// The server has refused the wanted database, and not because of a missing login.
     is_database_refused: bool,
-    redirected: bool,
-    send_asking: bool,
+    /// The redirection that the current command has just got, and all of them.
+    hop: Option<Hop>,
+    trail: Trail,
     shutting_down: bool,
     /// The number of times that the current command still has to run. Negative values mean no limit.
     left: i64,
@@ -142,7 +135,7 @@ impl Session {
             self.find_primary(complaints)?;
         }
         // A redirection always names a port, even if the first server was reached through a Unix socket.
-        let address = if self.redirected {
+        let address = if self.hop.is_some() {
             Address::Tcp { host: self.options.server.host.clone(), port: self.options.server.port }
         } else {
             self.options.server.address()
@@ -261,21 +254,22 @@ impl Session {
         if let Some(wanted) = Replies::wanted_by(words) {
             return Ok(self.change_replies(wanted));
         }
-        let mut redirections = 0;
+        self.trail = Trail::default();
         self.left = repeat;
         loop {
-            let moves_transaction = self.redirected && self.is_in_transaction();
-            if (self.redirected || self.connection.is_none()) && self.connect(Complaints::Print).is_err() {
-                self.redirected = false;
+            let moves_transaction = self.hop.is_some() && self.is_in_transaction();
+            let needs_connection = self.hop.is_some() || self.connection.is_none();
+            let has_failed = needs_connection && self.connect(Complaints::Print).is_err();
+            let needs_asking = self.hop.take().is_some_and(|hop| hop.to.is_ask);
+            if has_failed {
                 if self.is_piped && (self.connection.is_some() || moves_transaction) {
                     fail!("The new connection does not have the state of the last one.");
                 }
                 self.require_restorable_state(words)?;
                 return Ok(Err(Failed));
             }
-            self.redirected = false;
             self.require_wanted_database(words)?;
-            if self.prepare_redirected(moves_transaction).is_err() {
+            if self.prepare_redirected(needs_asking, moves_transaction).is_err() {
                 if self.is_piped && moves_transaction {
                     fail!("The transaction is lost.");
                 }
@@ -289,25 +283,23 @@ impl Session {
                 }
                 return Ok(Err(Failed));
             }
-            if !self.redirected {
-                return Ok(Ok(()));
-            }
-            redirections += 1;
-            if redirections >= REDIRECTIONS_MAX {
-                self.give_up_redirections();
-                self.require_restorable_state(words)?;
-                return Ok(Err(Failed));
-            }
-            if redirections > REDIRECTIONS_AT_ONCE {
-                std::thread::sleep(REDIRECTION_DELAY);
+            match self.hop.as_ref().map(|hop| hop.pace) {
+                None => return Ok(Ok(())),
+                Some(Pace::AtOnce) => {}
+                Some(Pace::AfterPause) => std::thread::sleep(Duration::from_millis(PAUSE_MS)),
+                Some(Pace::Circling) => {
+                    self.give_up_redirections();
+                    self.require_restorable_state(words)?;
+                    return Ok(Err(Failed));
+                }
             }
         }
     }
 
     /// Sends the commands that must come before a redirected one.
     /// ASKING before MULTI counts for the whole transaction.
-    fn prepare_redirected(&mut self, moves_transaction: bool) -> Result<(), Failed> {
-        let commands = [("ASKING", std::mem::take(&mut self.send_asking)), ("MULTI", moves_transaction)];
+    fn prepare_redirected(&mut self, needs_asking: bool, moves_transaction: bool) -> Result<(), Failed> {
+        let commands = [("ASKING", needs_asking), ("MULTI", moves_transaction)];
         for (name, _) in commands.into_iter().filter(|(_, is_needed)| *is_needed) {
             self.require(name, &[name.as_bytes()])?;
         }
@@ -339,8 +331,7 @@ impl Session {
 
     /// Reports that the nodes redirect the command in a circle.
     fn give_up_redirections(&mut self) {
-        self.redirected = false;
-        self.send_asking = false;
+        self.hop = None;
         let host = &self.options.server.host;
         let port = self.options.server.port;
         err!(
@@ -385,7 +376,7 @@ impl Session {
                 Ok(_) => return Ok(Ok(())),
                 Err(Failed) => return Ok(Err(Failed)),
             }
-            if self.redirected {
+            if self.hop.is_some() {
                 // The command has not run.
                 self.left += i64::from(self.left >= 0);
                 break;
@@ -436,10 +427,10 @@ impl Session {
         };
         if let Value::Error(text) = &value
             && self.options.cluster_mode
-            && let Some(redirection) = redirection_in(text, &self.options.server.host)
+            && let Some(hop) = self.trail.follow(text, &self.options.server.host)
         {
             if self.can_change_node() {
-                self.redirect(redirection);
+                self.redirect(hop);
             } else {
                 self.print(&value, false);
                 err!("Not redirected, because the transaction or the watched keys belong to this node.");
@@ -499,16 +490,15 @@ impl Session {
         if can_continue && error.is_disconnect() { Ok(Err(Failed)) } else { Err(Exit(1)) }
     }
 
-    fn redirect(&mut self, redirection: Redirection) {
-        self.options.server.host = redirection.host;
-        self.options.server.port = redirection.port.into();
+    fn redirect(&mut self, hop: Hop) {
+        self.options.server.host.clone_from(&hop.to.host);
+        self.options.server.port = hop.to.port.into();
         if self.interactive {
             let host = &self.options.server.host;
             let port = self.options.server.port;
-            self.remark(&format!("-> Redirected to slot [{}] located at {host}:{port}", redirection.slot));
+            self.remark(&format!("-> Redirected to slot [{}] located at {host}:{port}", hop.to.slot));
         }
-        self.redirected = true;
-        self.send_asking = redirection.is_ask;
+        self.hop = Some(hop);
     }
 
     /// Prints a value in the chosen format. With `verbatim`, prints it as raw text.

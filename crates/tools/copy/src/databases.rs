@@ -4,6 +4,7 @@
 //! not list counts as empty only after SCAN has shown that. Only the list of Shoal needs no such check.
 
 use crate::links::Link;
+use shoal_client::Scan;
 use shoal_protocol::info::database_sizes;
 use shoal_source::probe::keys_in;
 use shoal_source::{Error, ErrorKind, Outcome};
@@ -81,10 +82,9 @@ fn has_keys(link: &mut Link, database: u64) -> Outcome<Option<bool>> {
     if !link.select(database)? {
         return Ok(None);
     }
-    let reply = link.client.run(&["SCAN", "0"])?;
-    let is_empty = matches!(reply.as_elements(), Some([cursor, keys])
-        if cursor.as_integer() == Some(0) && keys.as_elements().is_some_and(<[_]>::is_empty));
-    Ok(Some(!is_empty))
+    let mut scan = Scan::default();
+    let keys = scan.next_keys(&mut link.client)?.unwrap_or_default();
+    Ok(Some(!keys.is_empty() || !scan.has_ended()))
 }
 
 #[cfg(test)]

@@ -6,12 +6,11 @@ use crate::databases;
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_protocol::SlotRanges;
-use shoal_protocol::value::Value;
 use shoal_source::{ErrorKind, Outcome};
 use std::collections::VecDeque;
 
 /// The number of keys that one SCAN asks for.
-const COUNT: &str = "256";
+const COUNT: i64 = 256;
 /// The number of times that the shards are read, if slots keep moving.
 const PASSES_MAX: usize = 3;
 
@@ -33,7 +32,7 @@ pub(crate) struct Scan {
     /// The shards that this pass has begun.
     begun: Vec<Shard>,
     passes: usize,
-    place: Option<ShardCursor>,
+    cursor: Option<ShardCursor>,
 }
 
 /// The position in one shard.
@@ -41,13 +40,14 @@ struct ShardCursor {
     shard: Shard,
     run_id: String,
     databases: VecDeque<u64>,
-    cursor: String,
+    /// The scan of the first of these databases.
+    scan: shoal_client::Scan,
 }
 
 impl Scan {
     pub fn new(side: &Side, choice: &Choice) -> Self {
         let done = vec![SlotRanges::default(); side.topology.parts.len()];
-        Self { choice: choice.clone(), misplaced: 0, done, begun: Vec::new(), passes: 1, place: None }
+        Self { choice: choice.clone(), misplaced: 0, done, begun: Vec::new(), passes: 1, cursor: None }
     }
 
     pub fn misplaced(&self) -> u64 {
@@ -58,21 +58,21 @@ impl Scan {
     pub fn next(&mut self, side: &mut Side) -> Outcome<Option<Page>> {
         side.persist(|side| {
             loop {
-                let Some(mut place) = self.place.take() else {
+                let Some(mut cursor) = self.cursor.take() else {
                     let Some(shard) = self.choose(side)? else { return Ok(None) };
-                    self.place = Some(self.begin(side, shard)?);
+                    self.cursor = Some(self.begin(side, shard)?);
                     continue;
                 };
-                let Some(&database) = place.databases.front() else {
-                    self.finish(side, place.shard)?;
+                let Some(&database) = cursor.databases.front() else {
+                    self.finish(side, cursor.shard)?;
                     continue;
                 };
-                let mut keys = side.at(&place.shard.clone(), |link| place.read(link, database))?;
+                let mut keys = side.at(&cursor.shard.clone(), |link| cursor.read(link, database))?;
                 let listed = keys.len();
                 keys.retain(|key| self.choice.has_key(key));
-                let misplaced = keys.iter().filter(|key| side.topology.part_of(key) != place.shard.part);
+                let misplaced = keys.iter().filter(|key| side.topology.part_of(key) != cursor.shard.part);
                 self.misplaced += misplaced.count() as u64;
-                self.place = Some(place);
+                self.cursor = Some(cursor);
                 let database = side.topology.databases.at_clients(database).unwrap_or(database);
                 return Ok(Some(Page { database, keys, listed }));
             }
@@ -106,7 +106,7 @@ impl Scan {
         let (run_id, used) =
             side.at(&shard, |link| Ok((link.run_id.clone(), databases::used(link, &chosen)?)))?;
         let databases = used.into_iter().filter(is_wanted).collect();
-        Ok(ShardCursor { shard, run_id, databases, cursor: "0".to_owned() })
+        Ok(ShardCursor { shard, run_id, databases, scan: shoal_client::Scan::with_count(COUNT) })
     }
 
     /// Only the slots that the shard has had before and after its scan are done.
@@ -127,17 +127,13 @@ impl ShardCursor {
         if link.run_id != self.run_id || !link.select(database)? {
             return Err(ErrorKind::Server.error("it has restarted"));
         }
-        let reply = link.client.run(&["SCAN", &self.cursor, "COUNT", COUNT])?;
-        let parts = match reply.as_elements() {
-            Some([cursor, keys]) => cursor.as_text().zip(keys.as_elements()),
-            _ => None,
-        };
-        let (cursor, keys) = parts.ok_or_else(|| ErrorKind::Refused.error("its reply to SCAN is invalid"))?;
-        self.cursor = cursor.into_owned();
-        if self.cursor == "0" {
+        let invalid = || ErrorKind::Refused.error("its reply to SCAN is invalid");
+        let keys = self.scan.next_keys_by(|words| Ok(link.client.run(words)?), invalid)?;
+        if self.scan.has_ended() {
             self.databases.pop_front();
+            self.scan = shoal_client::Scan::with_count(COUNT);
         }
-        Ok(keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect())
+        Ok(keys.unwrap_or_default())
     }
 }
 

@@ -2,18 +2,20 @@
 
 use crate::links::{Link, Links};
 use crate::topology::Topology;
-use shoal_client::{Address, redirection_in};
+use shoal_client::{Address, Answer, Batch, Client, Deployment, Failure, Request, Servers, Trouble};
 use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 use shoal_protocol::SlotRanges;
-use shoal_protocol::slot::key_slot;
-use shoal_protocol::{ErrorCode, Prospect};
+use shoal_routing::{Policy, SlotMap};
 use shoal_source::election::Election;
 use shoal_source::probe::Status;
 use shoal_source::servers::Surveyor;
 use shoal_source::{Error, ErrorKind, Fingerprint, Outcome, slots, time};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// A question reads keys, or writes one under a condition that a second run does not meet.
+const POLICY: Policy = Policy { time_limit_ms: RETRY_LIMIT_MS, reported: &[], may_run_twice: true };
 
 /// The primary of a part, or of some slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,9 +45,9 @@ pub(crate) trait Question {
     }
 
     /// Queues one of the commands for the key with this index.
-    fn queue(&self, link: &mut Link, command: &str, _index: usize, key: &[u8]) {
+    fn queue(&self, client: &mut Client, command: &str, _index: usize, key: &[u8]) {
         let words = command.split(' ').map(str::as_bytes).chain([key]);
-        link.client.queue(&Vec::from_iter(words.chain(self.option().map(str::as_bytes))));
+        client.queue(&Vec::from_iter(words.chain(self.option().map(str::as_bytes))));
     }
 
     /// Whether a refusal gives the default answer, instead of an error.
@@ -69,17 +71,27 @@ pub(crate) struct Side {
     /// The slots without an owner, at the last survey.
     unserved: SlotRanges,
     links: Links,
-    /// The number of failures after which [`Side::persist`] has tried again.
+    /// The number of failures and redirections after which the side has asked for its primaries again.
     retries: u64,
     /// The address of a replica means its own data, and not those of its primary.
     stays_at_replica: bool,
 }
 
-/// A key that is still to be asked for.
-struct Open {
+/// One question to one part of a side.
+struct Inquiry<'a, Q: Question> {
+    side: &'a mut Side,
+    part: usize,
+    /// The primaries of the part, in the order of the map of slots.
+    shards: Vec<Shard>,
+    question: &'a mut Q,
+    answers: &'a mut [Q::Answer],
+}
+
+/// A key of a question, with the index of its answer.
+struct AskedKey<'a> {
     index: usize,
-    /// The node that an ASK has named.
-    asked: Option<Address>,
+    database: u64,
+    key: &'a [u8],
 }
 
 impl Shard {
@@ -241,8 +253,7 @@ impl Side {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
-            let can_pass = matches!(error.kind, ErrorKind::Server | ErrorKind::Busy);
-            let fault = if can_pass { Fault::Passing } else { Fault::Final };
+            let fault = if can_pass(&error) { Fault::Passing } else { Fault::Final };
             if !retries.see_failure(time::uptime_ms(), fault, Some(RETRY_LIMIT_MS)) {
                 return Err(error);
             }
@@ -259,107 +270,117 @@ impl Side {
         database: u64,
         keys: &[&[u8]],
     ) -> Outcome<Vec<Q::Answer>> {
-        let mut answers = Vec::from_iter(keys.iter().map(|_| None));
-        if let Some(database) = self.topology.databases.at_servers(database) {
-            self.persist(|side| side.ask_open(question, database, keys, &mut answers))?;
+        let mut answers = Vec::from_iter(keys.iter().map(|_| Q::Answer::default()));
+        let Some(database) = self.topology.databases.at_servers(database) else { return Ok(answers) };
+        let mut parts = Vec::from_iter(self.topology.parts.iter().map(|_| Vec::new()));
+        for (index, &key) in keys.iter().enumerate() {
+            parts[self.topology.part_of(key)].push(AskedKey { index, database, key });
         }
-        Ok(answers.into_iter().map(Option::unwrap_or_default).collect())
+        for (part, keys) in parts.into_iter().enumerate().filter(|(_, keys)| !keys.is_empty()) {
+            Inquiry { side: self, part, shards: Vec::new(), question, answers: &mut answers }.run(keys)?;
+        }
+        Ok(answers)
     }
+}
 
-    /// Asks for the keys without an answer at their owners, and then at the nodes that these name with ASK.
-    fn ask_open<Q: Question>(
-        &mut self,
-        question: &mut Q,
-        database: u64,
-        keys: &[&[u8]],
-        answers: &mut [Option<Q::Answer>],
-    ) -> Outcome {
-        let unanswered = (0..keys.len()).filter(|&index| answers[index].is_none());
-        let mut open = Vec::from_iter(unanswered.map(|index| Open { index, asked: None }));
-        while !open.is_empty() {
-            let mut by_server = BTreeMap::<String, (Shard, Vec<Open>)>::new();
-            for key in std::mem::take(&mut open) {
-                let owner = self.owner_of(keys[key.index])?;
-                let address = key.asked.as_ref().unwrap_or(&owner.address);
-                let server = by_server.entry(address.to_string());
-                server.or_insert_with(|| (owner.beside(address.clone()), Vec::new())).1.push(key);
+impl<'a, Q: Question> Inquiry<'a, Q> {
+    fn run(mut self, keys: Vec<AskedKey<'a>>) -> Outcome {
+        let map = self.slot_map();
+        let mut deployment = Deployment::new(self, POLICY, map);
+        let outcome =
+            keys.into_iter().try_for_each(|key| deployment.send(key)).and_then(|()| deployment.finish());
+        let has_seen_moved = deployment.router().has_seen_moved();
+        let side = deployment.servers.side;
+        outcome.map_err(|trouble| match trouble {
+            Trouble::Unserved(slot) => {
+                ErrorKind::Server.error(format!("{} has no primary for the slot {slot}.", side.topology.name))
             }
-            for (shard, own) in by_server.into_values() {
-                open.extend(self.at(&shard, |link| {
-                    if link.select(database)? {
-                        return exchange(link, &shard.address, question, keys, &own, answers);
-                    }
-                    own.iter().for_each(|key| answers[key.index] = Some(Q::Answer::default()));
-                    Ok(Vec::new())
-                })?);
-            }
+            Trouble::Refused { address, error, .. } => ErrorKind::Server.error(format!("{address}: {error}")),
+            Trouble::Failed(error) => error,
+        })?;
+        if has_seen_moved {
+            side.retries += 1;
+            side.persist(Side::survey)?;
         }
         Ok(())
     }
 
-    fn owner_of(&self, key: &[u8]) -> Outcome<&Shard> {
-        let part = self.topology.part_of(key);
-        let slot = key_slot(key);
-        let owns = |shard: &&Shard| {
-            shard.part == part && shard.slots.as_ref().is_none_or(|slots| slots.contains(slot))
-        };
-        let missing =
-            || ErrorKind::Server.error(format!("{} has no primary for the slot {slot}.", self.topology.name));
-        self.shards.iter().find(owns).ok_or_else(missing)
+    fn slot_map(&mut self) -> SlotMap {
+        self.shards = self.side.shards.iter().filter(|shard| shard.part == self.part).cloned().collect();
+        let mut map = SlotMap::default();
+        for shard in &self.shards {
+            let node = match &shard.address {
+                Address::Tcp { host, port } => map.add(host, *port),
+                Address::Unix(path) => map.add(&path.to_string_lossy(), 0),
+            };
+            map.assign(node, shard.slots.as_ref().unwrap_or(&SlotRanges::all()));
+        }
+        map
     }
 }
 
-/// Sends the requests for some keys to one server, and takes their answers. Returns the keys that the server
-/// has redirected with ASK.
-fn exchange<Q: Question>(
-    link: &mut Link,
-    address: &Address,
-    question: &mut Q,
-    keys: &[&[u8]],
-    open: &[Open],
-    answers: &mut [Option<Q::Answer>],
-) -> Outcome<Vec<Open>> {
-    question.begin(link)?;
-    for (key, command) in
-        open.iter().flat_map(|key| question.commands().iter().map(move |command| (key, command)))
-    {
-        key.asked.iter().for_each(|_| link.client.queue(&["ASKING"]));
-        question.queue(link, command, key.index, keys[key.index]);
+impl<'a, Q: Question> Servers for Inquiry<'a, Q> {
+    type Request = AskedKey<'a>;
+    type Error = Error;
+
+    fn find(&mut self) -> Result<SlotMap, Failure<Error>> {
+        self.side.retries += 1;
+        self.side.survey().map_err(failure_of)?;
+        Ok(self.slot_map())
     }
-    let host = if let Address::Tcp { host, .. } = address { host.as_str() } else { "" };
-    let mut further = Vec::new();
-    let mut passing = None;
-    for key in open {
-        let mut replies = Vec::new();
-        for _ in question.commands() {
-            key.asked.iter().try_for_each(|_| link.client.receive().map(drop))?;
-            replies.push(link.client.receive()?);
-        }
-        let Some(text) = replies.iter().find_map(|reply| reply.as_error()) else {
-            answers[key.index] = Some(question.answer(&replies));
-            continue;
+
+    fn exchange(&mut self, batch: &mut Batch<'_, AskedKey<'a>>) -> Result<(), Failure<Error>> {
+        let Self { side, part, shards, question, answers } = self;
+        let shard = shards.get(batch.node()).cloned().unwrap_or_else(|| {
+            let address = Address::Tcp { host: batch.endpoint().host.clone(), port: batch.endpoint().port };
+            Shard { part: *part, address, slots: None, node_id: None }
+        });
+        let exchange = |link: &mut Link| {
+            if !link.select(batch.database())? {
+                return Ok(());
+            }
+            question.begin(link)?;
+            let commands = question.commands();
+            batch.queue(&mut link.client, commands.len(), |client, asked, command| {
+                question.queue(client, commands[command], asked.index, asked.key);
+            });
+            while let Some(Answer { request, replies, .. }) = batch.next_answer(|| link.client.receive())? {
+                match replies.iter().find_map(|reply| reply.as_error()) {
+                    None => answers[request.index] = question.answer(&replies),
+                    Some(_) if question.is_optional() => {}
+                    Some(text) => return Err(refusal(commands, request.key, &text)),
+                }
+            }
+            Ok(())
         };
-        match redirection_in(text.as_bytes(), host) {
-            Some(ask) if ask.is_ask && key.asked.is_none() => {
-                let asked = Some(Address::Tcp { host: ask.host, port: ask.port.into() });
-                further.push(Open { index: key.index, asked });
-            }
-            Some(_) => passing = Some(text.into_owned()),
-            None if ErrorCode::of(text.as_bytes()).prospect() == Prospect::Later => {
-                passing = Some(text.into_owned());
-            }
-            None if question.is_optional() => answers[key.index] = Some(Q::Answer::default()),
-            None => {
-                let kind = if Error::of_reply(&text).kind == ErrorKind::Access {
-                    ErrorKind::Access
-                } else {
-                    ErrorKind::Refused
-                };
-                let commands = question.commands().join(" and ");
-                return Err(kind
-                    .error(format!("it refuses {commands} for {}: {text}", keys[key.index].escape_ascii())));
-            }
-        }
+        side.at(&shard, exchange).map_err(failure_of)
     }
-    passing.map_or(Ok(further), |text| Err(ErrorKind::Server.error(text)))
+}
+
+impl Request for AskedKey<'_> {
+    fn key(&self) -> &[u8] {
+        self.key
+    }
+
+    fn database(&self) -> u64 {
+        self.database
+    }
+
+    fn bytes(&self) -> usize {
+        self.key.len()
+    }
+}
+
+fn refusal(commands: &[&str], key: &[u8], text: &str) -> Error {
+    let is_about_access = Error::of_reply(text).kind == ErrorKind::Access;
+    let kind = if is_about_access { ErrorKind::Access } else { ErrorKind::Refused };
+    kind.error(format!("it refuses {} for {}: {text}", commands.join(" and "), key.escape_ascii()))
+}
+
+fn can_pass(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::Server | ErrorKind::Busy)
+}
+
+fn failure_of(error: Error) -> Failure<Error> {
+    if can_pass(&error) { Failure::Passing(error) } else { Failure::Final(error) }
 }

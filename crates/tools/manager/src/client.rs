@@ -8,12 +8,13 @@ use crate::layout::silence_of;
 use crate::node::{Node, parse_nodes};
 use crate::operator::{Operator, log};
 use crate::timeouts::{Deadline, shown};
-use shoal_client::{Address, Client, ClientError, SlotMap, Timeouts, Waiting, uses_tls};
+use shoal_client::{Address, Client, ClientError, Timeouts, Waiting, uses_tls};
 use shoal_planner::Silence;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::value::Value;
+use shoal_routing::SlotMap;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -309,8 +310,8 @@ impl LinkedNode {
 
     /// Records that the node owns a slot.
     pub(crate) fn add_slot(&mut self, slot: u16) {
-        if let Err(place) = self.node.slots.binary_search(&slot) {
-            self.node.slots.insert(place, slot);
+        if let Err(position) = self.node.slots.binary_search(&slot) {
+            self.node.slots.insert(position, slot);
         }
     }
 
@@ -595,9 +596,9 @@ impl Cluster {
 
     /// The owners of the slots, as indexes of members.
     pub(crate) fn slot_map(&self) -> SlotMap {
-        let mut map = SlotMap::new(self.nodes());
+        let mut map = SlotMap::of_nodes(self.members.iter().map(|member| &member.node));
         for (index, member) in self.members.iter().enumerate() {
-            map.add_alias(index, &member.announced_host);
+            map.set_alias(index, &member.announced_host);
         }
         map
     }

@@ -2,12 +2,12 @@
 //! database 0 selected.
 
 use crate::client::{CallError, Cluster, LinkedNode};
-use crate::error::{Outcome, fail};
+use crate::error::{Error, ErrorKind, Outcome, fail};
+use shoal_client::Scan;
 use shoal_protocol::info::database_sizes;
-use shoal_protocol::value::Value;
 
 /// Keys asked for with one SCAN.
-const SCAN_COUNT: &str = "1000";
+const SCAN_COUNT: i64 = 1000;
 /// COUNTKEYSINSLOT commands in flight.
 const PIPELINE_LENGTH: usize = 1024;
 
@@ -102,25 +102,13 @@ pub(crate) fn scan(
     used: &[u64],
     mut take: impl FnMut(&mut LinkedNode, &[&[u8]]) -> Outcome,
 ) -> Outcome {
-    in_each(source, used, |source| scan_selected(source, &mut take))
-}
-
-fn scan_selected(
-    source: &mut LinkedNode,
-    mut take: impl FnMut(&mut LinkedNode, &[&[u8]]) -> Outcome,
-) -> Outcome {
-    let mut cursor = b"0".to_vec();
-    loop {
-        let reply =
-            source.call_or_complain(&[b"SCAN".as_slice(), &cursor, b"COUNT", SCAN_COUNT.as_bytes()])?;
-        let Some([next, Value::Array(keys)]) = reply.as_elements() else {
-            fail!(Node: "Invalid reply to SCAN from {}", source.node.address());
-        };
-        let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
-        take(source, &keys)?;
-        cursor = next.as_bytes().unwrap_or_default().to_vec();
-        if cursor == b"0" || cursor.is_empty() {
-            return Ok(());
+    in_each(source, used, |source| {
+        let address = source.node.address();
+        let invalid = || Error::new(ErrorKind::Node, format!("Invalid reply to SCAN from {address}"));
+        let mut scan = Scan::with_count(SCAN_COUNT);
+        while let Some(keys) = scan.next_keys_by(|words| source.call_or_complain(words), invalid)? {
+            take(source, &Vec::from_iter(keys.iter().map(Vec::as_slice)))?;
         }
-    }
+        Ok(())
+    })
 }

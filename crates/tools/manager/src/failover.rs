@@ -9,7 +9,6 @@ use crate::node::Node;
 use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use shoal_client::{Client, Timeouts};
 use shoal_planner::plans::step::{Action, PlannedStep, Risk};
-use shoal_protocol::value::Value;
 use std::time::Duration;
 
 /// The time limit for a failover. A replica of a cluster gives up after 5 seconds.
@@ -105,11 +104,9 @@ fn connect(access: &Access, sentinel: &Entry) -> Outcome<Client> {
 }
 
 fn primary_of_group(sentinel: &mut Client, name: &str) -> Outcome<String> {
-    let reply = sentinel.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
-    let reply = reply.or_else(|error| fail!(Node: "The Sentinel does not name the primary: {error}"))?;
-    let parts: Vec<_> = reply.as_elements().unwrap_or_default().iter().filter_map(Value::as_text).collect();
-    if parts.is_empty() {
-        fail!("The Sentinel does not watch a group {name}.");
+    match shoal_client::primary_of_group(sentinel, name) {
+        Ok(Some((host, port))) => Ok(format!("{host}:{port}")),
+        Ok(None) => fail!("The Sentinel does not watch a group {name}."),
+        Err(error) => fail!(Node: "The Sentinel does not name the primary: {error}"),
     }
-    Ok(parts.join(":"))
 }

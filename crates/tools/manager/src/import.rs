@@ -9,9 +9,9 @@ use crate::node::{Node, parse_address};
 use crate::operator::{Unit, log, out};
 use crate::progress::Progress;
 use crate::{check, databases, node_settings, value_types};
-use shoal_client::SlotMap;
 use shoal_planner::plans::step::{self, Action, Arrival, ArrivalRules, PlannedStep};
 use shoal_protocol::info::{database_sizes, info_number};
+use shoal_routing::SlotMap;
 use std::collections::BTreeMap;
 
 #[derive(Clone)]

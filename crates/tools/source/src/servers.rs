@@ -3,10 +3,10 @@
 
 use crate::view::{Answer, Primary, Sender, Settings, SourceView, ViewFilter, tcp_address};
 use crate::{Error, ErrorKind, Fingerprint, Outcome, fail};
-use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_client::{Address, Client, ClientError, Timeouts, cluster_nodes};
 use shoal_manager::Access;
 use shoal_manager::entrance::{needs_host_names, pool_of, use_host_names};
-use shoal_protocol::cluster_nodes::{Node, parse_nodes};
+use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -157,8 +157,7 @@ impl Surveyor {
     }
 
     fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<Answer> {
-        let mut nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?)
-            .ok_or_else(|| ErrorKind::Server.error("its list of nodes is invalid"))?;
+        let mut nodes = cluster_nodes(client)?;
         let is_hidden = |node: &Node| {
             node.has_flag("myself") && needs_host_names(node, address, Timeouts::all(ANSWER_LIMIT))
         };

@@ -2,8 +2,8 @@
 
 use super::options::{Options, Readers};
 use super::server::{ServerConfiguration, open};
-use shoal_client::{Address, ClientError};
-use shoal_protocol::cluster_nodes::{Node, parse_nodes};
+use shoal_client::{Address, ClientError, cluster_nodes};
+use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::slot::tag_of_slot;
 use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{err, out};
@@ -104,12 +104,8 @@ fn known_nodes(address: &Address, options: &Options) -> Outcome<Vec<Node>> {
     let Some(mut connection) = open(address, options)? else {
         fail!("Failed to fetch cluster configuration from {address}");
     };
-    match connection.run(&["CLUSTER", "NODES"]) {
-        Ok(reply) => {
-            if let Some(nodes) = parse_nodes(&reply.as_text().unwrap_or_default()) {
-                return Ok(nodes);
-            }
-        }
+    match cluster_nodes(&mut connection) {
+        Ok(nodes) => return Ok(nodes),
         Err(ClientError::Refused(error)) => err!("Cluster node {address} replied with error:\n{error}"),
         Err(error) => err!("Error: {error}"),
     }

@@ -3,33 +3,33 @@
 use super::load::Target;
 use super::options::Options;
 use shoal_client::Address;
+use shoal_routing::{RETRY_LIMIT_MS, FailureSeries};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The run ends if no request succeeds for this time.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The pause before a search. The Sentinels may still name the old primary.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Where the requests go.
 pub(super) struct Follower<'a> {
     options: &'a Options,
+    began: Instant,
     state: Mutex<Found>,
 }
 
 struct Found {
     target: Option<Target>,
     at: Instant,
-    /// The number of finished requests at the last search that followed a success, and the time of that
-    /// search.
+    /// The number of finished requests at the last search.
     finished: u64,
-    finished_at: Instant,
+    failures: FailureSeries,
 }
 
 impl<'a> Follower<'a> {
     pub(super) fn new(options: &'a Options) -> Self {
         let now = Instant::now();
-        Self { options, state: Mutex::new(Found { target: None, at: now, finished: 0, finished_at: now }) }
+        let found = Found { target: None, at: now, finished: 0, failures: FailureSeries::default() };
+        Self { options, began: now, state: Mutex::new(found) }
     }
 
     /// The result of the last search.
@@ -46,8 +46,9 @@ impl<'a> Follower<'a> {
         }
         if finished > found.finished {
             found.finished = finished;
-            found.finished_at = Instant::now();
-        } else if found.finished_at.elapsed() > PATIENCE {
+            found.failures.see_success();
+        }
+        if !found.failures.see_failure(self.began.elapsed().as_millis() as u64, RETRY_LIMIT_MS) {
             return None;
         }
         std::thread::sleep(PAUSE);

@@ -3,11 +3,11 @@
 use super::{call, interrupt_flag, primaries};
 use crate::format::{OutputFormat, json};
 use crate::session::Session;
-use crate::text::leading_integer;
+use crate::text::{leading_integer, lossy};
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Outcome, fail};
+use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::sync::atomic::Ordering;
 
@@ -40,57 +40,57 @@ pub(super) fn run(session: &mut Session) -> Outcome {
 /// With `-c`, it continues at the other primaries of the cluster.
 #[derive(Default)]
 pub(super) struct Scan {
-    /// The primaries that follow. `None` before the first SCAN.
-    next_nodes: Option<Vec<Node>>,
-    cursor: Vec<u8>,
-    finished: bool,
+    /// The primaries that follow, the next one last.
+    next_nodes: Vec<Node>,
+    /// The scan of the current node. `None` before the first SCAN.
+    current: Option<shoal_client::Scan>,
     /// SCAN commands sent.
     pub rounds: u64,
 }
 
 impl Scan {
-    /// Returns the next keys, possibly none. Returns `None` at the end.
+    /// Returns the next keys, possibly none. Returns `None` at the end, and must not be called again then.
     pub(super) fn next_keys(&mut self, session: &mut Session) -> Outcome<Option<Vec<Vec<u8>>>> {
-        if session.options.cluster_mode && self.next_nodes.is_none() {
-            let nodes = primaries::find(session)?;
-            if nodes.len() > 1 {
-                err!(
-                    "Hint: With -c, the keys of all {} primaries are read. Leave out -c for one node.",
-                    nodes.len()
-                );
+        let mut scan = match self.current.take() {
+            Some(scan) if !scan.has_ended() => scan,
+            Some(_) if self.next_nodes.is_empty() => return Ok(None),
+            _ => self.begin_next_node(session)?,
+        };
+        let run = |words: &[&[u8]]| match call(session, words)? {
+            Value::Error(error) => fail!("SCAN error: {}", lossy(&error)),
+            reply @ Value::Array(_) => Ok(reply),
+            _ => fail!("Non ARRAY response from SCAN!"),
+        };
+        let keys = scan.next_keys_by(run, || {
+            err!("Invalid element count from SCAN!");
+            Exit(1)
+        });
+        self.rounds += 1;
+        self.current = Some(scan);
+        keys
+    }
+
+    fn begin_next_node(&mut self, session: &mut Session) -> Outcome<shoal_client::Scan> {
+        if session.options.cluster_mode && self.rounds == 0 {
+            self.next_nodes = primaries::find(session)?.into_iter().rev().collect();
+            let count = self.next_nodes.len();
+            if count > 1 {
+                err!("Hint: With -c, the keys of all {count} primaries are read. Leave out -c for one node.");
             }
-            self.next_nodes = Some(nodes.into_iter().rev().collect());
-            self.finished = true;
         }
-        if self.finished {
-            let Some(node) = self.next_nodes.as_mut().and_then(Vec::pop) else { return Ok(None) };
+        if let Some(node) = self.next_nodes.pop() {
             primaries::go_to(session, &node)?;
         }
-        if self.rounds == 0 {
-            self.cursor = std::mem::take(&mut session.options.scan_cursor);
-        }
-        let cursor = if self.cursor.is_empty() { b"0".to_vec() } else { std::mem::take(&mut self.cursor) };
-        let pattern = session.options.pattern.clone();
-        let count = session.options.scan_count;
-        let count = count.map(|count| count.to_string());
-        let mut words: Vec<&[u8]> = vec![b"SCAN", &cursor];
-        words.extend(pattern.iter().flat_map(|pattern| [b"MATCH".as_slice(), pattern]));
-        words.extend(count.iter().flat_map(|count| [b"COUNT".as_slice(), count.as_bytes()]));
-        let reply = call(session, &words)?;
-        self.rounds += 1;
-        if let Some(error) = reply.as_error() {
-            fail!("SCAN error: {error}");
-        }
-        let Some(parts) = reply.as_elements() else { fail!("Non ARRAY response from SCAN!") };
-        let [cursor, Value::Array(keys)] = parts else { fail!("Invalid element count from SCAN!") };
-        self.cursor = cursor.as_bytes().unwrap_or_default().to_vec();
-        self.finished = self.cursor == b"0" || self.cursor.is_empty();
-        Ok(Some(keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect()))
+        let mut scan = shoal_client::Scan::default();
+        scan.pattern.clone_from(&session.options.pattern);
+        scan.count = session.options.scan_count;
+        let cursor = std::mem::take(&mut session.options.scan_cursor);
+        Ok(if cursor.is_empty() { scan } else { scan.at(cursor) })
     }
 
     /// The cursor at which the scan of the current node would continue.
     pub(super) fn unfinished_cursor(&self) -> Option<String> {
-        (!self.finished && self.rounds > 0).then(|| crate::text::lossy(&self.cursor).into_owned())
+        self.current.as_ref()?.cursor()
     }
 
     /// Sleeps for the interval of `-i` after every hundredth SCAN.
@@ -171,7 +171,7 @@ fn database_size(session: &mut Session) -> Outcome<i64> {
     let reply = call(session, &[b"DBSIZE"])?;
     match &reply {
         Value::Integer(size) => Ok(*size),
-        Value::Error(error) => fail!("Couldn't determine DBSIZE: {}", crate::text::lossy(error)),
+        Value::Error(error) => fail!("Couldn't determine DBSIZE: {}", lossy(error)),
         other => Ok(other.as_bytes().map_or(0, leading_integer)),
     }
 }

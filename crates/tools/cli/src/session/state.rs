@@ -44,7 +44,7 @@ impl Session {
                     }
                 }
             }
-            (_, Some(transaction)) if reply.is_error() => transaction.has_failed |= !self.redirected,
+            (_, Some(transaction)) if reply.is_error() => transaction.has_failed |= self.hop.is_none(),
             _ if reply.is_error() => {}
             (_, Some(transaction)) if reply.as_bytes() == Some(b"QUEUED") => {
                 if changes_state(words) {

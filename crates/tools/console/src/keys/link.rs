@@ -5,11 +5,11 @@ use crate::nodes::Peer;
 use crate::refusal::Refusal;
 use crate::text::{Id, bytes_of, shown};
 use serde::Deserialize;
-use shoal_client::{Client, ClientError, redirection_in};
+use shoal_client::{Client, ClientError};
 use shoal_manager::Access;
 use shoal_protocol::address::host_of;
-use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
+use shoal_routing::{PAUSE_MS, Pace, Trail};
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ use std::time::Duration;
 /// the survey.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const REPLY_BYTES_MAX: usize = 8 << 20;
-const REDIRECTIONS_MAX: usize = 5;
 
 /// The key that a request concerns.
 #[derive(Deserialize)]
@@ -93,7 +92,8 @@ impl<'a> Servers<'a> {
         mut work: impl FnMut(&mut Link<'_>) -> Result<T, Failure>,
     ) -> Result<T, Refusal> {
         let mut is_asking = false;
-        for _ in 0..=REDIRECTIONS_MAX {
+        let mut trail = Trail::default();
+        loop {
             let failed = |problem: String| Refusal::from(format!("{}: {problem}.", peer.address));
             let mut client = peer.open(self.access, database).map_err(failed)?;
             client.set_reply_bytes_max(REPLY_BYTES_MAX);
@@ -102,29 +102,33 @@ impl<'a> Servers<'a> {
                 // The user should read why a shard has failed. After a refusal, the port only closes.
                 client.call(&["CLIENT", "CAPA", "errors"]).map_err(|error| failed(explain(&error)))?;
             }
-            match work(&mut Link { peer, client, is_asking }) {
+            let error = match work(&mut Link { peer, client, is_asking }) {
                 Ok(result) => return Ok(result),
                 Err(Failure::Console(refusal)) => return Err(refusal),
-                Err(Failure::Node(error)) => {
-                    (peer, is_asking) =
-                        self.redirected(peer, &error).ok_or_else(|| failed(explain(&error)))?;
+                Err(Failure::Node(error)) => error,
+            };
+            let ClientError::Refused(text) = &error else { return Err(failed(explain(&error))) };
+            let hop = trail.follow(text.as_bytes(), host_of(&peer.address));
+            let hop = hop.ok_or_else(|| failed(explain(&error)))?;
+            let address = format!("{}:{}", hop.to.host, hop.to.port);
+            let next = self.peers.iter().find(|peer| peer.address == address);
+            peer = next.ok_or_else(|| failed(explain(&error)))?;
+            is_asking = hop.to.is_ask;
+            match hop.pace {
+                Pace::AtOnce => {}
+                Pace::AfterPause => std::thread::sleep(Duration::from_millis(PAUSE_MS)),
+                Pace::Circling => {
+                    return Err("The nodes disagree about the owner of this key. Try again."
+                        .to_owned()
+                        .into());
                 }
             }
         }
-        Err("The nodes disagree about the owner of this key. Try again.".to_owned().into())
     }
 
     /// A forwarding port never redirects, so its callers name no nodes.
     fn is_forwarding_port(self) -> bool {
         self.peers.is_empty()
-    }
-
-    /// Returns the node that an error names, and whether the error is ASK.
-    fn redirected(self, from: &Peer, error: &ClientError) -> Option<(&'a Peer, bool)> {
-        let ClientError::Refused(text) = error else { return None };
-        let Redirection { is_ask, host, port, .. } = redirection_in(text.as_bytes(), host_of(&from.address))?;
-        let address = format!("{host}:{port}");
-        Some((self.peers.iter().find(|peer| peer.address == address)?, is_ask))
     }
 }
 

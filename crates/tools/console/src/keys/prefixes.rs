@@ -4,23 +4,23 @@
 //! Each request scans a further part of the keys, and the page adds up the results.
 //! The console filters the names itself, because SCAN with MATCH does not say how many keys it has seen.
 
-use super::scan::{Cursors, Key, Scan, describe};
+use super::scan::{Cursors, Key, Walk, describe};
 use crate::nodes::Peer;
 use crate::text::{Id, KEY_BYTES_MAX, Text, hex, pattern_bytes, shown};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
-use shoal_client::{Client, ClientError};
+use shoal_client::{ClientError, Scan};
 use shoal_manager::Access;
 use shoal_protocol::glob::{self, Case};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A request ends after about this number of keys of all primaries together, or after this time.
 const STEP_KEYS: usize = 10_000;
 const STEP_TIME: Duration = Duration::from_millis(500);
 /// The COUNT of SCAN.
-const BATCH_KEYS: usize = 500;
+const BATCH_KEYS: i64 = 500;
 /// The number of prefixes that a result names. The greatest ones stay.
 const FOLDERS_MAX: usize = 500;
 /// The number of keys without a further delimiter that a result describes.
@@ -97,9 +97,9 @@ pub(crate) fn prefixes(access: &Access, primaries: &[Peer], mut request: Request
     }
     let mut cursors = request.cursors.take().unwrap_or_else(|| Cursors::start(primaries));
     let keys_each = STEP_KEYS.div_ceil(primaries.len().max(1));
-    let (parts, missing) = cursors.advance(access, primaries, request.database, |client, peer, cursor| {
-        request.walk(client, peer, cursor, keys_each)
-    });
+    let scan = Scan::with_count(BATCH_KEYS);
+    let step = |walk: &mut Walk, peer: &Peer| request.walk(walk, peer, keys_each);
+    let (parts, missing) = cursors.advance(access, primaries, request.database, &scan, step);
     let Level { folders, leaves, mut keys, types, scanned } =
         parts.into_iter().fold(Level::default(), Level::join);
     keys.truncate(LEAVES_MAX);
@@ -117,37 +117,29 @@ pub(crate) fn prefixes(access: &Access, primaries: &[Peer], mut request: Request
 }
 
 impl Request {
-    /// Scans about `keys_max` keys of a primary. Returns the next cursor unless the walk has ended.
-    fn walk(
-        &self,
-        client: &mut Client,
-        peer: &Peer,
-        cursor: String,
-        keys_max: usize,
-    ) -> Result<(Option<String>, Level), ClientError> {
+    /// Scans about `keys_max` keys of a primary.
+    fn walk(&self, walk: &mut Walk, peer: &Peer, keys_max: usize) -> Result<Level, ClientError> {
         let mut level = Level::default();
-        let mut next = Some(cursor);
-        let end = Instant::now() + STEP_TIME;
         let pattern = pattern_bytes(&self.pattern);
         let is_wanted = |name: &Vec<u8>| {
             name.starts_with(&self.prefix.0)
                 && (pattern.is_empty() || glob::matches(&pattern, name, Case::Sensitive))
         };
-        while let Some(cursor) = next.take_if(|_| level.scanned < keys_max && Instant::now() < end) {
-            let mut names;
-            (next, names) = Scan { pattern: b"*", kind: None }.step(client, &cursor, BATCH_KEYS)?;
+        while level.scanned < keys_max
+            && let Some(mut names) = walk.next_keys(STEP_TIME)?
+        {
             level.scanned += names.len();
             names.retain(is_wanted);
             if self.measures || !self.kind.is_empty() {
-                self.measure(describe(client, peer, &names)?, &mut level);
+                self.measure(describe(&mut walk.client, peer, &names)?, &mut level);
                 continue;
             }
             let one = Sum { keys: 1, ..Sum::default() };
             names.retain(|name| level.count(self.folder_of(name), one));
             names.truncate(LEAVES_MAX.saturating_sub(level.keys.len()));
-            level.keys.extend(describe(client, peer, &names)?);
+            level.keys.extend(describe(&mut walk.client, peer, &names)?);
         }
-        Ok((next, level))
+        Ok(level)
     }
 
     fn measure(&self, keys: Vec<Key>, level: &mut Level) {

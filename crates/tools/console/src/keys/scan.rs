@@ -2,16 +2,19 @@
 //! walk.
 
 use crate::nodes::{Peer, ask_all, cause, missing};
-use crate::text::{self, Name, bytes_of, elements};
+use crate::text::{self, Name, bytes_of};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;
-use shoal_client::{Client, ClientError};
+use shoal_client::{Client, ClientError, Scan};
 use shoal_manager::Access;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 /// The cursor at the beginning and after the end.
 const START: &str = "0";
+/// The COUNT of SCAN.
+pub(crate) const BATCH_KEYS: i64 = 250;
 /// The number of keys whose commands are sent before their replies are read.
 const PIPELINE_KEYS: usize = 256;
 
@@ -34,19 +37,23 @@ impl Cursors {
         Self(primaries.iter().map(|peer| (peer.address.clone(), START.to_owned())).collect())
     }
 
-    /// Runs `step` side by side at all primaries that have further keys. It gets a cursor, and returns the
-    /// next one with its result. Returns the results, and the missing nodes, whose walks end.
+    /// Continues `scan` side by side at all primaries that have further keys, and gives `step` the walk of
+    /// each. Returns the results, and the missing nodes, whose walks end.
     pub fn advance<T: Send>(
         &mut self,
         access: &Access,
         primaries: &[Peer],
         database: u64,
-        step: impl Fn(&mut Client, &Peer, String) -> Result<(Option<String>, T), ClientError> + Sync,
+        scan: &Scan,
+        step: impl Fn(&mut Walk, &Peer) -> Result<T, ClientError> + Sync,
     ) -> (Vec<T>, Vec<Json>) {
         let mut missing = self.lost(primaries);
         let pending: Vec<Peer> = primaries.iter().filter(|peer| self.of(peer).is_some()).cloned().collect();
         let answers = ask_all(&pending, |peer| {
-            step(&mut peer.open(access, database)?, peer, self.of(peer).unwrap_or_default()).map_err(cause)
+            let scan = scan.clone().at(self.of(peer).unwrap_or_default());
+            let mut walk = Walk { client: peer.open(access, database)?, scan, began: Instant::now() };
+            let result = step(&mut walk, peer).map_err(cause)?;
+            Ok((walk.scan.cursor(), result))
         });
         missing.extend(answers.missing);
         self.0.clear();
@@ -112,35 +119,18 @@ impl Key {
     }
 }
 
-/// The keys that a walk looks for.
-pub(crate) struct Scan<'a> {
-    pub pattern: &'a [u8],
-    /// The name of a type.
-    pub kind: Option<&'a str>,
+/// The part of a scan that one request of the page does at one primary.
+pub(crate) struct Walk {
+    pub client: Client,
+    scan: Scan,
+    began: Instant,
 }
 
-impl Scan<'_> {
-    /// Sends one SCAN. Returns the next cursor unless the walk has ended, and the keys.
-    pub fn step(
-        &self,
-        client: &mut Client,
-        cursor: &str,
-        count: usize,
-    ) -> Result<(Option<String>, Vec<Vec<u8>>), ClientError> {
-        let count = count.to_string();
-        let mut words =
-            vec![b"SCAN".as_slice(), cursor.as_bytes(), b"MATCH", self.pattern, b"COUNT", count.as_bytes()];
-        words.extend(self.kind.into_iter().flat_map(|kind| [b"TYPE".as_slice(), kind.as_bytes()]));
-        let reply = client.run(&words)?;
-        let (next, names) = read_step(&reply)?;
-        Ok((next, names.iter().map(|name| bytes_of(name).to_vec()).collect()))
+impl Walk {
+    /// Returns `None` at the end of the keys, or if the walk has lasted for `limit`.
+    pub fn next_keys(&mut self, limit: Duration) -> Result<Option<Vec<Vec<u8>>>, ClientError> {
+        if self.began.elapsed() < limit { self.scan.next_keys(&mut self.client) } else { Ok(None) }
     }
-}
-
-/// Splits a reply to SCAN, HSCAN or SSCAN into the next cursor and the elements.
-pub(super) fn read_step(reply: &Value) -> Result<(Option<String>, &[Value]), ClientError> {
-    let [cursor, found] = elements(reply) else { return Err(ClientError::UnexpectedReply) };
-    Ok((cursor.as_text().filter(|cursor| cursor != START).map(String::from), elements(found)))
 }
 
 /// Describes keys with their type, time to live and memory. Leaves out keys that do not exist.
@@ -160,7 +150,7 @@ pub(crate) fn describe(
             let kind = client.receive()?;
             let ttl = client.receive()?;
             let memory = client.receive()?;
-            // The user may have no right to a key, or its slot may have moved.
+            // The user may have no permission for a key, or its slot may have moved.
             let kind = if kind.is_error() { "unknown".to_owned() } else { text::shown(bytes_of(&kind)) };
             if kind != "none" {
                 keys.push(Key::new(peer, name.as_ref(), kind, &ttl, &memory));

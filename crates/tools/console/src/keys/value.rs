@@ -7,10 +7,11 @@ use super::document::Path;
 use super::filter::{Filter, Progress};
 use super::link::{Failure, Link, Servers, Target, explain, is_too_long};
 use super::page::{Cell, Page};
-use super::scan::{Key, read_step};
+use super::scan::Key;
 use crate::refusal::Refusal;
 use crate::text::{SHOWN_BYTES_MAX, Text, bytes_of, count, elements};
 use serde::{Deserialize, Serialize};
+use shoal_client::{ClientError, read_scan_reply};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use shoal_protocol::value_types::ValueType;
@@ -299,8 +300,8 @@ impl Reader<'_, '_> {
             let mut words = vec![command.as_bytes(), cursor.as_bytes(), b"COUNT", count.as_bytes()];
             words.extend(filter.into_iter().flat_map(|Filter(pattern)| [b"MATCH", pattern.as_slice()]));
             let reply = self.run_through(CUT, &[SHOWN_BYTES_MAX as u64], &words)?;
-            let found;
-            (next, found) = read_step(&reply)?;
+            let (cursor, found) = read_scan_reply(&reply).ok_or(ClientError::UnexpectedReply)?;
+            next = cursor.map(|cursor| String::from_utf8_lossy(cursor).into_owned());
             rows.extend(found.chunks(columns.len()).map(|cells| cells.iter().map(Cell::new).collect()));
             if command == "HSCAN" {
                 ttls_ms.extend(self.field_ttls_ms(found)?);

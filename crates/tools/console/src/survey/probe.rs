@@ -5,14 +5,14 @@ use super::load::Load;
 use super::topology::{KnownServer, Role, Topology};
 use crate::nodes::{TIMEOUT, connect, silence};
 use crate::text::{bytes_of, count, elements};
-use shoal_client::{Client, ClientError, Timeouts};
+use shoal_client::{Client, ClientError, Timeouts, cluster_nodes};
 use shoal_manager::entrance::{PoolServer, address_of, ask_for_info, pool_of};
 use shoal_manager::layout::check_tls;
 use shoal_manager::{Access, now_ms};
 use shoal_planner::facts::{Facts, Form, View, zones_in};
 use shoal_planner::{Probed, Silence, SilenceKind};
 use shoal_protocol::ErrorCode;
-use shoal_protocol::cluster_nodes::{Node, parse_nodes};
+use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::info_field;
 
 /// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings.
@@ -125,8 +125,7 @@ impl Probe {
             info.is_none() || reading.facts.id.is_none() || !reading.facts.view.seen().is_some_and(is_calm);
         self.view_age += 1;
         if is_witness || is_unsettled || summary != self.summary || self.view_age >= VIEW_PERIOD {
-            let nodes =
-                parse_nodes(&self.client.text(&["CLUSTER", "NODES"])?).ok_or(ClientError::UnexpectedReply)?;
+            let nodes = cluster_nodes(&mut self.client)?;
             reading.facts.add_view(&nodes);
             reading.facts.id.as_ref().ok_or(ClientError::UnexpectedReply)?;
             self.summary = summary;

@@ -1,9 +1,9 @@
 //! The conversation of a recovery with the servers: with the node that lists a loss, and with the primaries
 //! that get its keys.
 
-use crate::links::{Link, version_at};
+use crate::links::version_at;
 use crate::side::{Question, Shard, Side};
-use shoal_client::Address;
+use shoal_client::{Address, Client};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, VERSION_OF_REDIS_7_4};
 use shoal_loss::{Keeper, KeyRequest, Part, Primaries, Progress};
 use shoal_protocol::info::{info_field, numbered_fields, property};
@@ -249,8 +249,8 @@ impl Question for Requests<'_> {
         &["DUMP, PEXPIRETIME or EVAL"]
     }
 
-    fn queue(&self, link: &mut Link, _: &str, index: usize, _: &[u8]) {
-        link.client.queue(&self.0[index].words);
+    fn queue(&self, client: &mut Client, _: &str, index: usize, _: &[u8]) {
+        client.queue(&self.0[index].words);
     }
 
     fn answer(&mut self, replies: &[Value]) -> Self::Answer {

@@ -1,26 +1,20 @@
-//! Brings requests to the primaries of their keys.
-//! It follows redirections, and connects again after a failure.
+//! Brings the requests of a restore to the primaries of their keys, and keeps the facts about these primaries.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
-use crate::error::{Outcome, fail};
+use crate::error::{Error, ErrorKind, Outcome, fail};
 use crate::timeouts::Deadline;
-use shoal_client::{Address, SlotMap, redirection_in};
+use shoal_client::{Address, Batch, Deployment, Failure, Servers, Trouble, Waiting};
 use shoal_protocol::info::{info_count, info_field};
-use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::{Value, encode_request, request_bytes};
-use shoal_protocol::{ErrorCode, Prospect};
+use shoal_routing::{RETRY_LIMIT_MS, PAUSE_MS, Policy, SlotMap};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The bytes and the number of requests in flight to one node.
-const IN_FLIGHT_BYTES_MAX: usize = 4 * 1024 * 1024;
-const IN_FLIGHT_MAX: usize = 1000;
-/// The time for which requests are repeated. A failover takes less.
-const RETRY_TIME: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The callers handle a request that has run twice, see [`Answer::is_doubtful`].
+const POLICY: Policy = Policy { time_limit_ms: RETRY_LIMIT_MS, reported: &[], may_run_twice: true };
 /// The default of `proto-max-bulk-len`, for a user that may not ask.
 const USUAL_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The room in a query buffer for the other words of a request.
@@ -31,25 +25,23 @@ pub(super) type Locate = Box<dyn FnMut() -> Option<Address>>;
 
 /// A command whose second word is its key.
 pub(super) struct Request {
-    pub database: u64,
-    /// Its encoded words, and the place of the key among them.
+    database: u64,
+    /// Its encoded words, and the position of the key among them.
     bytes: Vec<u8>,
     key: Range<usize>,
-    /// An earlier attempt has lost its reply, so it may have run.
-    pub is_doubtful: bool,
     /// The size of the key that a plan asks about, with its value.
     pub subject_bytes: u64,
-    /// The member that an ASK has named.
-    asked: Option<usize>,
 }
 
 pub(super) struct Answer {
     pub request: Request,
     pub address: Rc<str>,
     pub reply: Value,
+    /// An earlier attempt has lost its reply, so the request may have run twice.
+    pub is_doubtful: bool,
 }
 
-/// The facts of one member, and the requests that wait for its replies.
+/// The facts of one member.
 pub(super) struct Link {
     pub address: Rc<str>,
     /// Valkey has its own form of hashes with expiring fields.
@@ -62,25 +54,22 @@ pub(super) struct Link {
     /// It has started with the keys of a snapshot, which can be older than a deletion.
     has_loaded_snapshot: bool,
     run_id: String,
-    in_flight: Vec<Request>,
-    in_flight_bytes: usize,
-    is_broken: bool,
+    /// The reason why its connection cannot be used any more.
+    failure: Option<Error>,
 }
 
-pub(super) struct Delivery<'a> {
-    pub cluster: &'a mut Cluster,
-    pub context: &'a Context,
+pub(super) struct Delivery<'a>(Deployment<Members<'a>>);
+
+/// The nodes of the destination, with their connections.
+struct Members<'a> {
+    cluster: &'a mut Cluster,
+    context: &'a Context,
     locate: Option<&'a mut Locate>,
     /// The first request of each connection, if it has words.
     greeting: &'a [String],
-    map: SlotMap,
+    /// In the order of the cluster's members.
     links: Vec<Link>,
     answers: Vec<Answer>,
-    /// The requests to repeat, and the reason of the last one.
-    again: Vec<Request>,
-    trouble: String,
-    /// The connections or the owners must be loaded again.
-    is_stale: bool,
 }
 
 impl Request {
@@ -91,11 +80,21 @@ impl Request {
         let head_bytes = bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let key_end = head_bytes + request_bytes(slices().take(2)) - b"*2\r\n".len() - b"\r\n".len();
         let key = key_end - words.get(1).map_or(0, |key| key.as_ref().len())..key_end;
-        Self { database, bytes, key, is_doubtful: false, subject_bytes: 0, asked: None }
+        Self { database, bytes, key, subject_bytes: 0 }
+    }
+}
+
+impl shoal_client::Request for Request {
+    fn key(&self) -> &[u8] {
+        &self.bytes[self.key.clone()]
     }
 
-    pub fn key(&self) -> &[u8] {
-        &self.bytes[self.key.clone()]
+    fn database(&self) -> u64 {
+        self.database
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes.len()
     }
 }
 
@@ -114,67 +113,58 @@ impl<'a> Delivery<'a> {
         locate: Option<&'a mut Locate>,
         greeting: &'a [String],
     ) -> Outcome<Self> {
-        let mut delivery = Self {
-            cluster,
-            context,
-            locate,
-            greeting,
-            map: SlotMap::default(),
-            links: Vec::new(),
-            answers: Vec::new(),
-            again: Vec::new(),
-            trouble: String::new(),
-            is_stale: false,
-        };
+        let members = Members { cluster, context, locate, greeting, links: Vec::new(), answers: Vec::new() };
+        let mut delivery = Self(Deployment::new(members, POLICY, SlotMap::default()));
         delivery.wake()?;
         Ok(delivery)
+    }
+
+    pub fn cluster(&mut self) -> &mut Cluster {
+        self.0.servers.cluster
+    }
+
+    pub fn context(&self) -> &'a Context {
+        self.0.servers.context
     }
 
     /// Makes sure that all connections work, and renews the facts. A server may have closed an idle one.
     /// No request may wait.
     pub fn wake(&mut self) -> Outcome {
-        self.learn();
-        self.reload_while_stale()
+        self.0.servers.read_facts();
+        self.reconnect_while(self.0.servers.failure())
     }
 
     /// Connects again, to see the present roles of the nodes. No request may wait.
-    pub fn look_again(&mut self) -> Outcome {
-        self.trouble = "No node can be reached.".to_owned();
-        self.is_stale = true;
-        self.reload_while_stale()
+    pub fn reconnect(&mut self) -> Outcome {
+        self.reconnect_while(Some(node_error("No node can be reached.")))
     }
 
-    fn reload_while_stale(&mut self) -> Outcome {
-        let deadline = Deadline::of_answer(RETRY_TIME, &self.cluster.operator);
-        while self.is_stale {
-            self.reload();
-            if self.is_stale && deadline.has_passed() {
-                fail!(Node: "[ERR] {}", self.trouble);
+    fn reconnect_while(&mut self, mut failure: Option<Error>) -> Outcome {
+        let members = &mut self.0.servers;
+        let deadline = Deadline::of_answer(Duration::from_millis(RETRY_LIMIT_MS), &members.context.operator);
+        while let Some(earlier) = failure {
+            failure = if members.reload() { members.failure() } else { Some(earlier) };
+            let Some(error) = &failure else { break };
+            if deadline.has_passed() {
+                return Err(error.clone());
             }
-            if self.is_stale {
-                self.pause(&deadline);
-            }
+            deadline.tell(|| subject_of_wait(error));
+            std::thread::sleep(Duration::from_millis(PAUSE_MS));
         }
+        let map = members.cluster.slot_map();
+        self.0.set_map(map);
         Ok(())
-    }
-
-    fn pause(&self, deadline: &Deadline) {
-        deadline.tell(|| format!("the cluster to take the keys, perhaps after a failover. {}", self.trouble));
-        std::thread::sleep(RETRY_PAUSE);
     }
 
     /// The primary of a key, if one can be reached.
     pub fn link_of(&self, key: &[u8]) -> Option<&Link> {
-        self.links.get(self.map.owner_of(key)?)
+        self.0.servers.links.get(self.0.router().map().owner_of(key)?)
     }
 
     /// The links to the members that have slots.
     pub fn primaries(&self) -> impl Iterator<Item = &Link> {
-        self.links
-            .iter()
-            .zip(&self.cluster.members)
-            .filter(|(_, member)| has_slots(member))
-            .map(|(link, _)| link)
+        let Members { cluster, links, .. } = &self.0.servers;
+        links.iter().zip(&cluster.members).filter(|(_, member)| has_slots(member)).map(|(link, _)| link)
     }
 
     /// The processes of the primaries. If one is replaced, it can take keys with it that it has confirmed.
@@ -193,8 +183,7 @@ impl<'a> Delivery<'a> {
 
     /// The answer comes later, and not in the order of the requests.
     pub fn send(&mut self, request: Request) -> Outcome {
-        self.queue(request)?;
-        if self.again.is_empty() { Ok(()) } else { self.finish() }
+        self.0.send(request).map_err(|trouble| error_of(&trouble))
     }
 
     /// Sends one request, and waits for its answer.
@@ -208,185 +197,150 @@ impl<'a> Delivery<'a> {
     /// Sends these requests together, and waits for their answers.
     pub fn call_all(&mut self, requests: impl IntoIterator<Item = Request>) -> Outcome<Vec<Answer>> {
         self.finish()?;
-        let earlier = self.answers.len();
+        let earlier = self.0.servers.answers.len();
         requests.into_iter().try_for_each(|request| self.send(request))?;
         self.finish()?;
-        Ok(self.answers.split_off(earlier))
+        Ok(self.0.servers.answers.split_off(earlier))
     }
 
     /// Waits until all requests have their answers.
     pub fn finish(&mut self) -> Outcome {
-        let mut deadline = None;
-        loop {
-            (0..self.links.len()).for_each(|at| self.settle(at));
-            if self.again.is_empty() {
-                return Ok(());
-            }
-            match &deadline {
-                None => deadline = Some(Deadline::of_answer(RETRY_TIME, &self.cluster.operator)),
-                Some(deadline) if deadline.has_passed() => fail!(Node: "[ERR] {}", self.trouble),
-                Some(deadline) => self.pause(deadline),
-            }
-            if self.is_stale {
-                self.reload();
-            }
-            std::mem::take(&mut self.again).into_iter().try_for_each(|request| self.queue(request))?;
-        }
+        self.0.finish().map_err(|trouble| error_of(&trouble))
     }
 
     pub fn take_answers(&mut self) -> Vec<Answer> {
-        std::mem::take(&mut self.answers)
+        std::mem::take(&mut self.0.servers.answers)
+    }
+}
+
+impl Servers for Members<'_> {
+    type Request = Request;
+    type Error = Error;
+
+    /// If no node accepts a new connection, the old connections stay in use.
+    fn find(&mut self) -> Result<SlotMap, Failure<Error>> {
+        self.reload();
+        Ok(self.cluster.slot_map())
     }
 
-    fn queue(&mut self, request: Request) -> Outcome {
-        let slot = key_slot(request.key());
-        let Some(at) = request.asked.or(self.map.owner(slot)) else {
-            self.trouble = format!("The slot {slot} has no working primary.");
-            self.is_stale = true;
-            self.again.push(request);
-            return Ok(());
+    fn exchange(&mut self, batch: &mut Batch<'_, Request>) -> Result<(), Failure<Error>> {
+        let Some(link) = self.links.get_mut(batch.node()) else {
+            let text = format!("Node {} is not a known member.", batch.endpoint().address());
+            return Err(Failure::Passing(node_error(&text)));
         };
-        if self.cluster.members[at].database() != request.database {
-            self.settle(at);
-            let member = &mut self.cluster.members[at];
-            match (!self.links[at].is_broken).then(|| member.try_select(request.database)) {
-                Some(Err(error @ CallError::Refused(_))) => return Err(member.complain(&error)),
-                Some(Err(error)) => self.see_break(at, &error),
-                _ => {}
-            }
+        if let Some(failure) = &link.failure {
+            return Err(Failure::Passing(failure.clone()));
         }
-        let link = &mut self.links[at];
-        let connection = &mut self.cluster.members[at].connection;
-        if link.is_broken {
-            self.again.push(request);
-            return Ok(());
+        let member = &mut self.cluster.members[batch.node()];
+        match member.try_select(batch.database()) {
+            Ok(()) => {}
+            Err(error @ CallError::Refused(_)) => return Err(Failure::Final(member.complain(&error))),
+            Err(error) => return Err(link.see_break(&error)),
         }
-        request.asked.into_iter().for_each(|_| connection.queue(&["ASKING"]));
-        connection.queue_encoded(&request.bytes);
-        link.in_flight_bytes += request.bytes.len();
-        link.in_flight.push(request);
-        if link.in_flight_bytes > IN_FLIGHT_BYTES_MAX || link.in_flight.len() >= IN_FLIGHT_MAX {
-            self.settle(at);
+        batch.queue(&mut member.connection, 1, |client, request, _| client.queue_encoded(&request.bytes));
+        while let Some(answer) =
+            batch.next_answer(|| member.receive()).map_err(|error| link.see_break(&error))?
+        {
+            let shoal_client::Answer { request, mut replies, is_doubtful } = answer;
+            let address = Rc::clone(&link.address);
+            self.answers.extend(replies.pop().map(|reply| Answer { request, address, reply, is_doubtful }));
         }
         Ok(())
     }
 
-    /// Reads all pending replies of a node.
-    fn settle(&mut self, at: usize) {
-        self.links[at].in_flight_bytes = 0;
-        for mut request in std::mem::take(&mut self.links[at].in_flight) {
-            let member = &mut self.cluster.members[at];
-            let was_asked = request.asked.take().is_some();
-            let mut receive =
-                || if was_asked { member.receive().and_then(|_| member.receive()) } else { member.receive() };
-            match (!self.links[at].is_broken).then(&mut receive) {
-                Some(Ok(reply)) if self.must_repeat(at, &mut request, &reply) => self.again.push(request),
-                Some(Ok(reply)) => {
-                    self.answers.push(Answer { request, address: Rc::clone(&self.links[at].address), reply });
-                }
-                lost => {
-                    lost.and_then(Result::err).into_iter().for_each(|error| self.see_break(at, &error));
-                    self.again.push(Request { is_doubtful: true, ..request });
-                }
-            }
+    fn see_wait(&mut self, waiting: &Waiting, trouble: &Trouble<Error>) {
+        if let Some(line) = waiting.notice(|| subject_of_wait(&error_of(trouble))) {
+            self.context.operator.warn(&line);
         }
     }
+}
 
-    /// Learns from an error where the request belongs.
-    fn must_repeat(&mut self, at: usize, request: &mut Request, reply: &Value) -> bool {
-        let Value::Error(text) = reply else { return false };
-        let text = String::from_utf8_lossy(text);
-        let code = ErrorCode::of(text.as_bytes());
-        match redirection_in(text.as_bytes(), &self.map.node(at).host) {
-            Some(ask) if ask.is_ask => {
-                // The reply can have a host name, which the members lack.
-                let imports = |member: &LinkedNode| member.node.importing.contains_key(&ask.slot);
-                request.asked =
-                    self.map.follow(&ask).or_else(|| self.cluster.members.iter().position(imports));
-                self.is_stale |= request.asked.is_none();
-            }
-            Some(moved) => self.is_stale |= self.map.follow(&moved).is_none(),
-            None if code.prospect() == Prospect::NewPrimary => self.is_stale = true,
-            None if code.prospect() == Prospect::Later => {}
-            None => return false,
-        }
-        self.trouble = format!(
-            "Node {} refused the key {}: {text}",
-            self.links[at].address,
-            request.key().escape_ascii()
-        );
-        true
+impl Members<'_> {
+    fn failure(&self) -> Option<Error> {
+        self.links.iter().rev().find_map(|link| link.failure.clone())
     }
 
-    fn see_break(&mut self, at: usize, error: &CallError) {
-        self.trouble = format!("Node {}: {error}", self.links[at].address);
-        self.links[at].is_broken = true;
-        self.is_stale = true;
-    }
-
-    /// Connects to all nodes again, through the first one that answers.
-    fn reload(&mut self) {
+    /// Connects to all nodes again, through the first one that answers. Returns false if none does.
+    fn reload(&mut self) -> bool {
         let located = self.locate.as_mut().and_then(|locate| match locate()? {
             Address::Tcp { host, port } => Some((host, port)),
             _ => None,
         });
         // A node that has just failed could hang, so it comes last.
         let mut known: Vec<_> = self.links.iter().zip(&self.cluster.members).collect();
-        known.sort_by_key(|(link, _)| link.is_broken);
+        known.sort_by_key(|(link, _)| link.failure.is_some());
         let known: Vec<_> =
             known.into_iter().map(|(_, member)| (member.node.host.clone(), member.node.port)).collect();
         let load = |(host, port): (String, i64)| {
             Cluster::load_any(&Entry { host, port }, &self.context.silent()).ok()
         };
-        if let Some(cluster) = located.into_iter().chain(known).find_map(load) {
-            *self.cluster = Cluster { operator: self.context.operator.clone(), ..cluster };
-            self.again.iter_mut().for_each(|request| request.asked = None);
-            self.learn();
-        }
+        let Some(cluster) = located.into_iter().chain(known).find_map(load) else { return false };
+        *self.cluster = Cluster { operator: self.context.operator.clone(), ..cluster };
+        self.read_facts();
+        true
     }
 
-    /// Asks all members for their facts.
-    fn learn(&mut self) {
-        self.map = self.cluster.slot_map();
-        self.links = Vec::new();
-        self.is_stale = false;
-        for at in 0..self.cluster.members.len() {
-            let member = &mut self.cluster.members[at];
-            if !self.greeting.is_empty() {
-                // After a refusal, the node refuses the keys too.
-                _ = member.call(self.greeting);
-            }
-            let reply = member.call(&["INFO"]);
-            let info = reply.as_ref().ok().and_then(Value::as_text).unwrap_or_default();
-            // A server outside a cluster has all slots here, also after it has become a replica.
-            let is_primary = info_field(&info, "role").is_none_or(|role| role.trim() == "master");
-            let mut limit = |name| {
-                member.call(&["CONFIG", "GET", name]).ok()?.field(name)?.as_text()?.parse::<usize>().ok()
-            };
-            let buffer_bytes =
-                limit("client-query-buffer-limit").unwrap_or(usize::MAX).saturating_sub(OTHER_WORDS_BYTES);
-            self.links.push(Link {
-                bytes_max: limit("proto-max-bulk-len").unwrap_or(USUAL_BYTES_MAX).min(buffer_bytes),
-                address: member.node.address().into(),
-                is_valkey: info.contains("server_name:valkey"),
-                clock_ms: Some(info_count(&info, "server_time_usec") / 1000).filter(|clock_ms| *clock_ms > 0),
-                is_empty: info.split_once("# Keyspace").is_some_and(|(_, rest)| !rest.contains(":keys=")),
-                has_loaded_snapshot: info_count(&info, "aof_enabled") == 0
-                    && info_count(&info, "rdb_last_load_keys_loaded") > 0,
-                run_id: if is_primary {
-                    info_field(&info, "run_id").unwrap_or_default().to_owned()
-                } else {
-                    String::new()
-                },
-                in_flight: Vec::new(),
-                in_flight_bytes: 0,
-                is_broken: false,
-            });
-            if let Err(error @ (CallError::Connection(_) | CallError::Late(_))) = &reply {
-                self.see_break(at, error);
-            }
-        }
+    fn read_facts(&mut self) {
+        self.links =
+            self.cluster.members.iter_mut().map(|member| Link::read(member, self.greeting)).collect();
     }
+}
+
+impl Link {
+    fn read(member: &mut LinkedNode, greeting: &[String]) -> Self {
+        if !greeting.is_empty() {
+            // After a refusal, the node refuses the keys too.
+            _ = member.call(greeting);
+        }
+        let reply = member.call(&["INFO"]);
+        let info = reply.as_ref().ok().and_then(Value::as_text).unwrap_or_default();
+        // A server outside a cluster has all slots here, also after it has become a replica.
+        let is_primary = info_field(&info, "role").is_none_or(|role| role.trim() == "master");
+        let mut limit =
+            |name| member.call(&["CONFIG", "GET", name]).ok()?.field(name)?.as_text()?.parse::<usize>().ok();
+        let buffer_bytes =
+            limit("client-query-buffer-limit").unwrap_or(usize::MAX).saturating_sub(OTHER_WORDS_BYTES);
+        let run_id = if is_primary { info_field(&info, "run_id").unwrap_or_default() } else { "" };
+        let mut link = Self {
+            bytes_max: limit("proto-max-bulk-len").unwrap_or(USUAL_BYTES_MAX).min(buffer_bytes),
+            address: member.node.address().into(),
+            is_valkey: info.contains("server_name:valkey"),
+            clock_ms: Some(info_count(&info, "server_time_usec") / 1000).filter(|clock_ms| *clock_ms > 0),
+            is_empty: info.split_once("# Keyspace").is_some_and(|(_, rest)| !rest.contains(":keys=")),
+            has_loaded_snapshot: info_count(&info, "aof_enabled") == 0
+                && info_count(&info, "rdb_last_load_keys_loaded") > 0,
+            run_id: run_id.to_owned(),
+            failure: None,
+        };
+        if let Err(error @ (CallError::Connection(_) | CallError::Late(_))) = &reply {
+            link.see_break(error);
+        }
+        link
+    }
+
+    fn see_break(&mut self, error: &CallError) -> Failure<Error> {
+        let failure = node_error(&format!("Node {}: {error}", self.address));
+        self.failure = Some(failure.clone());
+        Failure::Passing(failure)
+    }
+}
+
+fn node_error(text: &str) -> Error {
+    Error::new(ErrorKind::Node, format!("[ERR] {text}"))
+}
+
+fn error_of(trouble: &Trouble<Error>) -> Error {
+    match trouble {
+        Trouble::Unserved(slot) => node_error(&format!("The slot {slot} has no working primary.")),
+        Trouble::Refused { address, key, error } => {
+            node_error(&format!("Node {address} refused the key {}: {error}", key.escape_ascii()))
+        }
+        Trouble::Failed(error) => error.clone(),
+    }
+}
+
+fn subject_of_wait(error: &Error) -> String {
+    format!("the cluster to take the keys, perhaps after a failover. {error}")
 }
 
 pub(super) fn has_slots(member: &LinkedNode) -> bool {

@@ -10,6 +10,7 @@ use crate::client::{CallError, LinkedNode};
 use crate::definitions::Definitions;
 use crate::error::{Outcome, fail};
 use crate::timeouts::now_ms;
+use shoal_client::Request as _;
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
     Element, EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
@@ -111,7 +112,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
         };
         self.are_all_new = !self.is_partial
             && self.delivery.primaries().all(|link| link.is_empty)
-            && self.delivery.cluster.members.iter_mut().filter(|member| has_slots(member)).all(allows_all);
+            && self.delivery.cluster().members.iter_mut().filter(|member| has_slots(member)).all(allows_all);
     }
 
     /// Returns after all replies.
@@ -124,7 +125,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
         let mut opened = None;
         self.database = 0;
         let title = if matches!(self.pass, Pass::Restore(_)) { "Restoring" } else { "Planning" };
-        let bar = Some((title, &self.delivery.context.operator));
+        let bar = Some((title, &self.delivery.context().operator));
         read_growing(path, bar, grows, |event| self.take(event, &mut opened).map(ControlFlow::Continue))?;
         self.delivery.finish()?;
         self.take_answers()
@@ -278,15 +279,10 @@ impl<'a, 'b> Restoration<'a, 'b> {
     }
 
     fn take_answers(&mut self) -> Outcome {
-        for Answer { request, address, reply } in self.delivery.take_answers() {
+        for Answer { request, address, reply, is_doubtful } in self.delivery.take_answers() {
             match reply {
                 Value::Error(text) if ErrorCode::of(&text) == ErrorCode::BusyKey => {
-                    self.see_existing(
-                        &address,
-                        request.key(),
-                        request.is_doubtful,
-                        &String::from_utf8_lossy(&text),
-                    )?;
+                    self.see_existing(&address, request.key(), is_doubtful, &String::from_utf8_lossy(&text))?;
                 }
                 Value::Error(text) => refuse(&address, request.key(), &String::from_utf8_lossy(&text))?,
                 _ if matches!(self.pass, Pass::Restore(_)) => self.restored.keys += 1,

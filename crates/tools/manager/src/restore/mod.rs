@@ -169,7 +169,7 @@ impl Destination {
     /// The snapshots cannot be restored whole.
     pub fn look(&mut self, snapshots: &[PathBuf]) -> Outcome<KeyForecast> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
-        for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
+        for member in delivery.cluster().members.iter_mut().filter(|member| has_slots(member)) {
             refuse_pause(member, &self.context)?;
         }
         let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
@@ -182,11 +182,11 @@ impl Destination {
             seen, libraries, definitions, restored: Restored { expired, unserved, .. }, ..
         } = look;
         delivery.wake()?;
-        refuse_other_libraries(delivery.cluster, &libraries, self.existing.1)?;
-        indexes::refuse_others(delivery.cluster, &definitions, self.existing.1)?;
+        refuse_other_libraries(delivery.cluster(), &libraries, self.existing.1)?;
+        indexes::refuse_others(delivery.cluster(), &definitions, self.existing.1)?;
         let mut arrivals: BTreeMap<String, Arrival> =
             seen.into_iter().map(|(address, seen)| (address.to_string(), seen)).collect();
-        for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
+        for member in delivery.cluster().members.iter_mut().filter(|member| has_slots(member)) {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival, self.may_evict)?;
         }
@@ -244,7 +244,7 @@ impl Destination {
         let mut evictions = Evictions::new(delivery, self.may_evict);
         // The indexes then grow with the keys, while their memory is watched.
         if evictions.are_possible() {
-            indexes::restore(delivery.cluster, &self.definitions, self.existing.1)?;
+            indexes::restore(delivery.cluster(), &self.definitions, self.existing.1)?;
         }
         let mut rewound = None;
         for _ in 0..PASSES_MAX {
@@ -258,11 +258,11 @@ impl Destination {
             }
             let Restoration { restored, libraries, definitions, .. } = restoration;
             let first = *first.get_or_insert(restored);
-            delivery.look_again()?;
+            delivery.reconnect()?;
             evictions.check(delivery)?;
             if processes.is_subset(&delivery.processes()) {
-                let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
-                let warnings = indexes::restore(delivery.cluster, &definitions, self.existing.1)?;
+                let libraries = restore_libraries(delivery.cluster(), &libraries, self.existing.1)?;
+                let warnings = indexes::restore(delivery.cluster(), &definitions, self.existing.1)?;
                 warnings.iter().for_each(|text| self.context.operator.warn(text));
                 if let Some(address) = rewound
                     && existing == Existing::Keep
@@ -273,7 +273,7 @@ impl Destination {
                     );
                 }
                 if !definitions.0.is_empty() {
-                    indexes::await_scans(delivery.cluster)?;
+                    indexes::await_scans(delivery.cluster())?;
                 }
                 let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
                 return Ok(Restored {
@@ -356,7 +356,7 @@ pub(crate) fn planned(
         look.read_snapshot(path)?;
         libraries.append(&mut look.libraries);
         let seen = look.seen;
-        for node in delivery.cluster.members.iter().map(|member| &member.node) {
+        for node in delivery.cluster().members.iter().map(|member| &member.node) {
             if let Some(arrival) = seen.get(node.address().as_str()).filter(|arrival| arrival.keys > 0) {
                 let text = format!("restore keys of {} at {}", name_of(path), node.address());
                 steps.push(step::arrival(Action::RestoreKeys, text, node, *arrival, command.rules));
@@ -393,9 +393,9 @@ fn contents_of(snapshots: &[PathBuf], context: &Context) -> Outcome<(BTreeSet<u6
 }
 
 fn require_database(delivery: &mut Delivery<'_>, index: u64) -> Outcome {
-    let Some(node) = databases::owner_without(delivery.cluster, index)? else { return Ok(()) };
+    let Some(node) = databases::owner_without(delivery.cluster(), index)? else { return Ok(()) };
     let directive =
-        if delivery.cluster.node(0).has_flag("myself") { "cluster-databases" } else { "databases" };
+        if delivery.cluster().node(0).has_flag("myself") { "cluster-databases" } else { "databases" };
     fail!("[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its {directive}.")
 }
 

@@ -49,7 +49,8 @@ impl LargeKey<'_> {
             let requests = commands.into_iter().map(|words| Request::new(self.database, &words));
             let mut last = Value::Integer(0);
             let mut is_doubtful = false;
-            for Answer { request, address, reply } in delivery.call_all(requests)? {
+            for answer in delivery.call_all(requests)? {
+                let Answer { address, reply, .. } = answer;
                 let error = reply.as_error();
                 if let Some(text) =
                     error.filter(|text| !AFTEREFFECTS.contains(&ErrorCode::of(text.as_bytes())))
@@ -58,7 +59,7 @@ impl LargeKey<'_> {
                     _ = delivery.call(Request::new(self.database, &[b"UNLINK", name.as_slice()]));
                     fail!(Node: "[ERR] Node {address} refused the key {}: {text}", self.key.escape_ascii());
                 }
-                is_doubtful |= request.is_doubtful;
+                is_doubtful |= answer.is_doubtful;
                 last = reply;
             }
             let earlier = std::mem::replace(&mut processes, delivery.processes());

@@ -192,5 +192,5 @@ fn readings(delivery: &mut Delivery<'_>) -> BTreeMap<String, Reading> {
         };
         Some((member.node.address(), reading))
     };
-    delivery.cluster.members.iter_mut().filter(|member| has_slots(member)).filter_map(read).collect()
+    delivery.cluster().members.iter_mut().filter(|member| has_slots(member)).filter_map(read).collect()
 }

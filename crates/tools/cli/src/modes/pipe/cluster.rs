@@ -10,12 +10,12 @@ use super::super::primaries;
 use crate::encoding::piped_commands;
 use crate::session::{Complaints, Session};
 use crate::text::lossy;
-use shoal_client::{Client, SlotMap, redirection_in};
-use shoal_protocol::redirection::Redirection;
+use shoal_client::Client;
 use shoal_protocol::request::{Limits, Request, RequestReader};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
-use shoal_protocol::{Command, CommandId, ErrorCode, Prospect, keys};
+use shoal_protocol::{Command, CommandId, ErrorCode, keys};
+use shoal_routing::{Destination, PAUSE_MS, Policy, Round, Route, Router, SlotMap, Verdict};
 use shoal_terminal::exit::{Exit, OrFail, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::io::Read;
@@ -23,9 +23,19 @@ use std::time::{Duration, Instant};
 
 /// The commands that are sent together have about this size.
 const BATCH_BYTES: usize = 256 * 1024;
-/// How long commands are repeated while nodes redirect them, or a failover is running.
-const AGREEMENT_LIMIT: Duration = Duration::from_secs(30);
-const AGREEMENT_PAUSE: Duration = Duration::from_millis(100);
+/// The pipe waits only for the nodes to agree on the slots and to load their data. The reported errors can last
+/// much longer, or come from a script. A lost connection ends the pipe, because a command may have run.
+const POLICY: Policy = Policy {
+    time_limit_ms: 30_000,
+    reported: &[
+        ErrorCode::Busy,
+        ErrorCode::MasterDown,
+        ErrorCode::NoReplicas,
+        ErrorCode::ReadOnly,
+        ErrorCode::Demoted,
+    ],
+    may_run_twice: false,
+};
 
 /// The tips of commands that go to all primaries.
 const FOR_ALL: [&str; 2] = ["request_policy:all_shards", "request_policy:all_nodes"];
@@ -39,8 +49,6 @@ struct Unit {
     slot: Option<u16>,
     /// The command concerns all primaries.
     is_for_all: bool,
-    /// The ASK that names the node that takes the unit, although it does not own the slot yet.
-    asked: Option<Redirection>,
 }
 
 #[derive(Debug, Default)]
@@ -51,14 +59,17 @@ struct Totals {
 
 /// The nodes of the cluster with their connections.
 struct Nodes {
-    map: SlotMap,
-    /// In the order of the map.
+    router: Router,
+    /// In the order of the router's map. The primaries come first, and then the nodes that ASK has named.
     connections: Vec<Client>,
+    primaries: usize,
 }
 
 /// Sends all commands of the input. If any reply is an error, the exit code is 1.
 pub(super) fn run(session: &mut Session) -> Outcome {
-    let mut nodes = Nodes::find(session)?;
+    let mut nodes =
+        Nodes { router: Router::new(POLICY, SlotMap::default()), connections: Vec::new(), primaries: 0 };
+    nodes.find(session)?;
     let mut totals = Totals::default();
     let mut reader = RequestReader::new();
     let mut batch = Vec::new();
@@ -87,7 +98,7 @@ pub(super) fn run(session: &mut Session) -> Outcome {
         };
         let is_over = count == 0 || complaint.is_some();
         if is_over || bytes >= BATCH_BYTES {
-            nodes.carry_out(std::mem::take(&mut batch), session, &mut totals)?;
+            nodes.carry_out(&std::mem::take(&mut batch), session, &mut totals)?;
             bytes = 0;
         }
         let is_unfinished = count == 0 && (open.is_some() || !reader.is_idle());
@@ -160,93 +171,106 @@ fn add(
 }
 
 impl Nodes {
-    fn find(session: &mut Session) -> Outcome<Self> {
+    fn find(&mut self, session: &mut Session) -> Outcome {
         let nodes = primaries::find(session)?;
-        let connections =
+        self.connections =
             nodes.iter().map(|node| connect(session, &node.host, node.port)).collect::<Outcome<_>>()?;
-        Ok(Self { map: SlotMap::new(nodes), connections })
-    }
-
-    /// Sends the units, and counts their replies. Repeats those that a node does not take.
-    fn carry_out(&mut self, mut units: Vec<Unit>, session: &mut Session, totals: &mut Totals) -> Outcome {
-        let began = Instant::now();
-        while !units.is_empty() {
-            let is_last = began.elapsed() >= AGREEMENT_LIMIT;
-            let mut places = Vec::with_capacity(units.len());
-            for unit in &units {
-                places.push(self.send(unit, session)?);
-            }
-            for connection in &mut self.connections {
-                connection.flush().or_else(|error| fail!("Error writing to the server: {error}"))?;
-            }
-            let mut again = Vec::new();
-            for (mut unit, place) in units.into_iter().zip(places) {
-                let replies = self.receive(&unit, place)?;
-                let mut errors = replies.iter().filter_map(Value::as_error);
-                let obstacle =
-                    errors.find(|error| is_repeated(ErrorCode::of(error.as_bytes()))).map(String::from);
-                match obstacle {
-                    Some(error) if !is_last => {
-                        let redirection = redirection_in(error.as_bytes(), &self.map.node(place).host);
-                        unit.asked = redirection.filter(|redirection| redirection.is_ask);
-                        again.push(unit);
-                    }
-                    _ => totals.count(&replies),
-                }
-            }
-            units = again;
-            if units.iter().any(|unit| unit.asked.is_none()) {
-                std::thread::sleep(AGREEMENT_PAUSE);
-                *self = Self::find(session)?;
-            }
-        }
+        self.primaries = nodes.len();
+        self.router.set_map(SlotMap::of_nodes(&nodes));
         Ok(())
     }
 
-    /// Queues a unit for its node. Returns the index of the node.
-    fn send(&mut self, unit: &Unit, session: &Session) -> Outcome<usize> {
-        if unit.is_for_all {
-            self.connections.iter_mut().for_each(|connection| connection.queue(&unit.commands[0]));
-            return Ok(0);
-        }
-        let place = match &unit.asked {
-            None => unit.slot.and_then(|slot| self.map.owner(slot)).unwrap_or(0),
-            Some(asked) => match self.map.follow(asked) {
-                Some(place) => place,
-                None => {
-                    self.connections.push(connect(session, &asked.host, asked.port.into())?);
-                    self.map.add(&asked.host, asked.port)
-                }
-            },
-        };
-        for words in &unit.commands {
-            if unit.asked.is_some() {
-                self.connections[place].queue(&["ASKING"]);
+    /// Sends the units, and counts their replies. Repeats those that a node does not take.
+    fn carry_out(&mut self, units: &[Unit], session: &mut Session, totals: &mut Totals) -> Outcome {
+        let began = Instant::now();
+        let mut open = Vec::from_iter(units.iter().map(|unit| (unit, Route::new(unit.slot))));
+        let mut is_last = false;
+        loop {
+            open = self.exchange(open, is_last, session, totals)?;
+            if open.is_empty() {
+                self.router.end_rounds();
+                return Ok(());
             }
-            self.connections[place].queue(words);
+            match self.router.next_round(began.elapsed().as_millis() as u64) {
+                None => is_last = true,
+                Some(Round::AtOnce) => {}
+                Some(Round::WithNewMap) => self.find(session)?,
+                Some(Round::AfterPause) => {
+                    std::thread::sleep(Duration::from_millis(PAUSE_MS));
+                    self.find(session)?;
+                }
+            }
         }
-        Ok(place)
+    }
+
+    /// Runs one round, and returns the units to repeat. In the last round, all errors count as replies.
+    fn exchange<'a>(
+        &mut self,
+        units: Vec<(&'a Unit, Route)>,
+        is_last: bool,
+        session: &Session,
+        totals: &mut Totals,
+    ) -> Outcome<Vec<(&'a Unit, Route)>> {
+        let destinations = units.iter().map(|(unit, route)| self.send(unit, route, session));
+        let destinations = destinations.collect::<Outcome<Vec<_>>>()?;
+        for connection in &mut self.connections {
+            connection.flush().or_else(|error| fail!("Error writing to the server: {error}"))?;
+        }
+        let mut again = Vec::new();
+        for ((unit, mut route), destination) in units.into_iter().zip(destinations) {
+            let replies = self.receive(unit, destination)?;
+            let is_repeated = replies.iter().filter_map(Value::as_error).any(|error| {
+                self.router.see_error(&mut route, destination.node, error.as_bytes()) == Verdict::Again
+            });
+            if is_repeated && !is_last {
+                again.push((unit, route));
+            } else {
+                totals.count(&replies);
+            }
+        }
+        Ok(again)
+    }
+
+    /// Queues a unit for its node. The first node explains why a slot has no owner.
+    fn send(&mut self, unit: &Unit, route: &Route, session: &Session) -> Outcome<Destination> {
+        let first = Destination { node: 0, needs_asking: false };
+        if unit.is_for_all {
+            self.connections[..self.primaries].iter_mut().for_each(|node| node.queue(&unit.commands[0]));
+            return Ok(first);
+        }
+        let destination = self.router.destination(route).unwrap_or(first);
+        if destination.node == self.connections.len() {
+            let node = self.router.map().node(destination.node);
+            self.connections.push(connect(session, &node.host, node.port)?);
+        }
+        let connection = &mut self.connections[destination.node];
+        for words in &unit.commands {
+            if destination.needs_asking {
+                connection.queue(&["ASKING"]);
+            }
+            connection.queue(words);
+        }
+        Ok(destination)
     }
 
     /// The replies to a unit.
-    fn receive(&mut self, unit: &Unit, place: usize) -> Outcome<Vec<Value>> {
-        let count = self.connections.len();
-        let mut next = |place: usize| {
-            self.connections[place]
+    fn receive(&mut self, unit: &Unit, destination: Destination) -> Outcome<Vec<Value>> {
+        let mut next = |node: usize| {
+            self.connections[node]
                 .receive()
                 .or_else(|error| fail!("Error reading replies from server: {error}"))
         };
         if unit.is_for_all {
-            let replies = (0..count).map(next).collect::<Outcome<Vec<_>>>()?;
+            let replies = (0..self.primaries).map(next).collect::<Outcome<Vec<_>>>()?;
             let first_error = replies.iter().position(Value::is_error).unwrap_or(0);
             return Ok(replies.into_iter().skip(first_error).take(1).collect());
         }
         let mut replies = Vec::with_capacity(unit.commands.len());
         for _ in &unit.commands {
-            if unit.asked.is_some() {
-                next(place)?;
+            if destination.needs_asking {
+                next(destination.node)?;
             }
-            replies.push(next(place)?);
+            replies.push(next(destination.node)?);
         }
         Ok(replies)
     }
@@ -272,13 +296,6 @@ fn connect(session: &Session, host: &str, port: i64) -> Outcome<Client> {
     let mut own = Session::new(options);
     own.connect(Complaints::Print).or(Err(Exit(1)))?;
     own.connection.take().ok_or(Exit(1))
-}
-
-/// Whether a command is sent again after this error. The pipe waits only for the nodes to agree on the slots
-/// and to load their data. The exceptions can last much longer, so they are reported.
-fn is_repeated(code: ErrorCode) -> bool {
-    let is_exception = matches!(code, ErrorCode::Busy | ErrorCode::MasterDown | ErrorCode::NoReplicas);
-    code.is_redirection() || code.prospect() == Prospect::Later && !is_exception
 }
 
 #[cfg(test)]
