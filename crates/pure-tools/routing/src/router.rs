@@ -12,7 +12,7 @@
 //! A request is repeated only if its error proves that it has not run, or if the [`Policy`] says that a second
 //! run does no harm. Requests can overtake each other when one of them is repeated.
 
-use crate::{Pace, FailureSeries, SlotMap, Trail};
+use crate::{FailureSeries, Pace, SlotMap, Trail};
 use shoal_protocol::ErrorCode;
 use shoal_protocol::redirection::Redirection;
 

@@ -362,25 +362,24 @@ impl Session {
                     if self.read_messages(verbatim, true)?.is_err() {
                         return Ok(Err(Failed));
                     }
-                    continue;
                 }
                 b"sync" | b"psync" => {
                     out!("Entering replica output mode...  (press Ctrl-C to quit)\n");
                     crate::modes::replica::follow(self)?;
                     return Ok(Err(Failed));
                 }
-                _ => {}
-            }
-            match self.read(verbatim, false)? {
-                Ok(Read::Printed(reply)) => self.record_effect(words, &reply),
-                Ok(_) => return Ok(Ok(())),
-                Err(Failed) => return Ok(Err(Failed)),
+                _ => match self.read(verbatim, false)? {
+                    Ok(Read::Printed(reply)) => self.record_effect(words, &reply),
+                    Ok(_) => return Ok(Ok(())),
+                    Err(Failed) => return Ok(Err(Failed)),
+                },
             }
             if self.hop.is_some() {
                 // The command has not run.
                 self.left += i64::from(self.left >= 0);
                 break;
             }
+            self.trail = Trail::default();
             std::thread::sleep(self.options.interval);
             output::flush();
         }

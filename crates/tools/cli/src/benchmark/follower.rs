@@ -3,7 +3,7 @@
 use super::load::Target;
 use super::options::Options;
 use shoal_client::Address;
-use shoal_routing::{RETRY_LIMIT_MS, FailureSeries};
+use shoal_routing::{FailureSeries, RETRY_LIMIT_MS};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,7 @@ use crate::timeouts::Deadline;
 use shoal_client::{Address, Batch, Deployment, Failure, Servers, Trouble, Waiting};
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::value::{Value, encode_request, request_bytes};
-use shoal_routing::{RETRY_LIMIT_MS, PAUSE_MS, Policy, SlotMap};
+use shoal_routing::{PAUSE_MS, Policy, RETRY_LIMIT_MS, SlotMap};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
