@@ -104,6 +104,18 @@ pub const STEPS: &[Step] = &[
         ]),
     ),
     step(
+        "rustdoc",
+        "the documentation of the code, with its links; warnings are errors",
+        Work::Cargo(&[
+            "doc",
+            "--quiet",
+            "--workspace",
+            "--no-deps",
+            "--document-private-items",
+            "--config=build.rustdocflags=['-Dwarnings']",
+        ]),
+    ),
+    step(
         "crates",
         "the long tests of single crates, and those with other software",
         Work::Ignored(Tests::Quick, &[]),
