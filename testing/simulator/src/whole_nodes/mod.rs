@@ -84,6 +84,8 @@ mod outages;
 mod pipelines;
 mod plan;
 #[cfg(test)]
+mod router_tests;
+#[cfg(test)]
 mod rule_tests;
 mod sabotage;
 mod search;
