@@ -3,7 +3,7 @@
 use crate::arguments::{check_address, database_in, flag, option, parse, tcp_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use serde_json::{Value as Json, json};
-use shoal_backup::TargetOptions;
+use shoal_backup::StorageOptions;
 use shoal_client::Address;
 use shoal_copy::Topology;
 use shoal_copy::recover::{self, Conflicts, Fate, RecoverOptions, Report, Summary, Tally};
@@ -135,7 +135,7 @@ fn options(
         servers,
         into,
         backup: matches.get_one("backup").cloned(),
-        target_options: TargetOptions { spool, uses_instance_role: matches.get_flag("instance-role") },
+        storage_options: StorageOptions { spool, uses_instance_role: matches.get_flag("instance-role") },
         ids: matches.get_many("loss").into_iter().flatten().copied().collect(),
         patterns: matches.get_many("match").into_iter().flatten().cloned().collect(),
         conflicts: conflicts.unwrap_or_default(),

@@ -35,7 +35,7 @@ pub enum Action {
     /// Start a reader. It counts as running until [`Assignment::see_end`].
     Start {
         reader: ReaderId,
-        /// The place of its primary in the last survey.
+        /// The index of its primary in the last survey.
         index: usize,
         /// The time since the first attempt on this primary that has made no progress. It is 0 for the first
         /// attempt.

@@ -6,7 +6,7 @@ use crate::arguments::{check_address, database_in, flag, option, parse, refuse, 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use shoal_backup::restore::{Existing, RestoreOptions, RestorePoint};
 use shoal_backup::save::{SaveOptions, Status};
-use shoal_backup::{Target, TargetOptions, inspect, restore, save};
+use shoal_backup::{Storage, StorageOptions, inspect, restore, save};
 use shoal_manager::operator::{Manner, Operator};
 use shoal_source::servers::Servers;
 use shoal_source::{ErrorKind, Outcome, time};
@@ -32,8 +32,8 @@ pub fn backup_main(arguments: Vec<OsString>) -> i32 {
             finish(|operator| save(&matches, servers, operator))
         }
         matches => finish(|operator| match matches.subcommand() {
-            Some(("list", matches)) => inspect::list(operator, &target(matches)?, matches.get_flag("json")),
-            other => other.map_or(Ok(()), |(_, matches)| inspect::verify(operator, &target(matches)?)),
+            Some(("list", matches)) => inspect::list(operator, &storage(matches)?, matches.get_flag("json")),
+            other => other.map_or(Ok(()), |(_, matches)| inspect::verify(operator, &storage(matches)?)),
         }),
     };
     run().err().unwrap_or(0)
@@ -71,7 +71,7 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
             is_dry_run: matches.get_flag("dry-run"),
         };
         outlive_output();
-        finish(|operator| restore::run(operator, &options, &target(&matches)?))
+        finish(|operator| restore::run(operator, &options, &storage(&matches)?))
     };
     run().err().unwrap_or(0)
 }
@@ -118,11 +118,11 @@ fn backup_command() -> Command {
                 .requires("metrics-port")
                 .help("The address on which that port listens, such as 0.0.0.0 or ::; can be repeated [default: 127.0.0.1]"),
         )
-        .subcommands([with_target(list).arg(flag("json").help("Prints JSON instead of text")), with_target(verify)])
+        .subcommands([with_storage(list).arg(flag("json").help("Prints JSON instead of text")), with_storage(verify)])
         .args_conflicts_with_subcommands(true)
         .subcommand_negates_reqs(true)
         .disable_help_subcommand(true);
-    with_spool(with_target(with_servers(command)))
+    with_spool(with_storage(with_servers(command)))
 }
 
 fn restore_command() -> Command {
@@ -140,7 +140,7 @@ fn restore_command() -> Command {
         .arg(flag("allow-eviction").help("Allows the eviction of existing keys if the restored ones exceed maxmemory"))
         .arg(flag("settings").help("Also restores the ACL users and the shared directives"))
         .arg(flag("dry-run").help("Checks the backup and shows the plan, but changes nothing"));
-    with_spool(with_servers(with_target(command)))
+    with_spool(with_servers(with_storage(command)))
 }
 
 fn with_servers(command: Command) -> Command {
@@ -150,7 +150,7 @@ fn with_servers(command: Command) -> Command {
         .after_help(AccessOptions::HELP)
 }
 
-fn with_target(command: Command) -> Command {
+fn with_storage(command: Command) -> Command {
     command
         .arg(Arg::new("TARGET").required(true).help(TARGET))
         .arg(flag("instance-role").help("Takes the credentials for S3 from the EC2 instance"))
@@ -177,10 +177,10 @@ fn servers(matches: &ArgMatches, connection: AccessOptions) -> Result<Servers, i
     Ok(Servers::new(address.unwrap_or(of_url), matches.get_one("group").cloned(), access))
 }
 
-fn target(matches: &ArgMatches) -> Outcome<Target> {
+fn storage(matches: &ArgMatches) -> Outcome<Storage> {
     let spool = matches.try_get_one::<PathBuf>("spool").ok().flatten().cloned();
-    let options = TargetOptions { spool, uses_instance_role: matches.get_flag("instance-role") };
-    Target::open(matches.get_one::<String>("TARGET").map_or("", String::as_str), &options)
+    let options = StorageOptions { spool, uses_instance_role: matches.get_flag("instance-role") };
+    Storage::open(matches.get_one::<String>("TARGET").map_or("", String::as_str), &options)
 }
 
 fn finish(work: impl FnOnce(&Operator) -> Outcome) -> Result<(), i32> {
@@ -199,7 +199,7 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
         set_aside_max: matches.get_one("set-aside").copied().unwrap_or(usual.set_aside_max),
         ..usual
     };
-    let target = target(matches)?;
+    let storage = storage(matches)?;
     let status = Arc::new(Status::default());
     for signal in [SIGINT, SIGTERM] {
         // The second signal ends the process at once.
@@ -218,8 +218,8 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
             "A backup has all databases. `shoal restore --database {number}` takes one."
         );
     }
-    let shown = target.to_string();
-    let newest_ms = save::run(&options, target, &status)?;
+    let shown = storage.to_string();
+    let newest_ms = save::run(&options, storage, &status)?;
     // The backup is complete, even if the output is closed.
     _ = writeln!(std::io::stdout(), "{shown} can restore {}.", time::show(newest_ms));
     Ok(())

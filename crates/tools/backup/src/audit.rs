@@ -1,4 +1,4 @@
-//! Compares a catalog with the objects of its target.
+//! Compares a catalog with the objects of its storage.
 //! A person, or a lifecycle rule of a bucket, may have deleted some.
 //!
 //! An audit lists the objects. Reading them is expensive, so it reads only those of chosen timelines.
@@ -6,7 +6,7 @@
 
 use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{Catalog, Chunk, Harmed, Timeline, TimelineId, union};
-use crate::{Target, batches};
+use crate::{Storage, batches};
 use shoal_source::{Error, ErrorKind, Outcome};
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
@@ -79,9 +79,9 @@ impl Audit {
     }
 
     /// Puts the harmed timelines back into use if all their parts exist again.
-    pub fn revive(self, target: &Target, catalog: &mut Catalog) -> Outcome {
+    pub fn revive(self, storage: &Storage, catalog: &mut Catalog) -> Outcome {
         if !self.harmed.is_empty() {
-            self.run(target)?
+            self.run(storage)?
                 .returned
                 .iter()
                 .for_each(|returned| _ = catalog.revive(&returned.harmed, returned.lost_batch));
@@ -90,48 +90,48 @@ impl Audit {
     }
 
     /// # Errors
-    /// The target does not answer.
-    pub fn run(&self, target: &Target) -> Outcome<Findings> {
+    /// The storage does not answer.
+    pub fn run(&self, storage: &Storage) -> Outcome<Findings> {
         let ids = self.timelines.iter().map(|(id, _)| *id).chain(self.harmed.iter().map(|harmed| harmed.id));
         let first_timeline = ids.min().unwrap_or(0);
         let first_batch =
             self.harmed.iter().map(|harmed| harmed.timeline.first_batch).fold(self.batches.start, u64::min);
         let snapshots: BTreeSet<String> =
-            SNAPSHOTS.list(target, first_timeline)?.into_iter().map(|(_, name)| name).collect();
+            SNAPSHOTS.list(storage, first_timeline)?.into_iter().map(|(_, name)| name).collect();
         // A pack is written before its batches are deleted, so this order of the listings misses none.
-        let singles = BATCHES.list(target, first_batch)?.into_iter().map(|(number, _)| number..number + 1);
-        let packs = batches::packs(target, first_batch)?;
+        let singles = BATCHES.list(storage, first_batch)?.into_iter().map(|(number, _)| number..number + 1);
+        let packs = batches::packs(storage, first_batch)?;
         let next_unmerged = packs.last().map_or(0, |pack| pack.end);
         let mut present = union(singles.chain(packs));
-        let damaged = self.damaged_batches(target)?;
+        let damaged = self.damaged_batches(storage)?;
         let mut harms = Vec::new();
         for (id, timeline) in &self.timelines {
-            if let Some(fault) = self.snapshot_fault(target, *id, timeline, &snapshots)? {
+            if let Some(fault) = self.snapshot_fault(storage, *id, timeline, &snapshots)? {
                 harms.push(Harm { timeline: *id, fault, batch: None, last_whole: None });
-            } else if let Some(number) = self.first_lost(target, timeline, &mut present, &damaged)? {
+            } else if let Some(number) = self.first_lost(storage, timeline, &mut present, &damaged)? {
                 let name = BATCHES.name(number);
                 let is_present = present.iter().any(|range| range.contains(&number));
                 let fault =
-                    if is_present { target.damage(&name, "is damaged") } else { target.missing(&name) };
+                    if is_present { storage.damage(&name, "is damaged") } else { storage.missing(&name) };
                 harms.push(Harm {
                     timeline: *id,
                     fault,
                     batch: Some(number),
-                    last_whole: last_whole(target, *id, timeline, number)?,
+                    last_whole: last_whole(storage, *id, timeline, number)?,
                 });
             }
         }
         let mut returned = Vec::new();
         for harmed in &self.harmed {
-            returned.extend(self.look_for_return(target, harmed, &snapshots, &present)?);
+            returned.extend(self.look_for_return(storage, harmed, &snapshots, &present)?);
         }
-        let next_catalog = CATALOGS.list(target, 0)?.last().map_or(0, |last| last.0 + 1);
+        let next_catalog = CATALOGS.list(storage, 0)?.last().map_or(0, |last| last.0 + 1);
         Ok(Findings { harms, next_catalog, next_unmerged, returned })
     }
 
     fn look_for_return(
         &self,
-        target: &Target,
+        storage: &Storage,
         harmed: &Harmed,
         snapshots: &BTreeSet<String>,
         present: &[Range<u64>],
@@ -140,12 +140,12 @@ impl Audit {
         let is_back = (!harmed.has_damaged_snapshot || self.timelines_to_read.contains(&harmed.id))
             && (lost_batch.is_none() || lost_batch > harmed.batch)
             && first_absent(harmed.unread.clone(), present).is_none()
-            && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
-            && self.snapshot_fault(target, harmed.id, &harmed.timeline, snapshots)?.is_none();
+            && harmed.batch.map_or(Ok(true), |number| is_readable(storage, number))?
+            && self.snapshot_fault(storage, harmed.id, &harmed.timeline, snapshots)?.is_none();
         let harmed = match lost_batch {
             _ if !is_back => None,
-            None => Some(with_unread(target, harmed.clone())?),
-            Some(lost) => last_whole(target, harmed.id, &harmed.timeline, lost)?.map(|(batch, chunk)| {
+            None => Some(with_unread(storage, harmed.clone())?),
+            Some(lost) => last_whole(storage, harmed.id, &harmed.timeline, lost)?.map(|(batch, chunk)| {
                 let mut part = harmed.clone();
                 part.timeline.cut(batch, &chunk);
                 part
@@ -156,7 +156,7 @@ impl Audit {
 
     fn snapshot_fault(
         &self,
-        target: &Target,
+        storage: &Storage,
         id: TimelineId,
         timeline: &Timeline,
         present: &BTreeSet<String>,
@@ -164,10 +164,10 @@ impl Audit {
         let checked = match &timeline.snapshot {
             _ if timeline.is_bridged => Ok(()),
             Some(snapshot) if self.timelines_to_read.contains(&id) => {
-                archive::read_snapshot(target, snapshot, |_| Ok(()))
+                archive::read_snapshot(storage, snapshot, |_| Ok(()))
             }
             Some(snapshot) if !present.contains(&snapshot.name) => {
-                target.read_pieces(&snapshot.name, |_| Ok(ControlFlow::Break(())))
+                storage.read_pieces(&snapshot.name, |_| Ok(ControlFlow::Break(())))
             }
             _ => Ok(()),
         };
@@ -178,11 +178,11 @@ impl Audit {
     }
 
     /// Reads the batches of the chosen timelines.
-    fn damaged_batches(&self, target: &Target) -> Outcome<BTreeSet<u64>> {
+    fn damaged_batches(&self, storage: &Storage) -> Outcome<BTreeSet<u64>> {
         let mut damaged = BTreeSet::from_iter(self.damaged);
         let timelines = self.timelines.iter().filter(|(id, _)| self.timelines_to_read.contains(id));
         for numbers in union(timelines.flat_map(|(_, timeline)| timeline.batches())) {
-            batches::for_each(target, numbers.start..numbers.end.min(self.batches.end), |number, found| {
+            batches::for_each(storage, numbers.start..numbers.end.min(self.batches.end), |number, found| {
                 damaged.extend(found.and_then(|found| found.decode()).is_err().then_some(number));
                 Ok(ControlFlow::Continue(()))
             })?;
@@ -193,7 +193,7 @@ impl Audit {
     /// It adds the batches to `present` that only the listing lacks.
     fn first_lost(
         &self,
-        target: &Target,
+        storage: &Storage,
         timeline: &Timeline,
         present: &mut Vec<Range<u64>>,
         damaged: &BTreeSet<u64>,
@@ -205,7 +205,7 @@ impl Audit {
         };
         let mut missing = first_unlisted(present);
         while let Some(number) = missing
-            && is_readable(target, number)?
+            && is_readable(storage, number)?
         {
             *present = union(present.drain(..).chain(std::iter::once(number..number + 1)));
             missing = first_unlisted(present);
@@ -249,8 +249,8 @@ fn first_absent(needed: Range<u64>, present: &[Range<u64>]) -> Option<u64> {
     needed.contains(&first).then_some(first)
 }
 
-fn with_unread(target: &Target, mut harmed: Harmed) -> Outcome<Harmed> {
-    batches::for_each(target, harmed.unread.clone(), |number, found| {
+fn with_unread(storage: &Storage, mut harmed: Harmed) -> Outcome<Harmed> {
+    batches::for_each(storage, harmed.unread.clone(), |number, found| {
         let Ok((batch, _)) = found.and_then(|found| found.decode()) else {
             return Ok(ControlFlow::Break(()));
         };
@@ -264,9 +264,9 @@ fn with_unread(target: &Target, mut harmed: Harmed) -> Outcome<Harmed> {
     Ok(harmed)
 }
 
-fn is_readable(target: &Target, number: u64) -> Outcome<bool> {
+fn is_readable(storage: &Storage, number: u64) -> Outcome<bool> {
     let mut is_readable = false;
-    batches::for_each(target, number..number.saturating_add(1), |_, found| {
+    batches::for_each(storage, number..number.saturating_add(1), |_, found| {
         is_readable = found.and_then(|found| found.decode()).is_ok();
         Ok(ControlFlow::Break(()))
     })?;
@@ -275,7 +275,7 @@ fn is_readable(target: &Target, number: u64) -> Outcome<bool> {
 
 /// Searches backwards from the batch `lost`.
 fn last_whole(
-    target: &Target,
+    storage: &Storage,
     id: TimelineId,
     timeline: &Timeline,
     lost: u64,
@@ -285,7 +285,7 @@ fn last_whole(
         while !range.is_empty() {
             let first = range.start.max(range.end.saturating_sub(SEARCH_BATCHES));
             let mut last = None;
-            batches::for_each(target, first..range.end, |number, found| {
+            batches::for_each(storage, first..range.end, |number, found| {
                 let Ok((batch, _)) = found.and_then(|found| found.decode()) else {
                     return Ok(ControlFlow::Break(()));
                 };

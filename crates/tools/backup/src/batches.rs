@@ -6,7 +6,7 @@
 
 use crate::archive::{BATCHES, PACKS};
 use crate::catalog::Batch;
-use crate::{Target, object};
+use crate::{Storage, object};
 use shoal_source::{Error, ErrorKind, Outcome};
 use std::fmt::Display;
 use std::io::Write as _;
@@ -23,7 +23,7 @@ const LISTING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The bytes of a batch.
 pub(crate) struct Found<'a> {
-    target: &'a Target,
+    storage: &'a Storage,
     /// The name of the batch, or of its pack.
     name: &'a str,
     number: u64,
@@ -49,17 +49,17 @@ impl Found<'_> {
 
     /// An error whose text is a sentence about the object with this batch.
     pub fn damage(&self, predicate: impl Display) -> Error {
-        self.target.damage(self.name, predicate)
+        self.storage.damage(self.name, predicate)
     }
 }
 
 /// The batches of each pack that has one from this number on, in their order.
-pub(crate) fn packs(target: &Target, first: u64) -> Outcome<Vec<Range<u64>>> {
+pub(crate) fn packs(storage: &Storage, first: u64) -> Outcome<Vec<Range<u64>>> {
     let range = |(last, name): (u64, String)| {
         let range = name.rsplit('-').next()?.parse().ok()?..last + 1;
         (pack_name(&range) == name && !range.is_empty()).then_some(range)
     };
-    Ok(PACKS.list(target, first)?.into_iter().filter_map(range).collect())
+    Ok(PACKS.list(storage, first)?.into_iter().filter_map(range).collect())
 }
 
 pub(crate) fn pack_name(numbers: &Range<u64>) -> String {
@@ -70,38 +70,38 @@ pub(crate) fn pack_name(numbers: &Range<u64>) -> String {
 /// It gets an error for each one that is missing or damaged.
 ///
 /// # Errors
-/// The target does not answer, or `take` has failed.
+/// The storage does not answer, or `take` has failed.
 pub(crate) fn for_each(
-    target: &Target,
+    storage: &Storage,
     numbers: Range<u64>,
     mut take: impl FnMut(u64, Outcome<Found<'_>>) -> Flow,
 ) -> Outcome {
     let mut next = numbers.start;
     let end = numbers.end;
-    let mut known = if numbers.is_empty() { Vec::new() } else { packs(target, next)? };
+    let mut known = if numbers.is_empty() { Vec::new() } else { packs(storage, next)? };
     while next < end {
         let pack = known.iter().find(|pack| pack.end > next).cloned().unwrap_or(end..end);
         if pack.start <= next {
-            if read_pack(target, &pack, next..end.min(pack.end), &mut take)?.is_break() {
+            if read_pack(storage, &pack, next..end.min(pack.end), &mut take)?.is_break() {
                 break;
             }
             next = pack.end;
             continue;
         }
         let mut is_listed = false;
-        for (name, read) in read_singles(target, next..end.min(pack.start).min(next.saturating_add(READERS)))
+        for (name, read) in read_singles(storage, next..end.min(pack.start).min(next.saturating_add(READERS)))
         {
             // A follower may have merged the batch since the listing.
             if read.as_ref().is_err_and(|error| error.kind == ErrorKind::Missing) {
                 if !std::mem::replace(&mut is_listed, true) {
-                    known = packs(target, next)?;
+                    known = packs(storage, next)?;
                 }
                 if known.iter().any(|pack| pack.contains(&next)) {
                     break;
                 }
             }
             let found = match &read {
-                Ok(bytes) => Ok(Found { target, name: &name, number: next, bytes }),
+                Ok(bytes) => Ok(Found { storage, name: &name, number: next, bytes }),
                 Err(fault) if fault.is_loss() => Err(fault.clone()),
                 Err(error) => return Err(error.clone()),
             };
@@ -115,11 +115,11 @@ pub(crate) fn for_each(
 }
 
 /// Writes the first of these batches as a pack. The caller deletes them.
-pub(crate) fn merge(target: &Target, numbers: Range<u64>) -> Outcome<Merged> {
-    let mut file = target.spool_file()?;
+pub(crate) fn merge(storage: &Storage, numbers: Range<u64>) -> Outcome<Merged> {
+    let mut file = storage.spool_file()?;
     let mut size = 0;
     let mut merged = Merged { end: numbers.start, is_lost: false };
-    for_each(target, numbers.clone(), |number, found| {
+    for_each(storage, numbers.clone(), |number, found| {
         let Ok(Found { bytes, .. }) = found.and_then(|found| found.decode().map(|_| found)) else {
             merged.is_lost = true;
             return Ok(ControlFlow::Break(()));
@@ -131,26 +131,26 @@ pub(crate) fn merge(target: &Target, numbers: Range<u64>) -> Outcome<Merged> {
         Ok(if size < PACK_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     if merged.end > numbers.start {
-        target.write_file(&pack_name(&(numbers.start..merged.end)), &file)?;
-        wait_for_listing(target, &(numbers.start..merged.end))?;
+        storage.write_file(&pack_name(&(numbers.start..merged.end)), &file)?;
+        wait_for_listing(storage, &(numbers.start..merged.end))?;
     }
     Ok(merged)
 }
 
 /// Waits until a listing shows the pack. Readers find a pack only in listings, which lag at some stores. So
 /// its batches must stay until then.
-fn wait_for_listing(target: &Target, pack: &Range<u64>) -> Outcome {
+fn wait_for_listing(storage: &Storage, pack: &Range<u64>) -> Outcome {
     for _ in 0..LISTINGS_MAX {
-        if packs(target, pack.start)?.contains(pack) {
+        if packs(storage, pack.start)?.contains(pack) {
             return Ok(());
         }
         std::thread::sleep(LISTING_PAUSE);
     }
-    Err(ErrorKind::Target.error(format!("{target} does not list {} yet.", pack_name(pack))))
+    Err(ErrorKind::Target.error(format!("{storage} does not list {} yet.", pack_name(pack))))
 }
 
-fn read_singles(target: &Target, numbers: Range<u64>) -> Vec<(String, Outcome<Vec<u8>>)> {
-    let read = |number| (BATCHES.name(number), target.read(&BATCHES.name(number)));
+fn read_singles(storage: &Storage, numbers: Range<u64>) -> Vec<(String, Outcome<Vec<u8>>)> {
+    let read = |number| (BATCHES.name(number), storage.read(&BATCHES.name(number)));
     std::thread::scope(|scope| {
         let threads: Vec<_> = numbers.map(|number| scope.spawn(move || read(number))).collect();
         threads
@@ -162,7 +162,7 @@ fn read_singles(target: &Target, numbers: Range<u64>) -> Vec<(String, Outcome<Ve
 
 /// Holds only one batch in memory.
 fn read_pack(
-    target: &Target,
+    storage: &Storage,
     pack: &Range<u64>,
     wanted: Range<u64>,
     take: &mut impl FnMut(u64, Outcome<Found<'_>>) -> Flow,
@@ -171,17 +171,17 @@ fn read_pack(
     let mut number = pack.start;
     let mut buffer = Vec::new();
     let mut taken = Ok(ControlFlow::Continue(()));
-    let read = target.read_pieces(&name, |piece| {
+    let read = storage.read_pieces(&name, |piece| {
         buffer.extend_from_slice(piece);
         let mut rest = buffer.as_slice();
         while let Some((length, tail)) = rest.split_first_chunk() {
             let length = u32::from_le_bytes(*length);
             if u64::from(length) > object::MAX_BYTES {
-                return Err(target.damage(&name, "is damaged: a length in it is too large"));
+                return Err(storage.damage(&name, "is damaged: a length in it is too large"));
             }
             let Some((bytes, tail)) = tail.split_at_checked(length as usize) else { break };
             if wanted.contains(&number) {
-                taken = take(number, Ok(Found { target, name: &name, number, bytes }));
+                taken = take(number, Ok(Found { storage, name: &name, number, bytes }));
             }
             number += 1;
             rest = tail;
@@ -196,7 +196,7 @@ fn read_pack(
         return taken;
     }
     let fault = match read {
-        Ok(()) => target.damage(&name, "is damaged: it ends too early"),
+        Ok(()) => storage.damage(&name, "is damaged: it ends too early"),
         Err(fault) if fault.is_loss() => fault,
         Err(error) => return Err(error),
     };
@@ -212,50 +212,50 @@ fn read_pack(
 mod tests {
     use super::*;
 
-    /// A target with the batches 0 to 19. The data of each is its number.
-    fn target() -> (tempfile::TempDir, Target) {
+    /// A storage with the batches 0 to 19. The data of each is its number.
+    fn storage() -> (tempfile::TempDir, Storage) {
         let directory = tempfile::tempdir().unwrap();
-        let target = Target::at(directory.path());
+        let storage = Storage::at(directory.path());
         for number in 0..20 {
             let bytes = object::encode(number, &Batch::default(), &[&[number as u8]]).unwrap();
-            target.write(&BATCHES.name(number), &bytes).unwrap();
+            storage.write(&BATCHES.name(number), &bytes).unwrap();
         }
-        (directory, target)
+        (directory, storage)
     }
 
-    fn merge_and_delete(target: &Target, numbers: Range<u64>) {
-        assert_eq!(merge(target, numbers.clone()), Ok(Merged { end: numbers.end, is_lost: false }));
-        target.delete(&numbers.map(|number| BATCHES.name(number)).collect::<Vec<_>>()).unwrap();
+    fn merge_and_delete(storage: &Storage, numbers: Range<u64>) {
+        assert_eq!(merge(storage, numbers.clone()), Ok(Merged { end: numbers.end, is_lost: false }));
+        storage.delete(&numbers.map(|number| BATCHES.name(number)).collect::<Vec<_>>()).unwrap();
     }
 
-    fn read(target: &Target, numbers: Range<u64>, mut meanwhile: impl FnMut(u64)) -> Vec<Option<u8>> {
+    fn read(storage: &Storage, numbers: Range<u64>, mut meanwhile: impl FnMut(u64)) -> Vec<Option<u8>> {
         let mut all = Vec::new();
         let take = |number, found: Outcome<Found<'_>>| {
             meanwhile(number);
             all.push(found.and_then(|found| found.decode()).ok().map(|(_, data)| data[0]));
             Ok(ControlFlow::Continue(()))
         };
-        for_each(target, numbers, take).unwrap();
+        for_each(storage, numbers, take).unwrap();
         all
     }
 
     #[test]
     fn a_reader_finds_batches_that_are_merged_meanwhile() {
-        let (_directory, target) = target();
-        merge_and_delete(&target, 0..4);
+        let (_directory, storage) = storage();
+        merge_and_delete(&storage, 0..4);
         let meanwhile = |number| {
             if number == 5 {
-                merge_and_delete(&target, 4..18);
+                merge_and_delete(&storage, 4..18);
             }
         };
-        assert_eq!(read(&target, 2..20, meanwhile), Vec::from_iter((2..20).map(Some)));
+        assert_eq!(read(&storage, 2..20, meanwhile), Vec::from_iter((2..20).map(Some)));
     }
 
     #[test]
     fn damage_is_not_merged_and_is_found_in_a_pack() {
-        let (directory, target) = target();
-        target.replace(&BATCHES.name(3), b"other").unwrap();
-        assert_eq!(merge(&target, 0..20), Ok(Merged { end: 3, is_lost: true }));
+        let (directory, storage) = storage();
+        storage.replace(&BATCHES.name(3), b"other").unwrap();
+        assert_eq!(merge(&storage, 0..20), Ok(Merged { end: 3, is_lost: true }));
         let path = directory.path().join(pack_name(&(0..3)));
         let bytes = std::fs::read(&path).unwrap();
         for index in 0..bytes.len() {
@@ -263,7 +263,7 @@ mod tests {
             changed[index] ^= 4;
             for damaged in [&changed, &bytes[..index]] {
                 std::fs::write(&path, damaged).unwrap();
-                let found = read(&target, 0..3, |_| {});
+                let found = read(&storage, 0..3, |_| {});
                 assert!(found.len() == 3 && found.contains(&None), "{index}");
             }
         }

@@ -4,7 +4,7 @@
 //! Only readers do this. A writer takes a new snapshot instead, so `--keep` may then remove the earlier
 //! timeline.
 
-use crate::Target;
+use crate::Storage;
 use crate::audit::Audit;
 use crate::catalog::{Catalog, Timeline, TimelineId};
 use shoal_source::{Error, Outcome};
@@ -41,11 +41,11 @@ pub(crate) fn build(catalog: &mut Catalog) -> bool {
 }
 
 /// Takes from the catalog what neither its objects nor a bridge can restore. Returns the faults.
-pub(crate) fn audit(target: &Target, catalog: &mut Catalog) -> Outcome<Vec<Error>> {
-    let mut faults = Audit::of(catalog).run(target)?.apply(catalog, 0);
+pub(crate) fn audit(storage: &Storage, catalog: &mut Catalog) -> Outcome<Vec<Error>> {
+    let mut faults = Audit::of(catalog).run(storage)?.apply(catalog, 0);
     // The first audit has not looked for the batches of such timelines.
     if build(catalog) {
-        faults.extend(Audit::of(catalog).run(target)?.apply(catalog, 0));
+        faults.extend(Audit::of(catalog).run(storage)?.apply(catalog, 0));
     }
     for id in Vec::from_iter(catalog.timelines.keys().copied()) {
         let timeline = &catalog.timelines[&id];

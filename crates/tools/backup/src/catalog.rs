@@ -308,8 +308,8 @@ pub(crate) struct Chunk {
     pub keys: Option<u64>,
 }
 
-/// A place between two transactions. The changes before it are older than its time, or than the next step of
-/// the marks. The later ones are not older.
+/// A position between two transactions. The changes before it are older than its time, or than the next step
+/// of the marks. The later ones are not older.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Point {
     pub offset: u64,
@@ -512,7 +512,7 @@ impl Timeline {
         Permit::if_empty(self.snapshot.as_ref().and(self.times_ms).iter().count())
     }
 
-    /// The place of its last data. `None` if it has never had a key.
+    /// The position of its last data. `None` if it has never had a key.
     pub fn end_point(&self) -> Option<DataPoint> {
         let is_empty = self.keys == Some((0, 0)) && self.changed == Some(self.origin);
         if is_empty {
@@ -529,7 +529,7 @@ impl Timeline {
         Some(DataPoint { changed, ..DataPoint::at(self.stream_id(), self.end, slots) })
     }
 
-    /// The place of the same data in an earlier stream, if nothing has changed them since then.
+    /// The position of the same data in an earlier stream, if nothing has changed them since then.
     pub fn unchanged_point(&self) -> Option<DataPoint> {
         let (id, offset) = self.last_gain.as_ref()?;
         if *id == self.replication_id || self.changed? > *offset {

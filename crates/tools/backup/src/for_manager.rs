@@ -5,7 +5,7 @@ use crate::archive::Archive;
 use crate::restore::stage::{self, Selection};
 use crate::restore::{Content, RestorePoint};
 use crate::save::{self, SaveOptions, Status};
-use crate::{Target, importers};
+use crate::{Storage, importers};
 use shoal_client::Address;
 use shoal_manager::backup::{Backup, Moment, NODES_FILE};
 use shoal_manager::restore::{self, Restore};
@@ -41,7 +41,7 @@ pub fn restore(command: &Restore, context: &Context) -> shoal_manager::Outcome<i
     }
     restore::run(
         command,
-        &Content::of(operator, &Target::at(directory), RestorePoint::default(), Selection::default())?.files,
+        &Content::of(operator, &Storage::at(directory), RestorePoint::default(), Selection::default())?.files,
         context,
     )
 }
@@ -51,12 +51,12 @@ fn save_moment(address: Address, directory: &Path, context: &Context) -> Outcome
     let servers = Servers::new(address, None, context.access.clone());
     // Scripts read the output of the manager, so it gets no further lines.
     let options = SaveOptions::new(servers, Operator::default());
-    save::run(&options, Target::at(scratch.path()), &Status::default())?;
-    let target = Target::at(scratch.path());
-    let catalog = Archive::open(&target)?.catalog;
+    save::run(&options, Storage::at(scratch.path()), &Status::default())?;
+    let storage = Storage::at(scratch.path());
+    let catalog = Archive::open(&storage)?.catalog;
     let time_ms = importers::newest_ms(&catalog).unwrap_or(0);
     let staged =
-        stage::at(&context.operator, &target, &catalog, time_ms, Selection::default(), scratch.path())?;
+        stage::at(&context.operator, &storage, &catalog, time_ms, Selection::default(), scratch.path())?;
     Ok(Moment {
         files: staged.into_iter().map(|shard| (shard.address, shard.path)).collect(),
         _directory: Box::new(scratch),

@@ -19,7 +19,7 @@ use shoal_replication::{DataPoint, Lineage, ReplicationId};
 /// default. The end of an older branch is a loss like any other.
 const BRANCH_MAX_MS: u64 = 300_000;
 
-/// The place at which the history of a timeline has left earlier streams.
+/// The position at which the history of a timeline has left earlier streams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fork {
     /// The time at which a backup has first seen this history.

@@ -1,14 +1,14 @@
-//! Finds out whether a backup has the target of each migration key by key.
+//! Finds out whether a backup has the receiving node of each migration key by key.
 //!
-//! The owner of such a slot has deleted the keys that have moved. Their target may have no slots yet, so a
-//! time can have all slots and still lack these keys.
+//! The owner of such a slot has deleted the keys that have moved. Their receiving node may have no slots yet,
+//! so a time can have all slots and still lack these keys.
 
 use crate::catalog::{Catalog, Timeline};
 use crate::periods;
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
 
-/// The time by which the stream of a healthy target can end before the others.
+/// The time by which the stream of a healthy receiving node can end before the others.
 const LAG_MS: u64 = 1000;
 
 /// The slots that are migrating at this time to a node that it lacks.
@@ -17,12 +17,12 @@ pub(crate) fn missing_at(catalog: &Catalog, time_ms: u64) -> SlotRanges {
     let mut missing = SlotRanges::default();
     for (id, owner) in &timelines {
         let others = timelines.iter().filter(|(other, _)| other != id);
-        missing.add(&without_target(owner, others.map(|(_, other)| *other)));
+        missing.add(&without_receiver(owner, others.map(|(_, other)| *other)));
     }
     missing
 }
 
-/// The newest time that has all slots. It is a little earlier if only that time has all targets.
+/// The newest time that has all slots. It is a little earlier if only that time has all receiving nodes.
 pub(crate) fn newest_ms(catalog: &Catalog) -> Option<u64> {
     let newest_ms = periods::newest_ms(catalog)?;
     if missing_at(catalog, newest_ms).is_empty() {
@@ -44,13 +44,13 @@ pub(crate) fn warning(slots: &SlotRanges) -> String {
     )
 }
 
-fn without_target<'a>(owner: &Timeline, others: impl Iterator<Item = &'a Timeline>) -> SlotRanges {
+fn without_receiver<'a>(owner: &Timeline, others: impl Iterator<Item = &'a Timeline>) -> SlotRanges {
     let mut open = owner.known_holding().migrating.clone();
     if open.is_empty() {
         return open;
     }
     for Timeline { holding, .. } in others {
-        // A target that has claimed the slot no longer imports it.
+        // A receiving node that has claimed the slot no longer imports it.
         let claimed = holding.own.minus(&holding.migrating);
         open = open.minus(&holding.importing).minus(&claimed);
     }
@@ -74,10 +74,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_newest_time_waits_a_moment_for_the_target() {
-        for (target_ms, newest, is_whole) in [(9000, 8900, true), (8700, 8600, true), (3000, 8900, false)] {
+    fn the_newest_time_waits_a_moment_for_the_receiving_node() {
+        for (receiver_ms, newest, is_whole) in [(9000, 8900, true), (8700, 8600, true), (3000, 8900, false)] {
             let owner = migrating(timeline(&[(1000, "0-16383")], 9000));
-            let catalog = catalog([owner, importer(1000, target_ms)]);
+            let catalog = catalog([owner, importer(1000, receiver_ms)]);
             assert_eq!(newest_ms(&catalog), Some(newest));
             assert_eq!(missing_at(&catalog, newest).is_empty(), is_whole);
         }

@@ -6,7 +6,7 @@ use crate::labels::{self, Span};
 use crate::losses::PresentLoss;
 use crate::periods::{self, Period};
 use crate::restore::{directory_of_manager, replay_check};
-use crate::{Target, batches, bridges, flushes, importers, losses, recover, shortfalls};
+use crate::{Storage, batches, bridges, flushes, importers, losses, recover, shortfalls};
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::RdbEvent;
@@ -54,18 +54,18 @@ struct Branch<'a> {
 /// Shows the times that can be restored.
 ///
 /// # Errors
-/// The target has no backup, or parts of it are missing. The times that do not need them were shown.
-pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
-    if directory_of_manager(target).is_some() {
-        fail!(Refused: "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it.");
+/// The storage has no backup, or parts of it are missing. The times that do not need them were shown.
+pub fn list(operator: &Operator, storage: &Storage, is_json: bool) -> Outcome {
+    if directory_of_manager(storage).is_some() {
+        fail!(Refused: "{storage} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it.");
     }
-    let (catalog, faults) = check(target, |catalog| bridges::audit(target, catalog))?;
+    let (catalog, faults) = check(storage, |catalog| bridges::audit(storage, catalog))?;
     let periods = periods::of(&catalog);
     let spans = labels::spans(&catalog, &periods);
     let mistakes = mistakes(&catalog, &periods);
-    let present = losses::present(&catalog, &target.location());
+    let present = losses::present(&catalog, &storage.location());
     let ids = Vec::from_iter(present.iter().map(|loss| loss.record.id));
-    let resolved = recover::resolved_among(target, &ids)?;
+    let resolved = recover::resolved_among(storage, &ids)?;
     let is_resolved = |loss: &PresentLoss| resolved.contains(&loss.record.id.to_string());
     let branches = branches(&catalog, &periods);
     if is_json {
@@ -80,7 +80,7 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
         show_branches(operator, &catalog, &branches);
         show_set_aside(operator, &catalog);
         if present.iter().any(|loss| loss.record.is_certain && !is_resolved(loss)) {
-            operator.print(&losses::recovery_advice("ADDRESS", &target.to_string()));
+            operator.print(&losses::recovery_advice("ADDRESS", &storage.to_string()));
         }
         unknown_commands(&catalog).for_each(|text| operator.print(&text));
         let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
@@ -97,9 +97,9 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
 ///
 /// # Errors
 /// The parts that are missing or damaged, or that have keys of modules or unknown commands. Or the newest
-/// time lacks the target of a migration.
-pub fn verify(operator: &Operator, target: &Target) -> Outcome {
-    if let Some(directory) = directory_of_manager(target) {
+/// time lacks the receiving node of a migration.
+pub fn verify(operator: &Operator, storage: &Storage) -> Outcome {
+    if let Some(directory) = directory_of_manager(storage) {
         let snapshots = snapshots_in(directory)?;
         for path in &snapshots {
             read_events(path, Some(("Checking", operator)), |event| match event {
@@ -112,7 +112,7 @@ pub fn verify(operator: &Operator, target: &Target) -> Outcome {
         operator.print(&format!("All {} snapshots are whole.", snapshots.len()));
         return Ok(());
     }
-    let (catalog, faults) = check(target, |catalog| verify_parts(operator, target, catalog))?;
+    let (catalog, faults) = check(storage, |catalog| verify_parts(operator, storage, catalog))?;
     if let Some(fault) = Error::join(&faults) {
         return Err(
             fault.reworded(|text| format!("{text}\nA restore of a time that needs such a part fails. To make the present safe, take a new backup, or restart a running one."))
@@ -122,13 +122,13 @@ pub fn verify(operator: &Operator, target: &Target) -> Outcome {
         return Err(ErrorKind::Refused.error(text));
     }
     let Some(newest_ms) = importers::newest_ms(&catalog) else {
-        fail!(Missing: "{target} can restore no time. No backup into it has finished.");
+        fail!(Missing: "{storage} can restore no time. No backup into it has finished.");
     };
     let unread = importers::missing_at(&catalog, newest_ms);
     if !unread.is_empty() {
-        fail!(Missing: "The newest time of {target} is incomplete. {}", importers::warning(&unread));
+        fail!(Missing: "The newest time of {storage} is incomplete. {}", importers::warning(&unread));
     }
-    let compared = replay_check::run(operator, target, &catalog)?;
+    let compared = replay_check::run(operator, storage, &catalog)?;
     let count = count_text(snapshots(&catalog).count() as u64, "snapshot");
     let bytes = size_text(snapshots(&catalog).map(|snapshot| snapshot.bytes).sum());
     let batches: u64 = catalog.needed_batches().iter().map(|numbers| numbers.end - numbers.start).sum();
@@ -145,12 +145,12 @@ pub fn verify(operator: &Operator, target: &Target) -> Outcome {
     Ok(())
 }
 
-/// Opens the target, and lets `find_faults` look at it. Returns all faults.
+/// Opens the storage, and lets `find_faults` look at it. Returns all faults.
 fn check(
-    target: &Target,
+    storage: &Storage,
     find_faults: impl Fn(&mut Catalog) -> Outcome<Vec<Error>>,
 ) -> Outcome<(Catalog, Vec<Error>)> {
-    let mut archive = Archive::open_existing(target)?;
+    let mut archive = Archive::open_existing(storage)?;
     for checks in 1.. {
         for fault in find_faults(&mut archive.catalog)? {
             archive.faults.extend((!archive.faults.contains(&fault)).then_some(fault));
@@ -158,7 +158,7 @@ fn check(
         if checks == CHECKS_MAX || archive.faults.iter().all(|fault| fault.kind != ErrorKind::Missing) {
             break;
         }
-        let later = Archive::open_existing(target)?;
+        let later = Archive::open_existing(storage)?;
         if later.next_catalog == archive.next_catalog {
             break;
         }
@@ -327,14 +327,15 @@ fn show_mistakes(operator: &Operator, catalog: &Catalog, mistakes: &[Mistake]) {
         operator.print("Flushes, each with the last time that has its keys:");
     }
     for Mistake { time_ms, command, primaries, keys, extent } in mistakes {
-        let place = match &primaries[..] {
+        let shards = match &primaries[..] {
             [primary] => primary.clone(),
             _ => format!("{} shards", primaries.len()),
         };
         let keys = if command == LOSS { format!(", {}", losses::keys_text(*keys)) } else { String::new() };
         let extent = extent.as_ref().map(|Extent { keys, slots }| losses::extent_text(*keys, slots));
         let extent = extent.map_or_else(String::new, |text| format!("; affects {text}"));
-        operator.print(&format!("  {}  {command} on {place}{keys}{extent}", labels::show(catalog, *time_ms)));
+        operator
+            .print(&format!("  {}  {command} on {shards}{keys}{extent}", labels::show(catalog, *time_ms)));
     }
 }
 
@@ -377,7 +378,7 @@ fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {
     catalog.timelines.values().filter_map(|timeline| timeline.snapshot.as_ref())
 }
 
-fn verify_parts(operator: &Operator, target: &Target, catalog: &Catalog) -> Outcome<Vec<Error>> {
+fn verify_parts(operator: &Operator, storage: &Storage, catalog: &Catalog) -> Outcome<Vec<Error>> {
     let progress = Progress::alone(
         "Checking",
         Unit::Bytes,
@@ -385,17 +386,17 @@ fn verify_parts(operator: &Operator, target: &Target, catalog: &Catalog) -> Outc
         operator,
     );
     let mut faults = Vec::from_iter(
-        snapshots(catalog).filter_map(|snapshot| verify_snapshot(target, snapshot, &progress).err()),
+        snapshots(catalog).filter_map(|snapshot| verify_snapshot(storage, snapshot, &progress).err()),
     );
     drop(progress);
-    verify_batches(operator, target, catalog, &mut faults)?;
+    verify_batches(operator, storage, catalog, &mut faults)?;
     Ok(faults)
 }
 
-fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) -> Outcome {
-    let invalid = |reason: &str| target.damage(&snapshot.name, format!("is not a valid snapshot: {reason}"));
+fn verify_snapshot(storage: &Storage, snapshot: &Snapshot, progress: &Progress) -> Outcome {
+    let invalid = |reason: &str| storage.damage(&snapshot.name, format!("is not a valid snapshot: {reason}"));
     let mut parser = SnapshotParser::new(Lineage::default());
-    archive::read_snapshot(target, snapshot, |piece| {
+    archive::read_snapshot(storage, snapshot, |piece| {
         progress.advance(piece.len() as u64);
         parser.feed(piece);
         Ok(())
@@ -405,7 +406,7 @@ fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) ->
     }
     let contents = parser.finish().ok_or_else(|| invalid("it ends too early"))?;
     if let Some(key) = &contents.foreign_key {
-        return Err(module_key(&format!("{target}/{}", snapshot.name), key));
+        return Err(module_key(&format!("{storage}/{}", snapshot.name), key));
     }
     // The snapshots of earlier releases have no digests.
     let different = contents.stored_digests.map(|stored| stored.differences(&contents.digests));
@@ -417,16 +418,16 @@ fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) ->
     }
 }
 
-fn module_key(place: &str, key: &[u8]) -> Error {
+fn module_key(snapshot: &str, key: &[u8]) -> Error {
     let key = key.escape_ascii();
     ErrorKind::Refused.error(format!(
-        "{place} has the key {key} of a module that Shoal lacks. `shoal restore` must leave it out with --match. A server with the module can load the file."
+        "{snapshot} has the key {key} of a module that Shoal lacks. `shoal restore` must leave it out with --match. A server with the module can load the file."
     ))
 }
 
 fn verify_batches(
     operator: &Operator,
-    target: &Target,
+    storage: &Storage,
     catalog: &Catalog,
     faults: &mut Vec<Error>,
 ) -> Outcome {
@@ -437,9 +438,9 @@ fn verify_batches(
     for numbers in
         catalog.needed_batches().into_iter().map(|numbers| numbers.start..numbers.end.min(catalog.next_batch))
     {
-        batches::for_each(target, numbers, |number, found| {
+        batches::for_each(storage, numbers, |number, found| {
             if faults.len() >= FAULTS_MAX {
-                let text = format!("{target} can have further faults from {} on.", BATCHES.name(number));
+                let text = format!("{storage} can have further faults from {} on.", BATCHES.name(number));
                 faults.extend((faults.len() == FAULTS_MAX).then(|| ErrorKind::Damaged.error(text)));
                 return Ok(ControlFlow::Break(()));
             }

@@ -15,9 +15,9 @@
 //! | `flushes`, `losses` | the mistakes that have removed keys within these times |
 //! | `succession`, `forks` | whether later timelines contain an earlier one, or have replaced it |
 //! | `shortfalls`, `lost_keys` | the data that later timelines may lack, and the number of affected keys |
-//! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
+//! | `archive`, `batches`, `audit` | the objects of a storage, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |
-//! | `target`, `source` | directories and S3; the source that each timeline belongs to |
+//! | `storage`, `source` | directories and S3; the source that each timeline belongs to |
 //!
 //! `shoal-source` finds and reads the primaries, and has the errors. Messages go to the operator of
 //! `shoal-manager`.
@@ -43,10 +43,10 @@ pub mod restore;
 pub mod save;
 mod shortfalls;
 mod source;
+mod storage;
 mod succession;
-mod target;
 
-pub use target::{Target, TargetOptions};
+pub use storage::{Storage, StorageOptions};
 
 /// Passes any bytes to the readers of stored objects and of streams. It must not panic.
 pub fn fuzz(bytes: &[u8]) {

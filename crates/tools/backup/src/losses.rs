@@ -63,7 +63,7 @@ pub(crate) fn of<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Loss<'a>> 
     losses
 }
 
-/// Returns the losses that a recovery can undo, the oldest first. `location` names the target.
+/// Returns the losses that a recovery can undo, the oldest first. `location` names the storage.
 ///
 /// Keys that clients have deleted are not among them, and neither are the writes of a discarded branch.
 /// Bringing those back would undo confirmed writes.

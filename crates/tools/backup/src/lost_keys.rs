@@ -7,7 +7,7 @@
 use crate::catalog::{Catalog, Chunk, CountedLoss, Snapshot, Timeline, TimelineId};
 use crate::restore::commands::LIMITS;
 use crate::shortfalls::Shortfall;
-use crate::{Target, archive, batches, labels};
+use crate::{Storage, archive, batches, labels};
 use shoal_formats::rdb::{Element, RdbElement, RdbEvent, RdbReader, RdbString, RdbValue};
 use shoal_protocol::command::Flags;
 use shoal_protocol::slot::key_slot;
@@ -99,9 +99,9 @@ impl Count {
     /// If a part is missing or cannot be parsed, all keys of the timeline count.
     ///
     /// # Errors
-    /// The target does not answer.
-    pub fn run(&self, target: &Target) -> Outcome<CountedLoss> {
-        let keys = match self.compare(target) {
+    /// The storage does not answer.
+    pub fn run(&self, storage: &Storage) -> Outcome<CountedLoss> {
+        let keys = match self.compare(storage) {
             Ok(keys) => keys.max(self.keys_min),
             Err(error) if error.is_loss() => self.fallback.keys.max(1),
             Err(error) => return Err(error),
@@ -109,7 +109,7 @@ impl Count {
         Ok(CountedLoss { keys, ..self.fallback.clone() })
     }
 
-    fn compare(&self, target: &Target) -> Outcome<u64> {
+    fn compare(&self, storage: &Storage) -> Outcome<u64> {
         let slots = &self.fallback.slots;
         let have_slots_left = !self.timeline.ends_with_any(slots);
         let mut candidates = Candidates {
@@ -122,17 +122,17 @@ impl Count {
         if self.common.is_none()
             && let Some(snapshot) = &self.timeline.snapshot
         {
-            read_items(target, snapshot, self.expired_ms, |item| candidates.see_earlier(item))?;
+            read_items(storage, snapshot, self.expired_ms, |item| candidates.see_earlier(item))?;
         }
-        self.read_commands(target, |request| candidates.see_command(request))?;
+        self.read_commands(storage, |request| candidates.see_command(request))?;
         for snapshot in &self.later {
-            read_items(target, snapshot, self.expired_ms, |item| candidates.see_later(item))?;
+            read_items(storage, snapshot, self.expired_ms, |item| candidates.see_later(item))?;
         }
         Ok(candidates.count())
     }
 
     /// Passes the commands that the later data may lack to `take`.
-    fn read_commands(&self, target: &Target, mut take: impl FnMut(&Request<'_>)) -> Outcome {
+    fn read_commands(&self, storage: &Storage, mut take: impl FnMut(&Request<'_>)) -> Outcome {
         let origin = self.timeline.origin;
         let is_at_end = self.fallback.time_ms >= self.timeline.last_ms();
         let last_ms = if is_at_end { u64::MAX } else { self.fallback.time_ms };
@@ -160,7 +160,7 @@ impl Count {
         };
         let mut is_done = false;
         for numbers in self.timeline.batches() {
-            batches::for_each(target, numbers.start..numbers.end.min(self.next_batch), |_, found| {
+            batches::for_each(storage, numbers.start..numbers.end.min(self.next_batch), |_, found| {
                 let (batch, data) = found?.decode()?;
                 for (chunk, bytes) in batch.with_data(&data)? {
                     is_done = is_done || chunk.timeline == self.id && add(chunk, bytes)?;
@@ -238,7 +238,7 @@ impl Candidates<'_> {
 
 /// Passes the items of a snapshot to `take`, except those that expire by `expired_ms`.
 fn read_items(
-    target: &Target,
+    storage: &Storage,
     snapshot: &Snapshot,
     expired_ms: u64,
     mut take: impl FnMut(&Item<'_>),
@@ -252,10 +252,10 @@ fn read_items(
     let mut open_key = Vec::new();
     let mut open_expiry_ms = None;
     let mut open_digest = 0_u64;
-    archive::read_snapshot(target, snapshot, |piece| {
+    archive::read_snapshot(storage, snapshot, |piece| {
         reader.feed(piece);
         while !reader.is_done()
-            && let Some(event) = reader.next().map_err(|error| target.damage(&snapshot.name, error))?
+            && let Some(event) = reader.next().map_err(|error| storage.damage(&snapshot.name, error))?
         {
             match event {
                 RdbEvent::Function(code) => pass(code, false, None, 0),
@@ -276,7 +276,7 @@ fn read_items(
         Ok(())
     })?;
     if !reader.is_done() {
-        fail!(Damaged: "{target}/{} ends too early.", snapshot.name);
+        fail!(Damaged: "{storage}/{} ends too early.", snapshot.name);
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use crate::archive::{self, Archive};
 use crate::catalog::{Catalog, Snapshot as StoredSnapshot, Timeline};
 use crate::losses::{self, PresentLoss};
 use crate::restore::stage::{self, Selection, Staged};
-use crate::{Target, bridges, periods};
+use crate::{Storage, bridges, periods};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
@@ -38,7 +38,7 @@ const INTERRUPTED: &str = "The recovery was interrupted. It is safe to repeat it
 
 /// The losses of a storage location.
 pub struct BackupLosses<'a> {
-    target: &'a Target,
+    storage: &'a Storage,
     catalog: Catalog,
     present: Vec<PresentLoss>,
 }
@@ -64,18 +64,18 @@ struct LostData<'a> {
 struct StagedFile(PathBuf);
 
 struct StoredFile<'a> {
-    target: &'a Target,
+    storage: &'a Storage,
     snapshot: &'a StoredSnapshot,
 }
 
 impl<'a> BackupLosses<'a> {
     /// # Errors
     /// The storage location has no backup, or cannot be read.
-    pub fn open(target: &'a Target) -> Outcome<Self> {
-        let Archive { mut catalog, .. } = Archive::open_existing(target)?;
+    pub fn open(storage: &'a Storage) -> Outcome<Self> {
+        let Archive { mut catalog, .. } = Archive::open_existing(storage)?;
         bridges::build(&mut catalog);
-        let present = losses::present(&catalog, &target.location());
-        Ok(Self { target, catalog, present })
+        let present = losses::present(&catalog, &storage.location());
+        Ok(Self { storage, catalog, present })
     }
 
     /// The oldest comes first.
@@ -86,13 +86,13 @@ impl<'a> BackupLosses<'a> {
     /// # Errors
     /// The storage location cannot be read.
     pub fn progress(&self, id: LossId) -> Outcome<Progress> {
-        progress(self.target, id)
+        progress(self.storage, id)
     }
 
     /// # Errors
     /// The storage location cannot be written.
     pub fn record_progress(&self, id: LossId, progress: Progress) -> Outcome {
-        self.target.replace(&format!("{FOLDER}/{id}"), progress.word().as_bytes())
+        self.storage.replace(&format!("{FOLDER}/{id}"), progress.word().as_bytes())
     }
 
     /// Whether the backup has read the stream with this replication ID.
@@ -107,7 +107,7 @@ impl<'a> BackupLosses<'a> {
     /// The storage location cannot be read.
     pub fn await_follower(&self) -> Outcome {
         let newest_ms =
-            || Archive::open_existing(self.target).map(|archive| periods::newest_ms(&archive.catalog));
+            || Archive::open_existing(self.storage).map(|archive| periods::newest_ms(&archive.catalog));
         let mut last_ms = newest_ms()?;
         for _ in 0..FOLLOWER_STEPS {
             let mut pauses = 0;
@@ -123,7 +123,7 @@ impl<'a> BackupLosses<'a> {
         Ok(())
     }
 
-    /// The place of the last copy in its history. Its last moments can be among those that cannot be
+    /// The position of the last copy in its history. Its last moments can be among those that cannot be
     /// restored.
     ///
     /// # Errors
@@ -149,7 +149,7 @@ impl<'a> BackupLosses<'a> {
         may_evict: bool,
         recovery: Recovery<'_>,
     ) -> Outcome<Tally> {
-        let scratch = Scratch::create(&self.target.scratch(), INTERRUPTED)?;
+        let scratch = Scratch::create(&self.storage.scratch(), INTERRUPTED)?;
         self.recover_in(scratch.path(), operator, id, may_evict, recovery)
     }
 
@@ -162,13 +162,13 @@ impl<'a> BackupLosses<'a> {
         may_evict: bool,
         recovery: Recovery<'_>,
     ) -> Outcome<Tally> {
-        let Self { target, catalog, .. } = self;
+        let Self { storage, catalog, .. } = self;
         let (loss, timeline) = self.find(id)?;
         let lost = self.lost_data(scratch, operator, loss, timeline)?;
         // The comparison takes each key that the files lack for one that a lost write has deleted.
         let slots = &lost.slots.intersection(&loss.record.slots);
         if slots.is_empty() {
-            fail!(Missing: "{target} cannot restore the slots of the loss {id}.");
+            fail!(Missing: "{storage} cannot restore the slots of the loss {id}.");
         }
         let lineage = self.lineage_of(timeline)?;
         // Earlier data prove nothing, so each difference is a conflict.
@@ -182,7 +182,7 @@ impl<'a> BackupLosses<'a> {
             if own.minus(&slots_of(timeline)).is_empty() {
                 let later_writes =
                     self.later_writes(later, &own.intersection(slots), &lineage, lost.offset)?;
-                files.push((own, StoredFile { target, snapshot }, later_writes));
+                files.push((own, StoredFile { storage, snapshot }, later_writes));
             }
         }
         let later = Vec::from_iter(files.iter().map(|(slots, file, later_writes)| LaterSnapshot {
@@ -200,12 +200,12 @@ impl<'a> BackupLosses<'a> {
     }
 
     fn find(&self, id: LossId) -> Outcome<(&PresentLoss, &Timeline)> {
-        let Self { target, catalog, present } = self;
+        let Self { storage, catalog, present } = self;
         let Some(loss) = present.iter().find(|loss| loss.record.id == id) else {
-            fail!(Missing: "{target} no longer has the loss {id}.")
+            fail!(Missing: "{storage} no longer has the loss {id}.")
         };
         let Some(timeline) = catalog.timelines.get(&loss.timeline) else {
-            fail!(Missing: "{target} no longer has the data of the loss {id}.")
+            fail!(Missing: "{storage} no longer has the data of the loss {id}.")
         };
         Ok((loss, timeline))
     }
@@ -218,7 +218,7 @@ impl<'a> BackupLosses<'a> {
         loss: &PresentLoss,
         timeline: &'t Timeline,
     ) -> Outcome<LostData<'t>> {
-        let Self { target, catalog, .. } = self;
+        let Self { storage, catalog, .. } = self;
         // The changes during an outage of the backup have no time. If the slots have left during it, the
         // stream can have the deletions of their keys too, so only the time before the outage counts.
         let has_left = !timeline.ends_with_any(&loss.record.slots);
@@ -234,12 +234,12 @@ impl<'a> BackupLosses<'a> {
         {
             record_situation("a recovery reads a timeline that is too short for a restore", || true);
             let slots = timeline.owned.first().map(|first| first.slots.clone()).unwrap_or_default();
-            let file = Box::new(StoredFile { target, snapshot });
+            let file = Box::new(StoredFile { storage, snapshot });
             return Ok(LostData { files: vec![file], slots, offset: timeline.origin, is_earlier });
         }
         let stage_from = |catalog: &Catalog, is_partial| {
             let selection = Selection { is_partial, ..Selection::default() };
-            stage::at(operator, target, catalog, time_ms, selection, scratch)
+            stage::at(operator, storage, catalog, time_ms, selection, scratch)
         };
         let stage_alone = || {
             let mut alone = catalog.clone();
@@ -300,7 +300,7 @@ impl<'a> BackupLosses<'a> {
             return Ok(head);
         };
         let mut reader = RdbReader::new(false);
-        self.target.read_pieces(&snapshot.name, |piece| {
+        self.storage.read_pieces(&snapshot.name, |piece| {
             reader.feed(piece);
             loop {
                 match reader.next() {
@@ -322,18 +322,18 @@ impl<'a> BackupLosses<'a> {
 }
 
 /// Returns those of `ids` that the user has recovered or dismissed.
-pub(crate) fn resolved_among(target: &Target, ids: &[LossId]) -> Outcome<BTreeSet<String>> {
+pub(crate) fn resolved_among(storage: &Storage, ids: &[LossId]) -> Outcome<BTreeSet<String>> {
     let mut resolved = BTreeSet::new();
     for &id in ids {
-        if progress(target, id)? == Progress::Resolved {
+        if progress(storage, id)? == Progress::Resolved {
             resolved.insert(id.to_string());
         }
     }
     Ok(resolved)
 }
 
-fn progress(target: &Target, id: LossId) -> Outcome<Progress> {
-    match target.read(&format!("{FOLDER}/{id}")) {
+fn progress(storage: &Storage, id: LossId) -> Outcome<Progress> {
+    match storage.read(&format!("{FOLDER}/{id}")) {
         // A record that this release does not understand must not let a recovery overwrite keys.
         Ok(word) => Ok(Progress::parse(&word).unwrap_or(Progress::Conflicts)),
         Err(error) if error.kind == ErrorKind::Missing => Ok(Progress::Open),
@@ -370,6 +370,6 @@ impl Snapshot for StagedFile {
 impl Snapshot for StoredFile<'_> {
     fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
         let take = |piece: &[u8]| take(piece).map_err(|text| ErrorKind::Server.error(text));
-        archive::read_snapshot(self.target, self.snapshot, take).map_err(|error| error.to_string())
+        archive::read_snapshot(self.storage, self.snapshot, take).map_err(|error| error.to_string())
     }
 }

@@ -1,4 +1,4 @@
-//! Collects the places at which later data may lack something of a timeline.
+//! Collects the positions at which later data may lack something of a timeline.
 //!
 //! The catalog stores only facts, and this module judges them again each time. So a verdict changes when a
 //! later primary turns out to have the data. `losses` chooses the shortfalls that the user is told about, and

@@ -3,18 +3,18 @@
 //! A source only protects timelines, because `--keep` leaves those of other sources alone. Within one source,
 //! only [`crate::succession`] can permit a removal.
 
-use crate::Target;
+use crate::Storage;
 use crate::catalog::{Catalog, SourceId, Timeline};
 use shoal_manager::Operator;
 use shoal_source::Fingerprint;
 use shoal_source::view::SourceView;
 use std::collections::BTreeSet;
 
-/// Chooses the source for a process that starts with this view, and warns if the target has others.
+/// Chooses the source for a process that starts with this view, and warns if the storage has others.
 pub(crate) fn choose_at_start(
     catalog: &mut Catalog,
     view: &SourceView,
-    target: &Target,
+    storage: &Storage,
     operator: &Operator,
 ) {
     let fingerprint = unless_copy(&view.fingerprint, catalog);
@@ -23,7 +23,7 @@ pub(crate) fn choose_at_start(
     });
     if let Some(other) = catalog.timelines.values().rfind(|timeline| timeline.source != catalog.source) {
         operator.warn(&format!(
-            "{target} has backups of other servers, such as {}. --keep leaves them. Give each cluster its own storage location.",
+            "{storage} has backups of other servers, such as {}. --keep leaves them. Give each cluster its own storage location.",
             other.address
         ));
     }

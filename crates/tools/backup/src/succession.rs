@@ -2,7 +2,7 @@
 //! `--keep` removes a timeline only with such a proof.
 //!
 //! A timeline leaves data behind at its end, when slots leave it, and when it abandons an import.
-//! Each of these places is a [`DataPoint`], and only a timeline that has its slots at a later time can
+//! Each of these positions is a [`DataPoint`], and only a timeline that has its slots at a later time can
 //! contain it. So two timelines never justify each other's removal.
 
 use crate::catalog::{AbandonedImport, Catalog, Dated, Departure, HANDOVER_MS, Timeline, TimelineId};
@@ -48,8 +48,8 @@ pub(crate) struct Succession<'a> {
 /// Data that a timeline leaves behind, and that need a successor.
 struct Legacy<'a> {
     points: Vec<DataPoint>,
-    /// Another place of the same data. A primary that is replaced while it restarts begins a stream that no
-    /// successor knows.
+    /// Another position of the same data. A primary that is replaced while it restarts begins a stream that
+    /// no successor knows.
     alternative: Option<DataPoint>,
     left: Left<'a>,
     /// No later time of the timeline has these data.
@@ -345,7 +345,7 @@ impl<'a> Heir<'a> {
         for dated in &timeline.owned {
             others = others.minus(&dated.slots);
         }
-        // Nothing shows that the target of an open migration still has the keys that have moved.
+        // Nothing shows that the receiving node of an open migration still has the keys that have moved.
         let slots = SlotRanges::all().minus(&others).minus(&holding.migrating);
         Some(Self { slots, owned: &timeline.owned, lineage, last_ms })
     }

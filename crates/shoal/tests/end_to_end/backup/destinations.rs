@@ -119,7 +119,7 @@ fn a_large_stream_is_sent_in_parts_with_its_groups() {
 }
 
 #[test]
-fn a_plan_counts_expired_keys_and_few_rights_keep_a_newer_library() {
+fn a_plan_counts_expired_keys_and_few_permissions_keep_a_newer_library() {
     let server = Server::shoal("user team on >word ~app:* +info +exists +restore +select +function");
     call(&server, &format!("{LIBRARY}; DEBUG SET-ACTIVE-EXPIRE 0; SET app:a 1; SET app:brief 1 PX 1"));
     let target = saved(&server);

@@ -261,7 +261,7 @@ fn the_commands_of_an_append_only_file_are_not_dropped_silently() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_target_keeps_its_owner_after_a_backup_as_root() {
+fn a_storage_location_keeps_its_owner_after_a_backup_as_root() {
     use std::os::unix::fs::{MetadataExt as _, chown};
     const OWNER: u32 = 65_534;
     let server = Server::shoal("");

@@ -124,7 +124,7 @@ fn keys_that_expire_between_two_backups_are_no_loss() {
 }
 
 #[test]
-fn a_single_backup_without_the_target_of_a_migration_fails() {
+fn a_single_backup_without_the_receiving_node_of_a_migration_fails() {
     let mut cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]);
     let slot = key_slot(b"b");
     let [owner, importer] = [0, 1].map(|index| cluster.id(index));

@@ -81,7 +81,7 @@ fn an_empty_primary_is_not_saved_while_its_replica_may_bring_the_keys_back() {
 }
 
 #[test]
-fn tls_and_a_user_with_few_rights_are_enough() {
+fn tls_and_a_user_with_few_permissions_are_enough() {
     let (certificates, target) = (Certificates::new("backup"), Target::directory());
     let server = Setup::shoal()
         .tls(&certificates)

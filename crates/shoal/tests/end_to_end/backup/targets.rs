@@ -45,7 +45,7 @@ fn a_damaged_part_is_named_before_anything_changes() {
 }
 
 #[test]
-fn a_follower_fills_a_target_again_that_was_emptied() {
+fn a_follower_fills_a_storage_location_again_that_was_emptied() {
     let (server, other, target) = (Server::shoal(""), Server::shoal(""), Target::directory());
     call(&server, "SET a 1");
     let follower = target.follow(&server.address());

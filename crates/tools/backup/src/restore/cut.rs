@@ -229,7 +229,7 @@ impl<'a> History<'a> {
         let is_from_snapshot = self.holdings(end).all(|dated| has_slot(&dated));
         let is_migrating = self.holdings(end).next().is_some_and(|(_, last)| last.migrating.contains(slot));
         // The source of a migration learns late that it has ended. Its snapshot can be newer than the gain of
-        // the target, so that time says nothing.
+        // the receiving node, so that time says nothing.
         let since_ms = if is_migrating && is_from_snapshot { None } else { since_ms };
         Claim { is_founded: !self.hollow.contains(slot), since_ms, keeps_slot: !is_migrating }
     }
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_target_of_a_migration_has_the_slot_before_the_source_learns_of_the_end() {
+    fn the_receiving_node_has_the_slot_before_the_source_learns_of_the_end() {
         let point = |time_ms, own, migrating| Point {
             offset: time_ms,
             time_ms,
@@ -318,9 +318,9 @@ mod tests {
             ..Point::default()
         };
         for snapshot_ms in [0, 100, 200] {
-            let target = [point(0, "", ""), point(100, "0", ""), point(500, "0", "")];
+            let receiver = [point(0, "", ""), point(100, "0", ""), point(500, "0", "")];
             let source = [point(snapshot_ms, "0-16383", "0"), point(500, "1-16383", "")];
-            let timelines = [&target[..], &source].map(|points| History::new(points, Vec::new()));
+            let timelines = [&receiver[..], &source].map(|points| History::new(points, Vec::new()));
             let found = choose(&timelines, 300, &SlotRanges::default()).unwrap();
             assert!(found.holdings[0].own.contains(0), "{snapshot_ms}");
         }
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_moving_slot_comes_from_one_timeline() {
-        for (lost, gained, offsets, of_target) in [
+        for (lost, gained, offsets, of_receiver) in [
             (600, 600, [500, 500], ""),
             (400, 700, [500, 700], "0"),
             (800, 300, [800, 500], "0"),
@@ -350,9 +350,9 @@ mod tests {
                 cut([&[(0, "0-16383"), (lost, "1-16383")], &[(0, ""), (gained, "0")]], [&[], &[]]).unwrap();
             assert_eq!(
                 (found.offsets, found.holdings[1].own.with_commas()),
-                (offsets.to_vec(), of_target.to_owned())
+                (offsets.to_vec(), of_receiver.to_owned())
             );
-            assert_eq!(found.holdings[0].own.contains(0), of_target.is_empty());
+            assert_eq!(found.holdings[0].own.contains(0), of_receiver.is_empty());
         }
         assert!(
             cut([&[(0, "0-16383"), (400, "1-16383")], &[(0, "")]], [&[], &[]])

@@ -1,7 +1,7 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
 use crate::catalog::{Catalog, Chunk, HANDOVER_MS, Point, Timeline, TimelineId, union};
-use crate::{Target, archive, batches, bridges, labels};
+use crate::{Storage, archive, batches, bridges, labels};
 use shoal_config::RenamedCommand;
 use shoal_manager::operator::Unit;
 use shoal_manager::{Operator, Progress};
@@ -35,7 +35,7 @@ pub(super) struct LocalTimeline {
 /// Returns the timelines in their order.
 pub(super) fn timelines(
     operator: &Operator,
-    target: &Target,
+    storage: &Storage,
     catalog: &Catalog,
     timelines: &[(TimelineId, &Timeline)],
     time_ms: u64,
@@ -55,7 +55,7 @@ pub(super) fn timelines(
         let mut chain = vec![(id, timeline)];
         let (snapshot, origin) = loop {
             let (base_id, base) = chain[chain.len() - 1];
-            let fetched = fetch_snapshot(target, base, scratch.join(format!("{id}.snapshot")), &progress);
+            let fetched = fetch_snapshot(storage, base, scratch.join(format!("{id}.snapshot")), &progress);
             match (fetched, bridges::predecessor(catalog, base_id, base)) {
                 (Err(fault), Some(earlier)) if fault.is_loss() => {
                     operator.warn(&format!("{fault} The snapshot before it and its changes take its place."));
@@ -67,19 +67,19 @@ pub(super) fn timelines(
         let mut fetched = LocalTimeline { snapshot, stream, origin, ..LocalTimeline::default() };
         for pair in chain.windows(2).rev() {
             let (id, predecessor) = pair[1];
-            fetched.fetch_predecessor(target, id, predecessor, pair[0].1.origin)?;
+            fetched.fetch_predecessor(storage, id, predecessor, pair[0].1.origin)?;
         }
         local.push(LocalTimeline { ends: (timeline.origin, timeline.origin), ..fetched });
     }
     drop(progress);
-    fetch_streams(operator, target, timelines, time_ms, &mut local)?;
+    fetch_streams(operator, storage, timelines, time_ms, &mut local)?;
     Ok(local)
 }
 
 /// Gets the snapshot of a timeline, and its stream up to the snapshot of `next`.
 /// Also returns the file of that snapshot.
 pub(super) fn up_to_next(
-    target: &Target,
+    storage: &Storage,
     id: TimelineId,
     timeline: &Timeline,
     next: &Timeline,
@@ -88,25 +88,25 @@ pub(super) fn up_to_next(
     let progress = Progress::alone("Reading", Unit::Bytes, None, &Operator::default());
     let stream = scratch.join("stream");
     File::create(&stream).map_err(Error::of_spool)?;
-    let snapshot = fetch_snapshot(target, timeline, scratch.join("earlier"), &progress)?;
+    let snapshot = fetch_snapshot(storage, timeline, scratch.join("earlier"), &progress)?;
     let points = vec![Point { offset: next.origin, ..Point::default() }];
     let mut local =
         LocalTimeline { snapshot, stream, origin: timeline.origin, points, ..LocalTimeline::default() };
-    local.fetch_predecessor(target, id, timeline, next.origin)?;
-    Ok((local, fetch_snapshot(target, next, scratch.join("later"), &progress)?))
+    local.fetch_predecessor(storage, id, timeline, next.origin)?;
+    Ok((local, fetch_snapshot(storage, next, scratch.join("later"), &progress)?))
 }
 
 /// Returns the file, which in a directory is the stored one.
 fn fetch_snapshot(
-    target: &Target,
+    storage: &Storage,
     timeline: &Timeline,
     path: PathBuf,
     progress: &Progress,
 ) -> Outcome<PathBuf> {
     let Some(snapshot) = &timeline.snapshot else { fail!(Missing: "A timeline lacks its snapshot.") };
-    let stored = target.path().map(|root| root.join(&snapshot.name));
+    let stored = storage.path().map(|root| root.join(&snapshot.name));
     let mut copy = stored.is_none().then(|| File::create(&path)).transpose().map_err(Error::of_spool)?;
-    archive::read_snapshot(target, snapshot, |piece| {
+    archive::read_snapshot(storage, snapshot, |piece| {
         progress.advance(piece.len() as u64);
         copy.iter_mut().try_for_each(|file| file.write_all(piece)).map_err(Error::of_spool)
     })?;
@@ -115,7 +115,7 @@ fn fetch_snapshot(
 
 fn fetch_streams(
     operator: &Operator,
-    target: &Target,
+    storage: &Storage,
     timelines: &[(TimelineId, &Timeline)],
     time_ms: u64,
     local: &mut [LocalTimeline],
@@ -126,7 +126,7 @@ fn fetch_streams(
     };
     let mut flow = ControlFlow::Continue(());
     for numbers in union(timelines.iter().flat_map(|(_, timeline)| timeline.batches())) {
-        batches::for_each(target, numbers, |number, found| {
+        batches::for_each(storage, numbers, |number, found| {
             let added = found.and_then(|found| {
                 let (batch, data) = found.decode()?;
                 progress.advance(data.len() as u64);
@@ -161,7 +161,7 @@ fn fetch_streams(
         }
     }
     match local.iter().zip(timelines).find(|(local, (_, timeline))| !reaches(local, timeline)) {
-        Some((_, (id, _))) => fail!(Missing: "{target} lacks changes that follow snapshot {id}."),
+        Some((_, (id, _))) => fail!(Missing: "{storage} lacks changes that follow snapshot {id}."),
         None => Ok(()),
     }
 }
@@ -170,7 +170,7 @@ impl LocalTimeline {
     /// Gets the stream of an earlier timeline up to the offset `end`, at which the next one begins.
     fn fetch_predecessor(
         &mut self,
-        target: &Target,
+        storage: &Storage,
         id: TimelineId,
         timeline: &Timeline,
         end: u64,
@@ -178,7 +178,7 @@ impl LocalTimeline {
         let mut history = None;
         self.ends = (timeline.origin, timeline.origin);
         for numbers in timeline.batches() {
-            batches::for_each(target, numbers, |_, found| {
+            batches::for_each(storage, numbers, |_, found| {
                 if self.ends.0 >= end && history.is_some() {
                     return Ok(ControlFlow::Break(()));
                 }
@@ -196,7 +196,7 @@ impl LocalTimeline {
             })?;
         }
         if self.ends.0 < end || history.is_none() {
-            fail!(Missing: "{target} lacks changes that follow snapshot {id}.");
+            fail!(Missing: "{storage} lacks changes that follow snapshot {id}.");
         }
         self.history = history;
         Ok(())

@@ -64,10 +64,12 @@ impl UsedKeys {
             self.hashes.insert(crc64(key) as u32);
             self.slots.insert(key_slot(key));
         });
-        let places = if command.id == CommandId::Swapdb { 1..request.len() } else { 0..0 };
-        for place in places.chain(keys::target_databases(command, request)) {
+        let swapped = if command.id == CommandId::Swapdb { 1..request.len() } else { 0..0 };
+        for argument in swapped.chain(keys::target_databases(command, request)) {
             self.add_database(
-                parse_i64(request.argument(place)).and_then(|index| usize::try_from(index).ok()).unwrap_or(0),
+                parse_i64(request.argument(argument))
+                    .and_then(|index| usize::try_from(index).ok())
+                    .unwrap_or(0),
             );
         }
     }

@@ -25,7 +25,7 @@ pub use shoal_manager::restore::Existing;
 use crate::archive::Archive;
 use crate::audit::Audit;
 use crate::catalog::Catalog;
-use crate::{Target, bridges, labels, periods};
+use crate::{Storage, bridges, labels, periods};
 use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, KeyForecast, MayEvict, Restored, snapshots_in};
 use shoal_manager::{Access, Context, Operator};
@@ -74,9 +74,9 @@ pub(crate) struct Content {
 
 /// # Errors
 /// The text tells whether anything was changed.
-pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Outcome {
+pub fn run(operator: &Operator, options: &RestoreOptions, storage: &Storage) -> Outcome {
     let unchanged = |error: Error| error.reworded(|text| format!("{text}\nNothing was changed."));
-    let (mut destination, content, look) = plan(operator, options, target).map_err(unchanged)?;
+    let (mut destination, content, forecast) = plan(operator, options, storage).map_err(unchanged)?;
     if options.is_dry_run {
         operator.print("Nothing was changed, because of --dry-run.");
         return Ok(());
@@ -90,7 +90,7 @@ pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Ou
     if options.has_settings
         && let Some(settings) = content.settings
     {
-        let primaries = look.arrivals.keys().map(|address| (address.as_str(), 0));
+        let primaries = forecast.arrivals.keys().map(|address| (address.as_str(), 0));
         let room = settings::require_room(&options.servers, &settings, primaries);
         room.and_then(|()| settings::restore(&options.servers, &settings)).map_err(|error| {
             error.reworded(|text| format!("The keys are restored, but not all settings: {text}"))
@@ -146,7 +146,7 @@ impl RestoreOptions {
 fn plan(
     operator: &Operator,
     options: &RestoreOptions,
-    target: &Target,
+    storage: &Storage,
 ) -> Outcome<(Destination, Content, KeyForecast)> {
     let Servers { address, access, .. } = &options.servers;
     let mut surveyor = Surveyor::new(options.servers.clone());
@@ -164,12 +164,12 @@ fn plan(
     if primary.slots.is_none() {
         destination.follow_primary(move || Some(surveyor.survey().ok()?.primaries.pop()?.address));
     }
-    let content = Content::of(operator, target, options.wish, options.selection())?;
+    let content = Content::of(operator, storage, options.wish, options.selection())?;
     if options.has_settings && content.settings.is_none() {
         fail!(Refused: "--settings has nothing to restore, because the backup has no shared settings of this time. It keeps their last 254 versions.");
     }
-    let look = destination.look(&content.files)?;
-    show_plan(operator, options, target, &content, &look);
+    let forecast = destination.look(&content.files)?;
+    show_plan(operator, options, storage, &content, &forecast);
     if survey.is_replica {
         operator.print(&format!(
             "  {address} is a replica, so the keys go to its primary {}. After REPLICAOF NO ONE, it would get them alone.",
@@ -179,10 +179,10 @@ fn plan(
     if options.has_settings
         && let Some(settings) = &content.settings
     {
-        let primaries = look.arrivals.iter().map(|(address, arrival)| (address.as_str(), arrival.bytes));
+        let primaries = forecast.arrivals.iter().map(|(address, arrival)| (address.as_str(), arrival.bytes));
         settings::require_room(&options.servers, settings, primaries)?;
     }
-    let present: u64 = look.arrivals.values().map(|arrival| arrival.present).sum();
+    let present: u64 = forecast.arrivals.values().map(|arrival| arrival.present).sum();
     match options.existing {
         _ if present == 0 => {}
         Existing::Refuse => {
@@ -191,23 +191,23 @@ fn plan(
         Existing::Replace => operator.print("  These keys are replaced. Keys that the backup lacks stay."),
         Existing::Keep => operator.print("  These keys keep their values."),
     }
-    Ok((destination, content, look))
+    Ok((destination, content, forecast))
 }
 
 fn show_plan(
     operator: &Operator,
     options: &RestoreOptions,
-    target: &Target,
+    storage: &Storage,
     content: &Content,
-    look: &KeyForecast,
+    forecast: &KeyForecast,
 ) {
     let selection = options.selection();
     let moment =
         content.time_ms.map_or_else(String::new, |time_ms| format!(" as of {}", time::show(time_ms)));
     let part = selection.database.map_or_else(String::new, |number| format!("database {number} of "));
     let into = selection.into.map_or_else(String::new, |number| format!(" into database {number}"));
-    operator.print(&format!("Plan: restore {part}{target}{moment}{into}."));
-    for (address, arrival) in &look.arrivals {
+    operator.print(&format!("Plan: restore {part}{storage}{moment}{into}."));
+    for (address, arrival) in &forecast.arrivals {
         let present =
             if arrival.present > 0 { format!("; {} of them exist", arrival.present) } else { String::new() };
         operator.print(&format!(
@@ -216,9 +216,10 @@ fn show_plan(
             size_text(arrival.bytes)
         ));
     }
-    for (count, reason) in
-        [(look.expired, "expired since the backup"), (look.unserved, "without a working primary here")]
-    {
+    for (count, reason) in [
+        (forecast.expired, "expired since the backup"),
+        (forecast.unserved, "without a working primary here"),
+    ] {
         if count > 0 {
             operator.print(&format!("  Left out: {}, {reason}.", count_text(count, "key")));
         }
@@ -247,12 +248,12 @@ fn show_plan(
 impl Content {
     pub fn of(
         operator: &Operator,
-        target: &Target,
+        storage: &Storage,
         wish: RestorePoint,
         selection: Selection<'_>,
     ) -> Outcome<Self> {
-        let scratch = Scratch::create(&target.scratch(), INTERRUPTED);
-        let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
+        let scratch = Scratch::create(&storage.scratch(), INTERRUPTED);
+        let file = storage.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
         let mut content = Self {
             time_ms: None,
             missing: SlotRanges::default(),
@@ -260,16 +261,16 @@ impl Content {
             settings: None,
             scratch,
         };
-        if let Some(snapshots) = file.or_else(|| directory_of_manager(target).map(snapshots_in)) {
+        if let Some(snapshots) = file.or_else(|| directory_of_manager(storage).map(snapshots_in)) {
             if wish.time_ms.is_some() {
-                fail!(Refused: "{target} has only snapshots, and no times. Leave out --at.");
+                fail!(Refused: "{storage} has only snapshots, and no times. Leave out --at.");
             }
             let snapshots = snapshots?;
             if let [file] = &snapshots[..]
                 && head::read(file)?.is_append_only_base
             {
                 operator.warn(&format!(
-                    "{target} begins an append-only file. Its snapshot lacks the writes since the last rewrite."
+                    "{storage} begins an append-only file. Its snapshot lacks the writes since the last rewrite."
                 ));
             }
             content.files = if selection.has_all_keys() {
@@ -278,16 +279,16 @@ impl Content {
                 select_all(operator, &snapshots, selection, &content.scratch_path()?)?
             };
         } else {
-            let (catalog, choice) = open_at(target, wish)?;
+            let (catalog, choice) = open_at(storage, wish)?;
             choice.warnings.iter().for_each(|text| operator.warn(text));
-            if wish.time_ms.is_none() && target.path().is_some_and(|root| root.join(NODES_FILE).exists()) {
+            if wish.time_ms.is_none() && storage.path().is_some_and(|root| root.join(NODES_FILE).exists()) {
                 operator.warn(&format!(
-                    "{target} also has a backup of `--cluster backup`, which may be newer. `--cluster restore` takes that one."
+                    "{storage} also has a backup of `--cluster backup`, which may be newer. `--cluster restore` takes that one."
                 ));
             }
             let staged =
-                stage::at(operator, target, &catalog, choice.time_ms, selection, &content.scratch_path()?)
-                    .map_err(|error| explain_removal(target, choice.time_ms, error))?;
+                stage::at(operator, storage, &catalog, choice.time_ms, selection, &content.scratch_path()?)
+                    .map_err(|error| explain_removal(storage, choice.time_ms, error))?;
             content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
             let unserved = catalog.unserved_at(choice.time_ms);
             if !unserved.is_empty() {
@@ -314,14 +315,14 @@ impl Content {
 }
 
 /// Reads the catalog, and chooses the time. A damaged part is an error if the time could need it.
-pub(crate) fn open_at(target: &Target, wish: RestorePoint) -> Outcome<(Catalog, choice::Choice)> {
-    let Archive { mut catalog, faults, .. } = Archive::open_existing(target)?;
+pub(crate) fn open_at(storage: &Storage, wish: RestorePoint) -> Outcome<(Catalog, choice::Choice)> {
+    let Archive { mut catalog, faults, .. } = Archive::open_existing(storage)?;
     // The user may have replaced a damaged snapshot with a copy.
     let timelines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();
-    Audit { timelines_to_read, ..Audit::of_harmed(&catalog) }.revive(target, &mut catalog)?;
+    Audit { timelines_to_read, ..Audit::of_harmed(&catalog) }.revive(storage, &mut catalog)?;
     bridges::build(&mut catalog);
     let mut whole = catalog.clone();
-    let lost = bridges::audit(target, &mut whole)?;
+    let lost = bridges::audit(storage, &mut whole)?;
     if wish.is_partial {
         catalog.clone_from(&whole);
     }
@@ -352,9 +353,9 @@ pub(crate) fn open_at(target: &Target, wish: RestorePoint) -> Outcome<(Catalog, 
 }
 
 /// A running backup can delete the parts of an old time while they are being read.
-fn explain_removal(target: &Target, time_ms: u64, error: Error) -> Error {
+fn explain_removal(storage: &Storage, time_ms: u64, error: Error) -> Error {
     let Some(Archive { catalog, .. }) =
-        error.is_loss().then(|| Archive::open_existing(target).ok()).flatten()
+        error.is_loss().then(|| Archive::open_existing(storage).ok()).flatten()
     else {
         return error;
     };
@@ -369,10 +370,10 @@ fn explain_removal(target: &Target, time_ms: u64, error: Error) -> Error {
     }
 }
 
-/// The directory, if the target has only a backup of `--cluster backup`.
-pub(crate) fn directory_of_manager(target: &Target) -> Option<&Path> {
+/// The directory, if the storage has only a backup of `--cluster backup`.
+pub(crate) fn directory_of_manager(storage: &Storage) -> Option<&Path> {
     let has = |root: &Path, name: &str| root.join(name).exists();
-    target.path().filter(|root| has(root, NODES_FILE) && !has(root, crate::archive::CATALOGS.0))
+    storage.path().filter(|root| has(root, NODES_FILE) && !has(root, crate::archive::CATALOGS.0))
 }
 
 fn select_all(

@@ -60,7 +60,7 @@ pub(super) struct Rest {
 
 impl Rest {
     /// The database that has such a key of the snapshot, unless it was deleted.
-    pub fn place(&self, database: u64, key: &[u8]) -> Option<u64> {
+    pub fn database_of(&self, database: u64, key: &[u8]) -> Option<u64> {
         if !self.dropped.is_empty() && self.dropped.contains(key_slot(key)) {
             None
         } else if database >= self.origins.len() as u64 {
@@ -288,7 +288,7 @@ impl Replay {
                 let other = database(2) as u64;
                 let moved =
                     [(other, self.definitions.0.remove(&one)), (one, self.definitions.0.remove(&other))];
-                self.definitions.0.extend(moved.into_iter().filter_map(|(place, own)| Some((place, own?))));
+                self.definitions.0.extend(moved.into_iter().filter_map(|(number, own)| Some((number, own?))));
             }
             _ => {}
         }

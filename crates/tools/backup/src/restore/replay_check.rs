@@ -7,7 +7,7 @@ use super::census::Census;
 use super::replay::Replay;
 use super::{download, first_pass};
 use crate::catalog::{Catalog, Timeline, TimelineId};
-use crate::{Target, bridges, labels};
+use crate::{Storage, bridges, labels};
 use shoal_manager::Operator;
 use shoal_source::scratch::Scratch;
 use shoal_source::{Outcome, count_text, fail, head, time};
@@ -18,7 +18,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// A slot differs, or a part cannot be read.
-pub(crate) fn run(operator: &Operator, target: &Target, catalog: &Catalog) -> Outcome<u64> {
+pub(crate) fn run(operator: &Operator, storage: &Storage, catalog: &Catalog) -> Outcome<u64> {
     let pairs = catalog.timelines.iter().filter_map(|(id, later)| {
         let earlier = bridges::predecessor(catalog, *id, later)?;
         // After a failover, the streams can have other bytes at the same offsets.
@@ -29,24 +29,24 @@ pub(crate) fn run(operator: &Operator, target: &Target, catalog: &Catalog) -> Ou
     if pairs.is_empty() {
         return Ok(0);
     }
-    let scratch = Scratch::create(&target.scratch(), "The check was interrupted.")?;
+    let scratch = Scratch::create(&storage.scratch(), "The check was interrupted.")?;
     for &((earlier_id, earlier), later) in &pairs {
         let time_ms = labels::clock_ms(catalog, later.times_ms.map_or(0, |(first_ms, _)| first_ms));
-        compare(operator, target, earlier_id, earlier, later, time_ms, scratch.path())?;
+        compare(operator, storage, earlier_id, earlier, later, time_ms, scratch.path())?;
     }
     Ok(pairs.len() as u64)
 }
 
 fn compare(
     operator: &Operator,
-    target: &Target,
+    storage: &Storage,
     earlier_id: TimelineId,
     earlier: &Timeline,
     later: &Timeline,
     time_ms: u64,
     scratch: &Path,
 ) -> Outcome {
-    let (local, snapshot) = download::up_to_next(target, earlier_id, earlier, later, scratch)?;
+    let (local, snapshot) = download::up_to_next(storage, earlier_id, earlier, later, scratch)?;
     let (_, used) = first_pass::run(&local, u64::MAX)?;
     let mut replay = Replay::new(operator, &local, head::read(&local.snapshot)?, &used, time_ms)?;
     replay.run(&local, later.origin, &BTreeSet::new())?;
@@ -58,7 +58,7 @@ fn compare(
     replayed.add(operator, &changed, |database, _| Some(database))?;
     replayed.add(operator, &local.snapshot, |database, key| {
         let is_replayed = database < used.databases as u64 && used.contains(key);
-        if is_replayed { None } else { replay.rest.place(database, key) }
+        if is_replayed { None } else { replay.rest.database_of(database, key) }
     })?;
     let mut stored = Census::new(now_ms);
     stored.add(operator, &snapshot, |database, _| Some(database))?;
@@ -69,7 +69,7 @@ fn compare(
     let Some(first) = different.first() else { return Ok(()) };
     let name = later.snapshot.as_ref().map_or("", |snapshot| &snapshot.name);
     fail!(
-        Damaged: "The changes before {target}/{name} lead to other data than that snapshot has, in {}, such as slot {first}. \
+        Damaged: "The changes before {storage}/{name} lead to other data than that snapshot has, in {}, such as slot {first}. \
          These have {} after the replay, and {} in the snapshot. A restore of a time shortly before the snapshot gives wrong keys.",
         count_text(different.len() as u64, "slot"),
         count_text(replayed.keys_in(&different), "key"),

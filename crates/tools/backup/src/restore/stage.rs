@@ -7,7 +7,7 @@ use super::download::{self, LocalTimeline};
 use super::first_pass::{self, UsedKeys};
 use super::replay::Replay;
 use crate::catalog::{Catalog, TimelineId};
-use crate::{Target, labels, periods};
+use crate::{Storage, labels, periods};
 use shoal_config::RenamedCommand;
 use shoal_formats::rdb::common_version;
 use shoal_manager::Operator;
@@ -71,14 +71,14 @@ impl Selection<'_> {
 /// Writes the files into `scratch`. `time_ms` must be in one of the [`periods`].
 pub(crate) fn at(
     operator: &Operator,
-    target: &Target,
+    storage: &Storage,
     catalog: &Catalog,
     time_ms: u64,
     selection: Selection<'_>,
     scratch: &Path,
 ) -> Outcome<Vec<Staged>> {
     let timelines = periods::timelines_at(catalog, time_ms);
-    let mut local = download::timelines(operator, target, catalog, &timelines, time_ms, scratch)?;
+    let mut local = download::timelines(operator, storage, catalog, &timelines, time_ms, scratch)?;
     local.iter_mut().for_each(|timeline| timeline.renamed = selection.renamed.to_vec());
     let mut histories = Vec::new();
     let mut used = Vec::new();
@@ -244,8 +244,8 @@ impl Shard<'_> {
         copy::keys(operator, &changed, &mut outputs, &mut route)?;
         copy::keys(operator, &timeline.snapshot, &mut outputs, |database, key| {
             let is_replayed = database < used.databases as u64 && used.contains(key);
-            let place = replay.rest.place(database, key)?;
-            if is_replayed { None } else { route(place, key) }
+            let last_database = replay.rest.database_of(database, key)?;
+            if is_replayed { None } else { route(last_database, key) }
         })?;
         let [own, others] = outputs;
         own.finish()?;

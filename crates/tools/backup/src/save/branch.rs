@@ -6,7 +6,7 @@
 
 use crate::catalog::Point;
 
-/// The place at which a stream has got a new ID.
+/// The position at which a stream has got a new ID.
 #[derive(Clone, Debug)]
 pub(super) struct Branch {
     pub parent_id: String,

@@ -5,10 +5,10 @@
 //! [`Job`]s.
 //!
 //! The stream of each timeline fills one *chunk* of the open batch. *Sealing* ends that batch and queues it
-//! for the target. A new catalog follows after a change that no batch describes, such as a new timeline.
+//! for the storage. A new catalog follows after a change that no batch describes, such as a new timeline.
 //!
 //! Three kinds of upkeep run beside that. A *merge* joins batches into a pack. An *audit* checks that the
-//! target still has its objects, and a timeline that has lost one is *harmed*. A *cleaning* deletes the
+//! storage still has its objects, and a timeline that has lost one is *harmed*. A *cleaning* deletes the
 //! objects that the catalog no longer needs. `--keep` makes old timelines *obsolete*, but they are dropped
 //! only after an audit has shown that the remaining ones are whole.
 
@@ -36,7 +36,7 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// The minimum time between two batches after the streams have had only marks for this time.
 /// Each batch is a request that S3 charges for.
 const IDLE_MS: u64 = 5000;
-/// A reader of the target needs the batches after the last catalog, so their number has this bound.
+/// A reader of the storage needs the batches after the last catalog, so their number has this bound.
 const BATCHES_PER_CATALOG: u64 = 300;
 /// Old catalogs are removed at least after this many.
 const CATALOGS_PER_CLEANING: u64 = 100;
@@ -211,7 +211,7 @@ impl Journal {
             next_unmerged,
             merge_due_ms: Some(now_ms),
         };
-        // A full target needs the room first.
+        // A full storage needs the room first.
         if findings.harms.is_empty() {
             journal.forget_old_harms();
             journal.carry_out(journal.plan());
@@ -251,7 +251,7 @@ impl Journal {
         late.fold(0, |sum, (_, offset)| sum.wrapping_add(*offset))
     }
 
-    /// The newest time that the target can restore.
+    /// The newest time that the storage can restore.
     pub fn stored_ms(&self) -> Option<u64> {
         self.stored.newest_ms
     }
@@ -461,7 +461,7 @@ impl Journal {
         let Some(Unstored { newest_ms, next_batch, next_catalog, needed }) = self.unstored.pop_front() else {
             return;
         };
-        // The first numbers come from the target, and can be anywhere in their range.
+        // The first numbers come from the storage, and can be anywhere in their range.
         let steps = [
             next_batch.wrapping_sub(self.stored.next_batch),
             next_catalog.wrapping_sub(self.stored.next_catalog),
@@ -471,7 +471,7 @@ impl Journal {
         self.jobs.extend(needed.map(|needed| Job::Upkeep(Upkeep::Clean(needed))));
     }
 
-    /// The target has no room for the oldest [`Job::Store`]. Returns whether something is deleted for it.
+    /// The storage has no room for the oldest [`Job::Store`]. Returns whether something is deleted for it.
     ///
     /// Until that catalog is stored, the one before it names deleted parts. Each reader notices that.
     pub fn make_room(&mut self) -> bool {
@@ -656,7 +656,7 @@ impl Journal {
             .then(|| numbers.start..numbers.end.min(numbers.start + PACK_BATCHES.1))
     }
 
-    /// Ends the open batch, and queues it for the target unless it is empty.
+    /// Ends the open batch, and queues it for the storage unless it is empty.
     fn seal(&mut self) -> Outcome {
         self.sealed_ms = self.now_ms;
         if self.chunks.is_empty() {
@@ -672,7 +672,7 @@ impl Journal {
         self.catalog.next_batch += 1;
         let bytes =
             object::encode(number, &Batch { chunks }, &data.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
-        // Without its catalog, the target does not know a new snapshot.
+        // Without its catalog, the storage does not know a new snapshot.
         let newest_ms = if self.is_changed { None } else { self.newest_ms() };
         self.store(BATCHES.name(number), bytes, newest_ms, None);
         Ok(())

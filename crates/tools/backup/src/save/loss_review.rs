@@ -25,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const RETRY_MS: u64 = 60_000;
 /// Further slots can leave a running timeline, so its keys are counted only after this time without that.
 const QUIET_MS: u64 = 10_000;
-/// The time between two looks for the losses that the user has resolved.
+/// The time between two checks for the losses that the user has resolved.
 const RECOVERIES_MS: u64 = 10_000;
 /// The number of primaries that get one announcement.
 const RECIPIENTS_MAX: usize = 3;
@@ -147,7 +147,7 @@ impl LossReview {
         self.tell_news(&own, &shortfalls::of(&own), notices, |_| true);
     }
 
-    /// `counted` is `None` if the target has not answered.
+    /// `counted` is `None` if the storage has not answered.
     pub fn see_counted(&mut self, id: TimelineId, counted: Option<CountedLoss>, journal: &mut Journal) {
         self.is_busy = false;
         let Some(counted) = counted else {
@@ -168,7 +168,7 @@ impl LossReview {
         timeline.counted_losses.push(counted);
     }
 
-    /// `ids` is `None` if the target has not answered.
+    /// `ids` is `None` if the storage has not answered.
     pub fn see_resolved(&mut self, ids: Option<BTreeSet<String>>, journal: &mut Journal) {
         self.is_busy = false;
         self.recoveries_due_ms = journal.now_ms() + RECOVERIES_MS;
@@ -274,9 +274,9 @@ impl LossReview {
     /// A loss stays true if its timeline has lost a part, or belongs to an earlier source.
     fn next_withdrawal(&self, catalog: &Catalog, present: &[PresentLoss]) -> Option<Announcement> {
         let is_revised = |reported: &&ReportedLoss| {
-            let is_foreign =
+            let is_of_other_source =
                 catalog.timelines.get(&reported.timeline).is_some_and(|one| one.source != catalog.source);
-            !is_foreign
+            !is_of_other_source
                 && !awaits_proof(catalog, reported.timeline)
                 && catalog.harmed.iter().all(|harmed| harmed.id != reported.timeline)
                 && !self.retries_ms.contains_key(&reported.id)

@@ -1,10 +1,10 @@
 //! `shoal backup`. One thread runs the recorder, and others do all that can wait long.
 //!
 //! ```text
-//!  survey ─▶ the primaries ─▶ Streams ─▶ a reader for each ─▶ Journal ─▶ Uploads ─▶ the target
+//!  survey ─▶ the primaries ─▶ Streams ─▶ a reader for each ─▶ Journal ─▶ Uploads ─▶ the storage
 //! ```
 //!
-//! `recorder` and its parts make the decisions. They get the time and the target as arguments, so
+//! `recorder` and its parts make the decisions. They get the time and the storage as arguments, so
 //! `rehearsal` can run them in a simulation. Only `threads`, `reader`, `uploads`, `announcer` and `tenure`
 //! wait, and this module prepares the start.
 
@@ -39,7 +39,7 @@ mod uploads;
 
 use crate::archive::{Archive, SNAPSHOTS};
 use crate::catalog::Catalog;
-use crate::{Target, labels, source};
+use crate::{Storage, labels, source};
 use history::History;
 use journal::{Journal, Rules};
 use prober::{Reading, SteadyClock};
@@ -99,7 +99,7 @@ impl SaveOptions {
     }
 
     /// `writer` is the random number of this process.
-    fn settings(&self, writer: u64, target: &Target) -> Settings {
+    fn settings(&self, writer: u64, storage: &Storage) -> Settings {
         let keep =
             self.keep.map(|keep| Keep { time_ms: time::duration_ms(keep), states_max: self.set_aside_max });
         Settings {
@@ -110,7 +110,7 @@ impl SaveOptions {
                 writer,
             },
             address: self.servers.address.to_string(),
-            location: target.location(),
+            location: storage.location(),
             operator: self.operator.clone(),
             exits_on_refusal: self.exits_on_refusal,
             snapshot_age_ms: time::duration_ms(self.snapshot_age),
@@ -123,21 +123,21 @@ impl SaveOptions {
 pub struct Status {
     /// Ends the backup.
     pub must_stop: Arc<AtomicBool>,
-    /// The newest time that the target can restore, or 0.
+    /// The newest time that the storage can restore, or 0.
     pub newest_ms: AtomicU64,
     pub streams: AtomicU64,
     pub waiting_batches: AtomicU64,
     pub faults: AtomicU64,
     /// The number of states that stay although they are older than `--keep`.
     pub set_aside: AtomicU64,
-    /// The number of certain losses whose last state the target has.
+    /// The number of certain losses whose last state the storage has.
     pub losses: AtomicU64,
     /// The newest time, by the uptime of the process.
     newest_uptime_ms: AtomicI64,
 }
 
 impl Status {
-    /// The age of the newest time that the target can restore. Without one, it counts from the start.
+    /// The age of the newest time that the storage can restore. Without one, it counts from the start.
     /// No clock can falsify it.
     pub fn age_ms(&self) -> u64 {
         time::uptime_ms()
@@ -145,14 +145,14 @@ impl Status {
     }
 }
 
-/// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`].
+/// Saves until the storage has one moment of all shards, or follows until [`Status::must_stop`].
 /// Returns the newest time.
 ///
 /// # Errors
-/// The servers or the target cannot be used at the start. Later, a follower ends only if another process
-/// writes to its target, or if its credentials are refused and it must end then. A single backup
+/// The servers or the storage cannot be used at the start. Later, a follower ends only if another process
+/// writes to its storage, or if its credentials are refused and it must end then. A single backup
 /// also fails if it is stored, but lacks keys.
-pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
+pub fn run(options: &SaveOptions, storage: Storage, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.first_survey(Duration::from_millis(FAULT_LIMIT_MS))?;
     if survey.is_proxy {
@@ -162,20 +162,20 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     if let Some(text) = slots::unserved_warning(&options.servers.address.to_string(), &survey.unserved) {
         options.operator.warn(&text);
     }
-    let target = Arc::new(target);
-    let tenure = Tenure::win(&target, &status.must_stop, &options.operator)?;
-    let mut archive = Archive::open(&target)?;
+    let storage = Arc::new(storage);
+    let tenure = Tenure::win(&storage, &status.must_stop, &options.operator)?;
+    let mut archive = Archive::open(&storage)?;
     tenure.set_predecessor(archive.catalog.writer);
-    refuse_unsuitable(options, &target, &archive)?;
-    let settings = options.settings(tenure.writer, &target);
-    source::choose_at_start(&mut archive.catalog, &survey, &target, &options.operator);
-    let findings = Journal::first_audit(&archive.catalog, settings.rules.keep).run(&target)?;
+    refuse_unsuitable(options, &storage, &archive)?;
+    let settings = options.settings(tenure.writer, &storage);
+    source::choose_at_start(&mut archive.catalog, &survey, &storage, &options.operator);
+    let findings = Journal::first_audit(&archive.catalog, settings.rules.keep).run(&storage)?;
     let clock = begin_clock(options, &survey, &mut archive.catalog);
     let history = History { writer: tenure.writer, first_catalog: archive.next_catalog };
     let recorder = Recorder::new(settings, archive, &findings, clock.now());
-    let uploads = Uploads::start(&target, &tenure.gate, history)?;
+    let uploads = Uploads::start(&storage, &tenure.gate, history)?;
     let access = Arc::clone(&options.servers.access);
-    Threads::start(surveyor, access, target, clock, uploads)?.run(recorder, survey, status)
+    Threads::start(surveyor, access, storage, clock, uploads)?.run(recorder, survey, status)
 }
 
 pub(crate) fn fuzz(bytes: &[u8]) {
@@ -200,16 +200,16 @@ fn refuse_lone_replica(options: &SaveOptions, survey: &SourceView) -> Outcome {
     )
 }
 
-fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) -> Outcome {
+fn refuse_unsuitable(options: &SaveOptions, storage: &Storage, archive: &Archive) -> Outcome {
     let catalog = &archive.catalog;
     // A new catalog would begin the removal of all that the lost ones name.
-    if catalog.next_timeline == 0 && (archive.next_batch > 0 || !SNAPSHOTS.list(target, 0)?.is_empty()) {
-        fail!(Damaged: "{target} has parts of a backup, but no readable catalog. Choose another storage location.");
+    if catalog.next_timeline == 0 && (archive.next_batch > 0 || !SNAPSHOTS.list(storage, 0)?.is_empty()) {
+        fail!(Damaged: "{storage} has parts of a backup, but no readable catalog. Choose another storage location.");
     }
     let is_recent = catalog.last_ms().is_some_and(|last_ms| last_ms.abs_diff(time::now_ms()) < RUNNING_MS);
-    if catalog.writer == 0 && catalog.is_followed && is_recent && !options.follows && target.path().is_none()
+    if catalog.writer == 0 && catalog.is_followed && is_recent && !options.follows && storage.path().is_none()
     {
-        return Err(target.taken());
+        return Err(storage.taken());
     }
     Ok(())
 }

@@ -92,12 +92,11 @@ impl Notices {
     }
 
     /// A refusal of the credentials that has lasted this long, and stops the saving.
-    /// A missing right to delete does not.
+    /// A missing permission to delete does not.
     pub fn lasting_refusal(&self, limit_ms: u64) -> Option<&Error> {
-        let vital = self
-            .open
-            .iter()
-            .filter(|(subject, _)| subject.contains(':') || ["survey", "target"].contains(&subject.as_str()));
+        let vital = self.open.iter().filter(|(subject, _)| {
+            subject.contains(':') || ["survey", "storage"].contains(&subject.as_str())
+        });
         let is_long_ago = |since_ms: u64| self.now.steady_ms.saturating_sub(since_ms) >= limit_ms;
         let lasting = vital.filter(|(_, notice)| notice.refused_since_ms.is_some_and(is_long_ago));
         lasting.map(|(_, notice)| &notice.last).find(|error| error.kind == ErrorKind::Access)

@@ -1,11 +1,11 @@
 //! The part of a backup that runs in the thread of a reader. The shared reader of `shoal-source` gets the
-//! bytes, and `reports` interprets them. A snapshot goes to a local file, so the target cannot slow the
+//! bytes, and `reports` interprets them. A snapshot goes to a local file, so the storage cannot slow the
 //! reader.
 
 use super::prober::{Reading, SteadyClock};
 use super::reports::{ArrivedSnapshot, Continuation, DatedStream, Opening, Report, require_primary};
 use super::sealing::Sealer;
-use crate::Target;
+use crate::Storage;
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::SlotRanges;
@@ -47,7 +47,7 @@ pub(super) struct Reporter {
     pub node_id: Option<String>,
     pub election: Election,
     pub access: Arc<Access>,
-    pub target: Arc<Target>,
+    pub storage: Arc<Storage>,
     pub clock: SteadyClock,
     /// See [`Opening::usual_lead_ms`].
     pub usual_lead_ms: i64,
@@ -138,7 +138,7 @@ impl Reporter {
     }
 
     fn take_snapshot(&self, download: Download<'_>) -> Outcome {
-        let mut file = self.target.spool_file()?;
+        let mut file = self.storage.spool_file()?;
         let mut sealer = Sealer::default();
         let received = download.save(&mut file, true, |piece| {
             sealer.feed(piece);

@@ -1,16 +1,17 @@
 //! The control of one backup process. It has no thread, socket or clock, so the simulator runs it too.
 //!
 //! ```text
-//!  surveys, reports of readers, ─▶ Recorder ─▶ orders for readers,
-//!  news of uploads, the time                   jobs for the target
+//!  surveys, reports of readers, ─▶ Recorder ─▶ instructions for readers,
+//!  news of uploads, the time                   jobs for the storage
 //!
 //!  Recording ─┬─ a single backup has its moment, or the credentials stay refused ─┬─▶ Closing ─▶ the end
 //!             └─ a signal ─▶ Stopping: reads the writes up to the signal ─────────┘
 //! ```
 //!
-//! The *target* is the storage of the backup. A *reader* receives the snapshot and the stream of one primary.
-//! A *survey* lists the present primaries of the source. [`Streams`] assigns the readers, and [`Journal`]
-//! turns their data into *jobs*, such as the upload of a batch. The caller reports each result as [`News`].
+//! The *storage* is the directory or bucket of the backup. A *reader* receives the snapshot and the stream of
+//! one primary. A *survey* lists the present primaries of the source. [`Streams`] assigns the readers, and
+//! [`Journal`] turns their data into *jobs*, such as the upload of a batch. The caller reports each result as
+//! [`News`].
 //!
 //! A *single* backup ends as soon as it has a *moment*: one time that can be restored for all slots. A
 //! *follower* (`--follow`) records until it is stopped. Times are *steady times*, which a monotonic clock
@@ -23,7 +24,7 @@ use super::prober::{Now, Reading};
 use super::renewal;
 use super::reports::{ArrivedSnapshot, Continuation, Report};
 use super::stop::Stop;
-use super::streams::{ReaderOrder, Streams};
+use super::streams::{ReaderInstruction, Streams};
 use super::upkeep::Upkept;
 use crate::archive::Archive;
 use crate::audit::Findings;
@@ -45,14 +46,14 @@ const IMPORTER_LIMIT_MS: u64 = 5000;
 const REVIEW_MS: u64 = 1000;
 /// The time for which the credentials must be refused before [`Settings::exits_on_refusal`] ends a follower.
 const REFUSAL_LIMIT_MS: u64 = 20_000;
-/// The time that a stopped follower waits for the target.
+/// The time that a stopped follower waits for the storage.
 const LAST_UPLOADS_LIMIT_MS: u64 = 20_000;
 
 pub(super) struct Settings {
     pub rules: Rules,
     /// The address that the user has named.
     pub address: String,
-    /// See [`crate::Target::location`].
+    /// See [`crate::Storage::location`].
     pub location: String,
     pub operator: Operator,
     /// See [`super::SaveOptions`].
@@ -69,7 +70,7 @@ pub(super) enum News {
     Upkept(Upkept),
     /// The job is tried again.
     Failed(Error),
-    /// Another process writes to the target, or a temporary file is lost.
+    /// Another process writes to the storage, or a temporary file is lost.
     Ended(Error),
 }
 
@@ -98,9 +99,9 @@ pub(super) struct Recorder {
     /// The steady times of the last progress, and of the last check of the timelines' age.
     progress_ms: u64,
     reviewed_ms: u64,
-    /// The time of a follower's start, until it has announced that the target can restore this time.
+    /// The time of a follower's start, until it has announced that the storage can restore this time.
     unannounced_ms: Option<u64>,
-    /// The target has taken an object, or is getting room. Before that, an error is probably one of its
+    /// The storage has taken an object, or is getting room. Before that, an error is probably one of its
     /// address or its permissions.
     can_write: bool,
     /// The oldest time that could be restored before the last cleaning.
@@ -146,7 +147,7 @@ impl Recorder {
         self.journal.catalog()
     }
 
-    /// The newest steady time that the target can restore.
+    /// The newest steady time that the storage can restore.
     pub fn stored_ms(&self) -> Option<u64> {
         self.journal.stored_ms()
     }
@@ -180,9 +181,9 @@ impl Recorder {
         matches!(self.phase, Phase::Closing(_))
     }
 
-    /// The caller must take the orders after each input.
-    pub fn take_reader_orders(&mut self) -> Vec<ReaderOrder> {
-        self.streams.take_orders()
+    /// The caller must take the instructions after each input.
+    pub fn take_reader_instructions(&mut self) -> Vec<ReaderInstruction> {
+        self.streams.take_instructions()
     }
 
     /// The caller must take the jobs after each [`Recorder::tick`].
@@ -232,7 +233,7 @@ impl Recorder {
                     self.progress_ms = self.journal.now_ms();
                 }
                 self.journal.see_stored();
-                if self.notices.end("target") {
+                if self.notices.end("storage") {
                     self.notices.print("The storage location takes writes again.");
                 }
             }
@@ -245,7 +246,7 @@ impl Recorder {
                 if !self.can_write && error.kind != ErrorKind::Busy {
                     return Err(self.final_error(error));
                 }
-                self.notices.begin("target", &error);
+                self.notices.begin("storage", &error);
             }
             News::Ended(error) => return Err(self.final_error(error)),
         }
@@ -253,7 +254,7 @@ impl Recorder {
     }
 
     /// Sets the time, and continues the present phase. At the end of the backup, it returns the newest time
-    /// that the target can restore, by the clocks. `must_stop` says that the user has sent a signal.
+    /// that the storage can restore, by the clocks. `must_stop` says that the user has sent a signal.
     ///
     /// # Errors
     /// The process must end.
@@ -291,14 +292,14 @@ impl Recorder {
                 return Ok(());
             }
             self.jobs.extend(self.losses.review(&self.journal, &self.notices));
-            if self.losses.is_busy() && !self.notices.has("target") {
+            if self.losses.is_busy() && !self.notices.has("storage") {
                 return Ok(());
             }
             let text = format!("The backup is stored, but incomplete. {}", importers::warning(&unread));
             return self.close((!unread.is_empty()).then(|| ErrorKind::Server.error(text)));
         }
         let is_busy = renewal::has_open_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
-        if is_busy && !self.notices.has("target") {
+        if is_busy && !self.notices.has("storage") {
             self.progress_ms = now_ms;
         }
         if now_ms > self.progress_ms + FAULT_LIMIT_MS {
@@ -344,7 +345,7 @@ impl Recorder {
         self.streams.end_all(&mut self.journal);
         self.losses.tell_last_news(&self.journal, &self.notices);
         self.journal.close()?;
-        if self.notices.has("target") {
+        if self.notices.has("storage") {
             let text =
                 "Waiting for the storage location to take the last batches. Another signal ends the wait.";
             self.settings.operator.warn(text);

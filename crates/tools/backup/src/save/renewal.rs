@@ -57,7 +57,7 @@ pub(super) fn has_gap(journal: &Journal) -> bool {
     })
 }
 
-/// Whether a snapshot is arriving, or is on its way to the target.
+/// Whether a snapshot is arriving, or is on its way to the storage.
 pub(super) fn has_open_snapshots(journal: &Journal) -> bool {
     journal.catalog().timelines.values().any(|timeline| timeline.snapshot.is_none())
 }

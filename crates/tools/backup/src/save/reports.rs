@@ -39,7 +39,7 @@ pub(super) enum Report {
         replication_id: String,
         origin: u64,
         keys: u64,
-        /// The place at which the stream has got its ID, if the primary shows one.
+        /// The position at which the stream has got its ID, if the primary shows one.
         parent: Option<Branch>,
         /// See [`crate::catalog::Timeline::named_holding`].
         named_holding: Option<Holding>,

@@ -1,6 +1,6 @@
 //! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one.
-//! [`Assignment`] and `renewal` decide that. This module turns their decisions into [`ReaderOrder`]s, and
-//! passes the reports of the readers to the journal.
+//! [`Assignment`] and `renewal` decide that. This module turns their decisions into [`ReaderInstruction`]s,
+//! and passes the reports of the readers to the journal.
 
 use super::branch::{Branch, Piece};
 use super::journal::Journal;
@@ -39,7 +39,7 @@ const UNREAD_SNAPSHOT: &str =
 const PARTIAL_SNAPSHOT: &str = "is the destination of a copy, and lacks keys until that has filled it. So its snapshot replaces no older one.";
 
 /// A change of the readers, which the caller must carry out.
-pub(super) enum ReaderOrder {
+pub(super) enum ReaderInstruction {
     Start {
         id: ReaderId,
         primary: Primary,
@@ -61,7 +61,7 @@ struct Stream {
     is_renewal: bool,
     timeline: Option<TimelineId>,
     replication_id: String,
-    /// The place at which a continued stream has got its ID.
+    /// The position at which a continued stream has got its ID.
     branch: Option<Branch>,
     /// The same for a stream that begins with a snapshot.
     parent: Option<Branch>,
@@ -73,14 +73,14 @@ pub(super) struct Streams {
     /// It counts the steady time.
     assignment: Assignment<Address>,
     /// The caller takes them after each input.
-    orders: Vec<ReaderOrder>,
+    instructions: Vec<ReaderInstruction>,
     /// The time by which the clock of each primary is ahead of the steady time.
     clock_leads_ms: BTreeMap<String, i64>,
     /// The part of each lead that its marks keep.
     lead_errors_ms: BTreeMap<String, i64>,
     /// A primary writes no marks.
     has_unmarked: bool,
-    /// The timelines whose snapshot is on its way to the target.
+    /// The timelines whose snapshot is on its way to the storage.
     uploading: BTreeSet<TimelineId>,
     /// The first timeline of this process.
     first_timeline: TimelineId,
@@ -132,7 +132,7 @@ impl Streams {
             follows,
             streams: BTreeMap::new(),
             assignment: Assignment::new(RETRY_RULES),
-            orders: Vec::new(),
+            instructions: Vec::new(),
             clock_leads_ms: BTreeMap::new(),
             lead_errors_ms: BTreeMap::new(),
             has_unmarked: false,
@@ -141,8 +141,8 @@ impl Streams {
         }
     }
 
-    pub fn take_orders(&mut self) -> Vec<ReaderOrder> {
-        std::mem::take(&mut self.orders)
+    pub fn take_instructions(&mut self) -> Vec<ReaderInstruction> {
+        std::mem::take(&mut self.instructions)
     }
 
     /// The number of readers that have their timeline.
@@ -183,7 +183,7 @@ impl Streams {
                 && primary.slots != stream.primary.slots
             {
                 stream.primary.slots.clone_from(&primary.slots);
-                self.orders.push(ReaderOrder::AssignSlots(*id, primary.slots.clone()));
+                self.instructions.push(ReaderInstruction::AssignSlots(*id, primary.slots.clone()));
             }
         }
     }
@@ -253,7 +253,7 @@ impl Streams {
     ) -> Option<Continuation> {
         let address = self.streams.get(&id)?.primary.address.to_string();
         self.see_clock(&address, reading, is_marked, journal, notices);
-        self.claim(id, &reading.status.replication_ids(), journal)
+        self.take_timeline(id, &reading.status.replication_ids(), journal)
     }
 
     /// Returns the timeline and the object that the caller must store, unless the reader has ended.
@@ -366,7 +366,7 @@ impl Streams {
     }
 
     fn start(&mut self, id: ReaderId, primary: Primary, renewed: Option<TimelineId>, journal: &Journal) {
-        self.orders.push(ReaderOrder::Start {
+        self.instructions.push(ReaderInstruction::Start {
             id,
             primary: primary.clone(),
             usual_lead_ms: labels::shift_ms(journal.catalog(), u64::MAX),
@@ -386,7 +386,7 @@ impl Streams {
 
     /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the
     /// previous primary.
-    fn claim(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
+    fn take_timeline(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
         let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
         let address = stream.primary.address.to_string();
         let catalog = journal.catalog();
@@ -423,7 +423,7 @@ impl Streams {
             let ending = if unfinished.is_some() { Ending::Wasteful } else { Ending::Usual };
             unfinished.into_iter().for_each(|(id, permit)| journal.drop_timeline(id, permit));
             self.assignment.see_end(journal.now_ms(), reader, ending);
-            self.orders.push(ReaderOrder::End(reader));
+            self.instructions.push(ReaderInstruction::End(reader));
         }
     }
 

@@ -1,8 +1,8 @@
-//! The right of this process to write to its target: the lock of a directory, or a lease with a thread that
-//! renews it.
+//! The permission of this process to write to its storage: the lock of a directory, or a lease with a thread
+//! that renews it.
 
 use super::lease::{DEATH_MS, Lease, Process, RENEWAL_MS};
-use crate::Target;
+use crate::Storage;
 use rustix::process::{Pid, test_kill_process};
 use shoal_client::wait_for;
 use shoal_manager::Operator;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The time between two attempts to win the lease.
 const RETRY_TIME: Duration = Duration::from_millis(500);
-/// The time for which a start waits for a throttled target.
+/// The time for which a start waits for a throttled storage.
 const BUSY_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Tenure {
@@ -23,7 +23,7 @@ pub(super) struct Tenure {
     pub writer: u64,
     pub gate: Arc<Gate>,
     lease: Arc<Mutex<Option<Lease>>>,
-    target: Arc<Target>,
+    storage: Arc<Storage>,
 }
 
 /// Decides whether a write can begin.
@@ -39,23 +39,24 @@ pub(super) struct Gate {
 
 impl Tenure {
     /// # Errors
-    /// Another process writes to the target, or the target cannot be used.
-    pub fn win(target: &Arc<Target>, must_stop: &AtomicBool, operator: &Operator) -> Outcome<Self> {
+    /// Another process writes to the storage, or the storage cannot be used.
+    pub fn win(storage: &Arc<Storage>, must_stop: &AtomicBool, operator: &Operator) -> Outcome<Self> {
         let writer = RandomState::new().hash_one(0).max(1);
         let own = own_process();
-        let tenure = Self { writer, gate: Arc::default(), lease: Arc::default(), target: Arc::clone(target) };
-        if target.lock()? {
+        let tenure =
+            Self { writer, gate: Arc::default(), lease: Arc::default(), storage: Arc::clone(storage) };
+        if storage.lock()? {
             tenure.gate.open_until_ms.store(u64::MAX, Ordering::SeqCst);
             return Ok(tenure);
         }
         *lock(&tenure.lease) = Some(Lease::new(writer, own.clone()));
         let lease = Arc::clone(&tenure.lease);
         let gate = Arc::clone(&tenure.gate);
-        let own_target = Arc::clone(target);
+        let own_storage = Arc::clone(storage);
         let renew = move || {
             let mut lease = lock(&lease);
             let Some(lease) = lease.as_mut() else { fail!(Interrupted: "The backup has ended.") };
-            let renewed = lease.renew(&own_target, uptime_ms, |other| has_ended(other, &own));
+            let renewed = lease.renew(&own_storage, uptime_ms, |other| has_ended(other, &own));
             gate.open_until_ms.store(lease.valid_until_ms(), Ordering::SeqCst);
             *lock(&gate.fault) = renewed.clone().err();
             renewed
@@ -70,7 +71,7 @@ impl Tenure {
         while !renew_patiently()? {
             if !std::mem::replace(&mut is_announced, true) {
                 operator.warn(&format!(
-                    "{target} has had another writer. Waiting up to {} seconds to see whether it runs.",
+                    "{storage} has had another writer. Waiting up to {} seconds to see whether it runs.",
                     DEATH_MS / 1000
                 ));
             }
@@ -109,7 +110,7 @@ impl Drop for Tenure {
             && can_release
             && !self.gate.is_writing.load(Ordering::SeqCst)
         {
-            lease.release(&self.target);
+            lease.release(&self.storage);
         }
     }
 }

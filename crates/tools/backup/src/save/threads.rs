@@ -5,9 +5,9 @@ use super::announcer::Announcer;
 use super::prober::SteadyClock;
 use super::reader::{AssignedSlots, Message, Reporter};
 use super::recorder::Recorder;
-use super::streams::ReaderOrder;
+use super::streams::ReaderInstruction;
 use super::uploads::Uploads;
-use crate::{Target, labels};
+use crate::{Storage, labels};
 use shoal_manager::Access;
 use shoal_source::Outcome;
 use shoal_source::servers::Surveyor;
@@ -28,7 +28,7 @@ const MESSAGES_MAX: usize = 32;
 
 pub(super) struct Threads {
     access: Arc<Access>,
-    target: Arc<Target>,
+    storage: Arc<Storage>,
     clock: SteadyClock,
     uploads: Uploads,
     announcer: Announcer,
@@ -44,7 +44,7 @@ impl Threads {
     pub fn start(
         mut surveyor: Surveyor,
         access: Arc<Access>,
-        target: Arc<Target>,
+        storage: Arc<Storage>,
         clock: SteadyClock,
         uploads: Uploads,
     ) -> Outcome<Self> {
@@ -58,7 +58,7 @@ impl Threads {
         let announcer = Announcer::start(Arc::clone(&access))?;
         Ok(Self {
             access,
-            target,
+            storage,
             clock,
             uploads,
             announcer,
@@ -73,7 +73,7 @@ impl Threads {
     pub fn run(mut self, mut recorder: Recorder, first_view: SourceView, status: &Status) -> Outcome<u64> {
         recorder.see_survey(Ok(first_view), self.uploads.backlog());
         loop {
-            self.order_readers(&mut recorder)?;
+            self.instruct_readers(&mut recorder)?;
             self.pass_messages(&mut recorder)?;
             if let Ok(survey) = self.surveys.try_recv() {
                 recorder.see_survey(survey, self.uploads.backlog());
@@ -105,7 +105,7 @@ impl Threads {
         {
             if self.readers.contains_key(&id) {
                 self.pass_message(recorder, id, message)?;
-                self.order_readers(recorder)?;
+                self.instruct_readers(recorder)?;
             }
         }
         Ok(())
@@ -127,10 +127,10 @@ impl Threads {
         Ok(())
     }
 
-    fn order_readers(&mut self, recorder: &mut Recorder) -> Outcome {
-        for order in recorder.take_reader_orders() {
-            match order {
-                ReaderOrder::Start { id, primary, usual_lead_ms, lease_s } => {
+    fn instruct_readers(&mut self, recorder: &mut Recorder) -> Outcome {
+        for instruction in recorder.take_reader_instructions() {
+            match instruction {
+                ReaderInstruction::Start { id, primary, usual_lead_ms, lease_s } => {
                     let assigned_slots = Arc::new(Mutex::new(primary.slots));
                     let reporter = Reporter {
                         id,
@@ -138,7 +138,7 @@ impl Threads {
                         node_id: primary.node_id,
                         election: primary.election,
                         access: Arc::clone(&self.access),
-                        target: Arc::clone(&self.target),
+                        storage: Arc::clone(&self.storage),
                         clock: self.clock,
                         usual_lead_ms,
                         assigned_slots: Arc::downgrade(&assigned_slots),
@@ -147,12 +147,12 @@ impl Threads {
                     self.readers.insert(id, assigned_slots);
                     reporter.start(lease_s)?;
                 }
-                ReaderOrder::AssignSlots(id, slots) => {
+                ReaderInstruction::AssignSlots(id, slots) => {
                     if let Some(assigned_slots) = self.readers.get(&id) {
                         *assigned_slots.lock().unwrap_or_else(PoisonError::into_inner) = slots;
                     }
                 }
-                ReaderOrder::End(id) => _ = self.readers.remove(&id),
+                ReaderInstruction::End(id) => _ = self.readers.remove(&id),
             }
         }
         Ok(())

@@ -1,11 +1,11 @@
-//! The work on a target that can take long, and needs no order among the batches and catalogs.
+//! The work on a storage that can take long, and needs no order among the batches and catalogs.
 
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};
 use crate::batches::{self, Merged};
 use crate::catalog::{Catalog, CountedLoss, TimelineId};
 use crate::lost_keys::Count;
-use crate::{Target, recover};
+use crate::{Storage, recover};
 use shoal_protocol::loss::LossId;
 use shoal_source::{Error, Outcome};
 use std::collections::BTreeSet;
@@ -42,18 +42,18 @@ pub(super) enum Upkept {
 }
 
 impl Upkeep {
-    pub fn run(&self, target: &Target) -> Upkept {
+    pub fn run(&self, storage: &Storage) -> Upkept {
         match self {
-            Self::Clean(needed) => Upkept::Cleaned(needed.clean(target)),
-            Self::Audit(audit) => Upkept::Audited(audit.run(target)),
-            Self::Count(count) => Upkept::Counted(count.id, count.run(target)),
-            Self::ReadRecoveries(ids) => Upkept::Resolved(recover::resolved_among(target, ids)),
+            Self::Clean(needed) => Upkept::Cleaned(needed.clean(storage)),
+            Self::Audit(audit) => Upkept::Audited(audit.run(storage)),
+            Self::Count(count) => Upkept::Counted(count.id, count.run(storage)),
+            Self::ReadRecoveries(ids) => Upkept::Resolved(recover::resolved_among(storage, ids)),
             Self::Merge(numbers) => {
-                let merged = batches::merge(target, numbers.clone());
+                let merged = batches::merge(storage, numbers.clone());
                 let singles = numbers.start..merged.as_ref().map_or(0, |merged| merged.end);
                 Upkept::Merged(
                     merged,
-                    target.delete(&Vec::from_iter(singles.map(|number| BATCHES.name(number)))),
+                    storage.delete(&Vec::from_iter(singles.map(|number| BATCHES.name(number)))),
                 )
             }
         }
@@ -87,11 +87,11 @@ impl Needed {
     }
 
     /// Deletes all other parts.
-    fn clean(&self, target: &Target) -> Outcome {
+    fn clean(&self, storage: &Storage) -> Outcome {
         let is_needed = |numbers: &Range<u64>| {
             self.batches.iter().any(|needed| needed.start < numbers.end && numbers.start < needed.end)
         };
-        let packs = batches::packs(target, 0)?;
+        let packs = batches::packs(storage, 0)?;
         let is_merged = |number: u64| {
             packs
                 .get(packs.partition_point(|pack| pack.end <= number))
@@ -103,10 +103,10 @@ impl Needed {
             (BATCHES, &|number| !is_needed(&(number..number + 1)) || is_merged(number)),
         ];
         for (folder, is_old) in folders {
-            let old = folder.list(target, 0)?.into_iter().filter(|(number, _)| is_old(*number));
-            target.delete(&old.map(|(_, name)| name).collect::<Vec<_>>())?;
+            let old = folder.list(storage, 0)?.into_iter().filter(|(number, _)| is_old(*number));
+            storage.delete(&old.map(|(_, name)| name).collect::<Vec<_>>())?;
         }
-        target
+        storage
             .delete(&packs.iter().filter(|pack| !is_needed(pack)).map(batches::pack_name).collect::<Vec<_>>())
     }
 }

@@ -6,7 +6,7 @@ use super::journal::Job;
 use super::recorder::{Backlog, News};
 use super::tenure::Gate;
 use super::upkeep::Upkeep;
-use crate::Target;
+use crate::Storage;
 use crate::archive::CATALOGS;
 use crate::catalog::{Snapshot, TimelineId};
 use shoal_source::{Error, ErrorKind, Outcome};
@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 100_000;
 const RETRY_TIME: Duration = Duration::from_secs(1);
 
 enum Content {
-    /// Its place in the spool, and its size.
+    /// Its position in the spool, and its size.
     Spooled(u64, usize),
     /// The disk of the spool is full.
     InMemory(Vec<u8>),
@@ -50,13 +50,13 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
-    pub fn start(target: &Arc<Target>, gate: &Arc<Gate>, history: History) -> Outcome<Self> {
-        let spool = Arc::new(target.spool_file()?);
+    pub fn start(storage: &Arc<Storage>, gate: &Arc<Gate>, history: History) -> Outcome<Self> {
+        let spool = Arc::new(storage.spool_file()?);
         let (queue, queued) = mpsc::channel();
         let (slow_queue, slow_queued) = mpsc::channel();
         let (sender, news) = mpsc::channel();
         let worker =
-            || Worker { target: Arc::clone(target), gate: Arc::clone(gate), history, news: sender.clone() };
+            || Worker { storage: Arc::clone(storage), gate: Arc::clone(gate), history, news: sender.clone() };
         let ordered = worker();
         let slow = worker();
         let own_spool = Arc::clone(&spool);
@@ -91,7 +91,7 @@ impl Uploads {
         let content = match self.spool.write_all_at(&bytes, self.spool_bytes) {
             Ok(()) => Content::Spooled(self.spool_bytes, bytes.len()),
             Err(_) => {
-                // A part of it may have taken the last room of the target.
+                // A part of it may have taken the last room of the storage.
                 self.spool.set_len(self.spool_bytes).map_err(Error::of_spool)?;
                 self.has_full_disk = true;
                 Content::InMemory(bytes)
@@ -129,7 +129,7 @@ impl Uploads {
 
 /// Its methods return `None` when the thread must end.
 struct Worker {
-    target: Arc<Target>,
+    storage: Arc<Storage>,
     gate: Arc<Gate>,
     history: History,
     news: Sender<News>,
@@ -149,11 +149,11 @@ impl Worker {
                 }
             };
             if name.starts_with(CATALOGS.0) {
-                self.insist(|| self.history.check(&self.target))?;
+                self.insist(|| self.history.check(&self.storage))?;
             }
             self.insist(|| {
                 self.gate.is_writing.store(true, Ordering::SeqCst);
-                let written = self.gate.check().and_then(|()| self.target.write(&name, &object));
+                let written = self.gate.check().and_then(|()| self.storage.write(&name, &object));
                 // A request that has failed may still arrive.
                 self.gate.is_writing.store(
                     written.as_ref().is_err_and(|error| error.kind == ErrorKind::Target),
@@ -171,15 +171,15 @@ impl Worker {
             match work {
                 SlowWork::Snapshot(timeline, snapshot, file) => {
                     self.insist(|| {
-                        self.gate.check().and_then(|()| self.target.write_file(&snapshot.name, &file))
+                        self.gate.check().and_then(|()| self.storage.write_file(&snapshot.name, &file))
                     })?;
                     self.tell(News::Snapshot(timeline, snapshot))?;
                 }
                 // A failed upkeep is not repeated here, because credentials without the permission to delete
                 // must not stop the snapshots.
                 SlowWork::Upkeep(upkeep) => {
-                    self.insist(|| self.history.check(&self.target).and_then(|()| self.gate.check()))?;
-                    self.tell(News::Upkept(upkeep.run(&self.target)))?;
+                    self.insist(|| self.history.check(&self.storage).and_then(|()| self.gate.check()))?;
+                    self.tell(News::Upkept(upkeep.run(&self.storage)))?;
                 }
             }
         }

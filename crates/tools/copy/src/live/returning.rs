@@ -6,7 +6,7 @@ use super::notices::tell;
 use super::position::Position;
 use super::writer::Writer;
 use shoal_backup::save::{self, SaveOptions, Status};
-use shoal_backup::{Target, TargetOptions};
+use shoal_backup::{Storage, StorageOptions};
 use shoal_formats::destination::CopyState;
 use shoal_protocol::quoting::quote;
 use shoal_source::time::uptime_ms;
@@ -64,8 +64,8 @@ pub(super) fn save(
         ),
     };
     tell(&operator, &text);
-    let target = Target::open(&backup.to_string_lossy(), &TargetOptions::default())?;
-    save::run(&SaveOptions::new(servers, operator.clone()), target, &Status::default())?;
+    let storage = Storage::open(&backup.to_string_lossy(), &StorageOptions::default())?;
+    save::run(&SaveOptions::new(servers, operator.clone()), storage, &Status::default())?;
     tell(
         &operator,
         &format!("{} has all data of {}. `shoal restore` reads them.", backup.display(), writer.name()),

@@ -15,7 +15,7 @@ use crate::side::{Shard, Side};
 use crate::topology::Topology;
 use servers::{Facts, ListedAt, Receivers};
 use shoal_backup::recover::BackupLosses;
-use shoal_backup::{Target, TargetOptions};
+use shoal_backup::{Storage, StorageOptions};
 use shoal_loss::{KeyListHead, Options, Progress, Recovery, head_at_node, recover_from_node};
 use shoal_manager::Operator;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
@@ -30,7 +30,7 @@ pub struct RecoverOptions {
     pub into: Option<Topology>,
     /// The losses of this storage location are recovered instead of those on the lists.
     pub backup: Option<String>,
-    pub target_options: TargetOptions,
+    pub storage_options: StorageOptions,
     /// If there are any, only these losses are handled.
     pub ids: Vec<LossId>,
     pub patterns: Vec<String>,
@@ -145,8 +145,8 @@ fn choose(options: &RecoverOptions, listed: Vec<(Shard, Loss)>) -> Outcome<Vec<P
     let pending = |(node, loss)| Pending { node: Some(node), loss, is_chosen, head: None };
     let mut all = Vec::from_iter(listed.into_iter().map(pending));
     if let Some(location) = &options.backup {
-        let target = Target::open(location, &options.target_options)?;
-        let backup = BackupLosses::open(&target)?;
+        let storage = Storage::open(location, &options.storage_options)?;
+        let backup = BackupLosses::open(&storage)?;
         for loss in backup.list().into_iter().rev() {
             let entries = all.extract_if(.., |listed| listed.loss.id == loss.id);
             let mut nodes = Vec::from_iter(entries.map(|listed| listed.node));
@@ -207,15 +207,15 @@ impl Pending {
 
 impl Run<'_> {
     fn head_of(&mut self, Pending { node, loss, .. }: &Pending) -> Option<KeyListHead> {
-        if let Some(target) = self.target_of(loss) {
-            return BackupLosses::open(&target.ok()?).ok()?.head_of(loss.id).ok();
+        if let Some(storage) = self.storage_of(loss) {
+            return BackupLosses::open(&storage.ok()?).ok()?.head_of(loss.id).ok();
         }
         head_at_node(&mut ListedAt { side: &mut self.lists, node: node.as_ref()?, id: loss.id }).ok()
     }
 
-    fn target_of(&self, loss: &Loss) -> Option<Outcome<Target>> {
+    fn storage_of(&self, loss: &Loss) -> Option<Outcome<Storage>> {
         let LastCopy::Backup(location) = &loss.last_copy else { return None };
-        Some(Target::open(location, &self.options.target_options))
+        Some(Storage::open(location, &self.options.storage_options))
     }
 
     /// Returns whether the loss is resolved, or would be without `--dry-run`. `is_outdated` says that a newer
@@ -223,9 +223,10 @@ impl Run<'_> {
     fn handle(&mut self, pending: &Pending, is_outdated: bool, contained: &[&Pending]) -> Outcome<bool> {
         let Pending { node, loss, .. } = pending;
         let node = node.as_ref();
-        let target = self.target_of(loss);
-        let backup =
-            target.as_ref().map(|target| target.as_ref().map_err(Clone::clone).and_then(BackupLosses::open));
+        let storage = self.storage_of(loss);
+        let backup = storage
+            .as_ref()
+            .map(|storage| storage.as_ref().map_err(Clone::clone).and_then(BackupLosses::open));
         if self.options.dismisses {
             // An entry on a list can be dismissed even if its backup no longer exists.
             let backup = if node.is_some() { backup.and_then(Result::ok) } else { backup.transpose()? };
@@ -262,8 +263,8 @@ impl Run<'_> {
 
     /// Keeps a copy from bringing back keys by itself, after another one has done so.
     fn record_conflicts(&mut self, pending: &Pending) -> Outcome {
-        let target = self.target_of(&pending.loss).transpose()?;
-        let backup = target.as_ref().map(BackupLosses::open).transpose()?;
+        let storage = self.storage_of(&pending.loss).transpose()?;
+        let backup = storage.as_ref().map(BackupLosses::open).transpose()?;
         let tally = Tally { conflicts: pending.loss.keys.max(1), ..Tally::default() };
         self.record(pending.node.as_ref(), backup.as_ref(), pending.loss.id, Some(tally))
     }

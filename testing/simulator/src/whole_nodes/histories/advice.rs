@@ -8,7 +8,7 @@ use super::source::Source;
 use super::{last_copies, recovery};
 use crate::whole_nodes::contents::{FILLER, Writes};
 use crate::whole_nodes::keys::{Key, numbers_in};
-use shoal_backup::save::rehearsal::Storage;
+use shoal_backup::save::rehearsal::MemoryStorage;
 use shoal_protocol::loss::{LastCopy, Loss};
 use std::cmp::Reverse;
 
@@ -53,14 +53,14 @@ impl Advice {
 
     /// Recovers all listed losses, the newest first. Does nothing while a node is down, or a slot has no primary.
     pub fn follow(&mut self, source: &mut Source, backups: &Backups) -> Result<(), String> {
-        backups.pause(source, |source, storage| self.recover_all(source, backups, storage))
+        backups.pause(source, |source, memory| self.recover_all(source, backups, memory))
     }
 
     fn recover_all(
         &mut self,
         source: &mut Source,
         backups: &Backups,
-        storage: &Storage,
+        memory: &MemoryStorage,
     ) -> Result<(), String> {
         last_copies::check_list(source)?;
         let Ok(of_nodes) = last_copies::listed(source) else { return Ok(()) };
@@ -72,7 +72,7 @@ impl Advice {
         let mut lost = std::mem::take(&mut source.set_aside);
         lost.extend(backups.lost_writes(&served));
         for (node, loss) in &losses {
-            served = self.recover(source, storage, *node, loss, &served)?;
+            served = self.recover(source, memory, *node, loss, &served)?;
         }
         lost = &(&(&lost - &served) - &source.flushed) - &self.in_conflict;
         lost.retain(|write| source.cluster.clients.history.confirmed(*write).is_some());
@@ -87,7 +87,7 @@ impl Advice {
     fn recover(
         &mut self,
         source: &mut Source,
-        storage: &Storage,
+        memory: &MemoryStorage,
         node: Option<usize>,
         loss: &Loss,
         before: &Writes,
@@ -96,7 +96,7 @@ impl Advice {
         source.cluster.record(|| format!("recovery at {node:?}: {loss}"));
         let conflicts = match node {
             Some(node) => recovery::from_node(source, node, loss.id),
-            None => recovery::from_backup(source, storage, loss.id),
+            None => recovery::from_backup(source, memory, loss.id),
         };
         let conflicts = conflicts.map_err(|text| format!("the recovery of {} fails: {text}", loss.id))?;
         source

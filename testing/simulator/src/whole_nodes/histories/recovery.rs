@@ -3,7 +3,7 @@
 use super::source::Source;
 use crate::whole_nodes::keys::Key;
 use shoal_backup::recover::BackupLosses;
-use shoal_backup::save::rehearsal::Storage;
+use shoal_backup::save::rehearsal::MemoryStorage;
 use shoal_loss::{Conflicts, Fate, Keeper, KeyRequest, Options, Part, Primaries, Progress, Recovery, Tally};
 use shoal_node::testing::START_UNIX_US;
 use shoal_protocol::SlotRanges;
@@ -48,12 +48,11 @@ pub(super) fn from_node(source: &mut Source, node: usize, id: LossId) -> Result<
 }
 
 /// Recovers a loss from a backup, and records the result there.
-pub(super) fn from_backup(source: &mut Source, storage: &Storage, id: LossId) -> Result<Listed, String> {
+pub(super) fn from_backup(source: &mut Source, memory: &MemoryStorage, id: LossId) -> Result<Listed, String> {
     let text = |error: Error| error.to_string();
-    let losses = BackupLosses::open(storage.target()).map_err(text)?;
+    let losses = BackupLosses::open(memory.storage()).map_err(text)?;
     let progress = losses.progress(id).map_err(text)?;
-    let (tally, conflicts) =
-        run(source, progress, |_, recovery| storage.recover(id, recovery).map_err(text))?;
+    let (tally, conflicts) = run(source, progress, |_, recovery| memory.recover(id, recovery).map_err(text))?;
     let progress = if tally.is_complete() { Progress::Resolved } else { Progress::Conflicts };
     losses.record_progress(id, progress).map_err(text)?;
     Ok(conflicts)

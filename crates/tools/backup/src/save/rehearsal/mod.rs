@@ -1,14 +1,14 @@
 //! One process of `shoal backup` without threads, sockets and clocks, for simulations. All decisions are
-//! those of the shipped [`Recorder`]. The simulation moves the bytes, and chooses when the target does its
+//! those of the shipped [`Recorder`]. The simulation moves the bytes, and chooses when the storage does its
 //! work.
 //!
 //! All times here are those of the simulation's monotonic clock, unless they are called `wall_ms`.
 
 #[cfg(feature = "testing")]
-mod storage;
+mod memory;
 
 #[cfg(feature = "testing")]
-pub use storage::Storage;
+pub use memory::MemoryStorage;
 
 use super::journal::{Job, Journal, Rules};
 use super::prober::{Now, Reading};
@@ -16,11 +16,11 @@ use super::recorder::{Backlog, News, Recorder, Settings};
 use super::reports::{DatedStream, Opening, Report, require_primary};
 use super::retention::Keep;
 use super::sealing::{Seal, Sealer};
-use super::streams::ReaderOrder;
+use super::streams::ReaderInstruction;
 use super::upkeep::Upkeep;
 use crate::archive::Archive;
 use crate::catalog::{Snapshot, TimelineId};
-use crate::{Target, labels, source};
+use crate::{Storage, labels, source};
 use shoal_client::Address;
 use shoal_manager::Operator;
 use shoal_source::probe::Status;
@@ -72,7 +72,7 @@ pub struct Rehearsal {
     /// The time by which the steady time is ahead of the simulation's clock.
     lead_ms: i64,
     readers: BTreeMap<ReaderId, Reader>,
-    /// The batches and catalogs that wait for the target, with their names.
+    /// The batches and catalogs that wait for the storage, with their names.
     objects: VecDeque<(String, Vec<u8>)>,
     slow_jobs: VecDeque<SlowJob>,
     /// The first error with which the recorder has ended.
@@ -98,18 +98,18 @@ impl Rehearsal {
     /// Starts a process after its first survey.
     ///
     /// # Errors
-    /// The target does not answer.
-    pub fn start(options: Options, target: &Target, view: SourceView, clocks: &Clocks) -> Outcome<Self> {
+    /// The storage does not answer.
+    pub fn start(options: Options, storage: &Storage, view: SourceView, clocks: &Clocks) -> Outcome<Self> {
         let Options { operator, follows, keep_ms, set_aside_max, snapshot_age_ms, writer } = options;
         let keep = Some(Keep { time_ms: keep_ms, states_max: set_aside_max });
-        let mut archive = Archive::open(target)?;
-        source::choose_at_start(&mut archive.catalog, &view, target, &operator);
-        let findings = Journal::first_audit(&archive.catalog, keep).run(target)?;
+        let mut archive = Archive::open(storage)?;
+        source::choose_at_start(&mut archive.catalog, &view, storage, &operator);
+        let findings = Journal::first_audit(&archive.catalog, keep).run(storage)?;
         let steady_ms = labels::begin(&mut archive.catalog, clocks.wall_ms, &clocks.primaries_ms);
         let settings = Settings {
             rules: Rules { follows, batch_ms: BATCH_MS, keep, writer },
             address: "the source".to_owned(),
-            location: target.location(),
+            location: storage.location(),
             operator,
             exits_on_refusal: false,
             snapshot_age_ms,
@@ -126,7 +126,7 @@ impl Rehearsal {
         Ok(rehearsal)
     }
 
-    /// The newest time that the target can restore.
+    /// The newest time that the storage can restore.
     pub fn stored_ms(&self) -> Option<u64> {
         Some(self.recorder.stored_ms()?.saturating_add_signed(self.lead_ms.saturating_neg()))
     }
@@ -138,19 +138,19 @@ impl Rehearsal {
     /// The connections to open and to close since the last call.
     pub fn take_connections(&mut self) -> Vec<Connection> {
         let mut connections = Vec::new();
-        for order in self.recorder.take_reader_orders() {
-            match order {
-                ReaderOrder::Start { id, primary, usual_lead_ms, lease_s } => {
+        for instruction in self.recorder.take_reader_instructions() {
+            match instruction {
+                ReaderInstruction::Start { id, primary, usual_lead_ms, lease_s } => {
                     connections.push(Connection::Open { id, address: primary.address.clone(), lease_s });
                     let reader = Reader { primary, usual_lead_ms, opening: None, origin: 0, stream: None };
                     self.readers.insert(id, reader);
                 }
-                ReaderOrder::AssignSlots(id, slots) => {
+                ReaderInstruction::AssignSlots(id, slots) => {
                     if let Some(reader) = self.readers.get_mut(&id) {
                         reader.primary.slots = slots;
                     }
                 }
-                ReaderOrder::End(id) => {
+                ReaderInstruction::End(id) => {
                     self.readers.remove(&id);
                     connections.push(Connection::Close(id));
                 }
@@ -239,9 +239,9 @@ impl Rehearsal {
     }
 
     /// Tries to store the oldest batch or catalog. Returns whether another one waits, and can be tried.
-    pub fn store_next(&mut self, target: &Target) -> bool {
+    pub fn store_next(&mut self, storage: &Storage) -> bool {
         let Some((name, bytes)) = self.objects.front() else { return false };
-        if let Err(error) = target.write(name, bytes) {
+        if let Err(error) = storage.write(name, bytes) {
             self.tell(News::Failed(error));
             return false;
         }
@@ -251,12 +251,12 @@ impl Rehearsal {
     }
 
     /// Tries the oldest of the snapshots, audits, merges and cleanings.
-    pub fn do_slow_job(&mut self, target: &Target) {
+    pub fn do_slow_job(&mut self, storage: &Storage) {
         let news = match self.slow_jobs.pop_front() {
             None => return,
-            Some(SlowJob::Upkeep(upkeep)) => News::Upkept(upkeep.run(target)),
+            Some(SlowJob::Upkeep(upkeep)) => News::Upkept(upkeep.run(storage)),
             Some(SlowJob::Snapshot(timeline, snapshot, file)) => {
-                match target.replace(&snapshot.name, &file) {
+                match storage.replace(&snapshot.name, &file) {
                     Ok(()) => News::Snapshot(timeline, snapshot),
                     Err(error) => {
                         self.slow_jobs.push_front(SlowJob::Snapshot(timeline, snapshot, file));

@@ -65,7 +65,7 @@ impl World {
 
     /// The faults have ended long ago.
     pub(super) fn check_recovery(&mut self) {
-        let Archive { catalog, next_unmerged, .. } = Archive::open(&self.target).unwrap();
+        let Archive { catalog, next_unmerged, .. } = Archive::open(&self.storage).unwrap();
         let periods = periods::of(&catalog);
         let newest = self.read(&catalog, periods.last().expect("nothing can be restored").1, false).unwrap();
         assert!(
@@ -83,7 +83,7 @@ impl World {
             );
         }
         let unmerged =
-            BATCHES.list(&self.target, catalog.next_batch.saturating_sub(2 * SINGLES_MAX as u64)).unwrap();
+            BATCHES.list(&self.storage, catalog.next_batch.saturating_sub(2 * SINGLES_MAX as u64)).unwrap();
         // The batches behind a missing one stay single, because no time can be restored with them.
         let needed = catalog.needed_batches();
         let waits =
@@ -101,7 +101,7 @@ impl World {
         assert!(restored.spans_ms.iter().all(is_near), "the state is not that of {time_ms}: {restored:?}");
     }
 
-    /// Whether the target has had all keys, and no vandal.
+    /// Whether the storage has had all keys, and no vandal.
     fn has_stored_keys(&self) -> bool {
         let loss_ms = self
             .primaries
@@ -116,7 +116,7 @@ impl World {
 
     /// The newest time of the last check must still be there, whatever the clocks have done.
     fn check_retention(&mut self) {
-        let periods = periods::of(&Archive::open(&self.target).unwrap().catalog);
+        let periods = periods::of(&Archive::open(&self.storage).unwrap().catalog);
         let checked = std::mem::replace(
             &mut self.checked_ms,
             periods.last().map(|period| (self.promised_ms, period.1)),
@@ -132,7 +132,7 @@ impl World {
     }
 
     fn restore(&mut self, wish: RestorePoint) -> Outcome<Restored> {
-        let (catalog, choice) = open_at(&self.target, wish)?;
+        let (catalog, choice) = open_at(&self.storage, wish)?;
         let restored = self.read(&catalog, choice.time_ms, !choice.warnings.is_empty());
         // Only a missing or damaged object may stop a restore of a time that the catalog offers.
         assert!(restored.is_ok() || self.has_vandal, "{restored:?}");
@@ -148,7 +148,7 @@ impl World {
         let mut values = [None; 2];
         for staged in stage::at(
             &Operator::default(),
-            &self.target,
+            &self.storage,
             catalog,
             time_ms,
             Selection::default(),

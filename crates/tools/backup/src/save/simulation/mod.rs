@@ -16,7 +16,7 @@ mod writer;
 
 use crate::archive::{Archive, BATCHES, PACKS, SNAPSHOTS};
 use crate::audit::Audit;
-use crate::{Target, batches};
+use crate::{Storage, batches};
 use primary::Primary;
 use shoal_state_machine::Rng;
 use store::{Health, MemoryStore};
@@ -45,7 +45,7 @@ struct World {
     /// The supervisor starts the first writer from this time on.
     restart_ms: u64,
     store: MemoryStore,
-    target: Target,
+    storage: Storage,
     /// The faults that end, with their times.
     endings: Vec<(u64, Ending)>,
     /// Most clocks are right at each moment, so each time of the backup must be true.
@@ -79,7 +79,7 @@ impl World {
             own_error_ms: 0,
             writers: [None, None],
             restart_ms: 0,
-            target: Target::of("memory".to_owned(), store.clone()),
+            storage: Storage::of("memory".to_owned(), store.clone()),
             store,
             endings: Vec::new(),
             promised_ms: 0,
@@ -129,14 +129,14 @@ impl World {
         }
         for index in 0..self.writers.len() {
             let Some(writer) = &mut self.writers[index] else { continue };
-            match writer.tick(self.now_ms, self.own_error_ms, &mut self.primaries, &self.target) {
+            match writer.tick(self.now_ms, self.own_error_ms, &mut self.primaries, &self.storage) {
                 Ok(()) => {
                     self.promised_ms = self.promised_ms.max(writer.stored_ms().unwrap_or(0));
                     self.first_promised_ms = self.first_promised_ms.or(writer.stored_ms());
                 }
                 Err(error) => {
                     self.note(&format!("writer {index} ends: {error}"));
-                    self.writers[index].take().into_iter().for_each(|writer| writer.release(&self.target));
+                    self.writers[index].take().into_iter().for_each(|writer| writer.release(&self.storage));
                     self.restart_ms = self.restart_ms.max(self.now_ms + 5000);
                 }
             }
@@ -239,7 +239,7 @@ fn the_history_returns_with_a_folder_that_was_absent() {
 fn the_changes_after_the_last_catalog_return_with_a_batch_that_was_absent_at_a_start() {
     let mut world = World::new(0);
     world.run_calm(45_000);
-    world.writers[0].take().unwrap().release(&world.target);
+    world.writers[0].take().unwrap().release(&world.storage);
     let put_back = world.store.hide(&BATCHES.name(20));
     world.primaries.iter_mut().for_each(|primary| primary.replication_id += 1);
     world.run_calm(30_000);
@@ -272,9 +272,9 @@ fn the_earlier_timeline_serves_a_time_whose_new_snapshot_is_missing() {
 fn an_object_that_a_listing_lacks_is_not_missing() {
     let mut world = World::new(0);
     world.run_calm(30_000);
-    let catalog = Archive::open(&world.target).unwrap().catalog;
+    let catalog = Archive::open(&world.storage).unwrap().catalog;
     world.store.lag_listings(&[BATCHES.0, SNAPSHOTS.0]);
-    let findings = Audit::of(&catalog).run(&world.target).unwrap();
+    let findings = Audit::of(&catalog).run(&world.storage).unwrap();
     assert!(findings.harms.is_empty(), "{findings:?}");
 }
 
@@ -284,8 +284,8 @@ fn a_merge_ends_when_its_pack_is_listed() {
     world.run_calm(30_000);
     // The merge lists the packs once to find its batches.
     world.store.lag_listings(&[PACKS.0; 2]);
-    batches::merge(&world.target, 0..5).unwrap();
-    assert_eq!(batches::packs(&world.target, 0).unwrap().first(), Some(&(0..5)));
+    batches::merge(&world.storage, 0..5).unwrap();
+    assert_eq!(batches::packs(&world.storage, 0).unwrap().first(), Some(&(0..5)));
 }
 
 #[test]

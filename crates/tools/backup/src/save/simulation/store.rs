@@ -1,7 +1,7 @@
 //! A store in memory, without locks and without conditional writes.
 
 use crate::archive::{BATCHES, CATALOGS, PACKS, SNAPSHOTS};
-use crate::target::{Sink, Store};
+use crate::storage::{Backend, Sink};
 use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_state_machine::Rng;
 use std::collections::BTreeMap;
@@ -73,7 +73,7 @@ impl MemoryStore {
     }
 }
 
-impl Store for MemoryStore {
+impl Backend for MemoryStore {
     fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
         let is_wanted = |name: &&String| name.starts_with(folder) && Some(name.as_str()) > after;
         let mut state = self.reach()?;

@@ -3,7 +3,7 @@
 
 use super::primary::Primary;
 use super::{ERROR_MS, KEEP_MS};
-use crate::Target;
+use crate::Storage;
 use crate::archive::Archive;
 use crate::save::lease::{Lease, Process, RENEWAL_MS};
 use crate::save::rehearsal::{Clocks, Connection, Options, Rehearsal, TimedStatus};
@@ -62,8 +62,8 @@ impl Writer {
         running.rehearsal.stored_ms().filter(|stored_ms| *stored_ms >= running.began_ms + ERROR_MS)
     }
 
-    pub fn release(self, target: &Target) {
-        self.lease.release(target);
+    pub fn release(self, storage: &Storage) {
+        self.lease.release(storage);
     }
 
     /// The true time serves as the monotonic clock. An error ends the process.
@@ -72,13 +72,13 @@ impl Writer {
         now_ms: u64,
         own_error_ms: i64,
         primaries: &mut [Primary],
-        target: &Target,
+        storage: &Storage,
     ) -> Outcome {
         if now_ms < self.stopped_until_ms {
             return Ok(());
         }
         if now_ms >= self.renewal_due_ms {
-            self.renewal_due_ms = match self.lease.renew(target, || now_ms, |_| false) {
+            self.renewal_due_ms = match self.lease.renew(storage, || now_ms, |_| false) {
                 Ok(true) => now_ms + RENEWAL_MS,
                 Err(error) if error.kind == ErrorKind::Taken || self.running.is_none() => return Err(error),
                 _ => now_ms + 500,
@@ -87,7 +87,7 @@ impl Writer {
         let may_write = now_ms < self.lease.valid_until_ms();
         let wall_ms = now_ms.saturating_add_signed(own_error_ms);
         if self.running.is_none() && may_write {
-            self.running = Some(self.start(now_ms, wall_ms, primaries, target)?);
+            self.running = Some(self.start(now_ms, wall_ms, primaries, storage)?);
         }
         let Some(running) = &mut self.running else { return Ok(()) };
         running.rehearsal.tick(now_ms, wall_ms, false)?;
@@ -95,9 +95,9 @@ impl Writer {
         running.keep_readers(now_ms, primaries);
         running.read(now_ms, primaries);
         if may_write {
-            running.rehearsal.store_next(target);
+            running.rehearsal.store_next(storage);
             if self.rng.chance(1, 4) {
-                running.rehearsal.do_slow_job(target);
+                running.rehearsal.do_slow_job(storage);
             }
         }
         Ok(())
@@ -108,9 +108,9 @@ impl Writer {
         now_ms: u64,
         wall_ms: u64,
         primaries: &[Primary],
-        target: &Target,
+        storage: &Storage,
     ) -> Outcome<Running> {
-        self.lease.set_predecessor(Archive::open(target)?.catalog.writer);
+        self.lease.set_predecessor(Archive::open(storage)?.catalog.writer);
         let options = Options {
             operator: Operator::default(),
             follows: true,
@@ -121,7 +121,7 @@ impl Writer {
         };
         let primaries_ms = primaries.iter().map(|primary| primary.clock_ms(now_ms)).collect();
         let clocks = Clocks { now_ms, wall_ms, primaries_ms };
-        let rehearsal = Rehearsal::start(options, target, survey(now_ms, primaries), &clocks)?;
+        let rehearsal = Rehearsal::start(options, storage, survey(now_ms, primaries), &clocks)?;
         Ok(Running { rehearsal, began_ms: now_ms, readers: BTreeMap::new() })
     }
 }

@@ -15,7 +15,7 @@ use crate::whole_nodes::plan::Topology;
 use process::{Launch, Process};
 use restores::Restores;
 use shoal_backup::recover::BackupLosses;
-use shoal_backup::save::rehearsal::Storage;
+use shoal_backup::save::rehearsal::MemoryStorage;
 use shoal_loss::Progress;
 use shoal_protocol::loss::Loss;
 use std::cell::RefCell;
@@ -43,7 +43,7 @@ pub(super) struct Backups {
 /// The machine on which the backups run. The cluster wakes it like any other actor.
 #[derive(Default)]
 struct Machine {
-    storage: Storage,
+    memory: MemoryStorage,
     process: Option<Process>,
     kill_at_us: Option<u64>,
 }
@@ -64,7 +64,7 @@ impl Backups {
         }
     }
 
-    /// Starts, stops or kills a process by chance, and checks the target.
+    /// Starts, stops or kills a process by chance, and checks the storage.
     pub fn step(&mut self, source: &mut Source) -> Result<(), String> {
         self.has_caught_up = false;
         let is_running = self.machine.borrow().process.is_some();
@@ -111,23 +111,23 @@ impl Backups {
 
     /// The reason for a state that is set aside, or a loss that `shoal backup list` shows.
     pub fn complaint(&self) -> Option<String> {
-        let storage = &self.machine.borrow().storage;
+        let memory = &self.machine.borrow().memory;
         let loss = || {
-            storage
+            memory
                 .loss_times_ms(!self.has_caught_up)
                 .first()
                 .map(|time_ms| format!("the backup lists a loss at {time_ms}"))
         };
-        storage.set_aside().or_else(loss)
+        memory.set_aside().or_else(loss)
     }
 
     /// The losses that `shoal recover --backup` handles.
     pub fn unresolved_losses(&self) -> Result<Vec<Loss>, String> {
-        let storage = &self.machine.borrow().storage;
-        if storage.times_ms().is_empty() {
+        let memory = &self.machine.borrow().memory;
+        if memory.times_ms().is_empty() {
             return Ok(Vec::new());
         }
-        let losses = BackupLosses::open(storage.target()).map_err(|error| error.to_string())?;
+        let losses = BackupLosses::open(memory.storage()).map_err(|error| error.to_string())?;
         let is_unresolved = |loss: &Loss| losses.progress(loss.id).ok() != Some(Progress::Resolved);
         Ok(losses.list().into_iter().rev().filter(is_unresolved).collect())
     }
@@ -143,9 +143,9 @@ impl Backups {
     }
 
     /// Lets a running backup stand still during `work`, so that its list of losses stays the same.
-    pub fn pause<T>(&self, source: &mut Source, work: impl FnOnce(&mut Source, &Storage) -> T) -> T {
+    pub fn pause<T>(&self, source: &mut Source, work: impl FnOnce(&mut Source, &MemoryStorage) -> T) -> T {
         let tool = source.cluster.tool.take();
-        let result = work(source, &self.machine.borrow().storage);
+        let result = work(source, &self.machine.borrow().memory);
         source.cluster.tool = tool;
         source.cluster.network.wake(Actor::Tool, 0);
         result
@@ -153,9 +153,9 @@ impl Backups {
 
     /// Adds the numbers of this run to the report.
     pub fn count(&self, journal: &mut Journal) {
-        journal.count("removed timelines", self.machine.borrow().storage.removed_timelines());
+        journal.count("removed timelines", self.machine.borrow().memory.removed_timelines());
         journal
-            .count("backups that set data aside", self.machine.borrow().storage.set_aside().is_some().into());
+            .count("backups that set data aside", self.machine.borrow().memory.set_aside().is_some().into());
     }
 
     /// A process that runs already continues.
@@ -194,9 +194,9 @@ impl Backups {
 
     /// Returns the writes of the newest time.
     fn check(&mut self, source: &mut Source) -> Result<Writes, String> {
-        let storage = &mut self.machine.borrow_mut().storage;
-        storage.read_catalog().map_err(|error| format!("the target is damaged: {error}"))?;
-        let newest = match self.restores.newest(storage) {
+        let memory = &mut self.machine.borrow_mut().memory;
+        memory.read_catalog().map_err(|error| format!("the target is damaged: {error}"))?;
+        let newest = match self.restores.newest(memory) {
             Ok(writes) => writes,
             Err(text) if self.is_ordinary => return Err(text),
             // Two primaries can claim one slot after a harmful event. The earlier times must still work.
@@ -207,10 +207,10 @@ impl Backups {
             }
         };
         source.cluster.record(|| {
-            format!("backup: {:?} has {} writes{}", storage.newest_ms(), newest.len(), storage.describe())
+            format!("backup: {:?} has {} writes{}", memory.newest_ms(), newest.len(), memory.describe())
         });
         source.cluster.journal.count("restored writes", newest.len() as u64);
-        self.restores.check(storage, &newest, &source.flushed)?;
+        self.restores.check(memory, &newest, &source.flushed)?;
         self.newest.clone_from(&newest);
         Ok(newest)
     }
@@ -223,7 +223,7 @@ impl Machine {
             journal.count("killed backups", 1);
             "is killed".to_owned()
         } else {
-            match process.run(network, journal, self.storage.target()) {
+            match process.run(network, journal, self.memory.storage()) {
                 Ok(false) => return,
                 Ok(true) => "ends".to_owned(),
                 Err(error) => format!("fails: {error}"),

@@ -5,7 +5,7 @@ use super::reader::Reader;
 use super::surveys::{Surveys, address_of, node_of};
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::{Actor, Network};
-use shoal_backup::Target;
+use shoal_backup::Storage;
 use shoal_backup::save::rehearsal::{Clocks, Connection, Options, Rehearsal};
 use shoal_manager::Operator;
 use shoal_manager::operator::{Manner, Transcript};
@@ -65,9 +65,9 @@ impl Process {
     }
 
     /// Returns whether the process has ended with success.
-    pub fn run(&mut self, network: &mut Network, journal: &mut Journal, target: &Target) -> Outcome<bool> {
+    pub fn run(&mut self, network: &mut Network, journal: &mut Journal, storage: &Storage) -> Outcome<bool> {
         if let Some(survey) = self.surveys.run(network) {
-            self.see_survey(survey, network, target)?;
+            self.see_survey(survey, network, storage)?;
         }
         let is_tick = network.now_us() >= self.tick_due_us;
         if is_tick {
@@ -75,7 +75,7 @@ impl Process {
             network.wake(Actor::Tool, self.tick_due_us);
         }
         self.run_readers(network, journal);
-        let result = if is_tick { self.tick(network, target) } else { Ok(false) };
+        let result = if is_tick { self.tick(network, storage) } else { Ok(false) };
         self.connect(network);
         let text = std::mem::take(&mut self.output.lock().unwrap_or_else(PoisonError::into_inner).text);
         for line in text.lines() {
@@ -84,7 +84,7 @@ impl Process {
         result
     }
 
-    /// Ends the process at once. The jobs that the target has not done are lost.
+    /// Ends the process at once. The jobs that the storage has not done are lost.
     pub fn kill(mut self, network: &mut Network) {
         self.surveys.close(network);
         self.readers.into_values().for_each(|reader| reader.close(network));
@@ -94,7 +94,7 @@ impl Process {
         &mut self,
         mut survey: Outcome<SourceView>,
         network: &mut Network,
-        target: &Target,
+        storage: &Storage,
     ) -> Outcome {
         if let Ok(view) = &mut survey
             && let Some(clone) = self.clone
@@ -118,7 +118,7 @@ impl Process {
         };
         let wall_ms = wall_ms(network);
         let clocks = Clocks { now_ms: network.now_us() / 1000, wall_ms, primaries_ms: vec![wall_ms] };
-        self.backup = Some(Rehearsal::start(options, target, survey?, &clocks)?);
+        self.backup = Some(Rehearsal::start(options, storage, survey?, &clocks)?);
         Ok(())
     }
 
@@ -134,12 +134,12 @@ impl Process {
         }
     }
 
-    /// The target does a random part of its jobs, so that a kill can come between any two of them.
-    fn tick(&mut self, network: &mut Network, target: &Target) -> Outcome<bool> {
+    /// The storage does a random part of its jobs, so that a kill can come between any two of them.
+    fn tick(&mut self, network: &mut Network, storage: &Storage) -> Outcome<bool> {
         let Some(backup) = &mut self.backup else { return Ok(self.must_stop) };
-        while network.rng.chance(3, 4) && backup.store_next(target) {}
+        while network.rng.chance(3, 4) && backup.store_next(storage) {}
         while network.rng.chance(2, 3) {
-            backup.do_slow_job(target);
+            backup.do_slow_job(storage);
         }
         backup.tick(network.now_us() / 1000, wall_ms(network), self.must_stop)
     }

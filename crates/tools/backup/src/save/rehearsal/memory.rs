@@ -1,11 +1,11 @@
-//! A target in memory, and the shipped restore from it.
+//! A storage in memory, and the shipped restore from it.
 
 use crate::archive::Archive;
 use crate::catalog::Catalog;
 use crate::recover::BackupLosses;
 use crate::restore::stage::{self, Selection};
-use crate::target::{Sink, Store};
-use crate::{Target, importers, losses, periods};
+use crate::storage::{Backend, Sink};
+use crate::{Storage, importers, losses, periods};
 use shoal_formats::mark::STEP_MS;
 use shoal_loss::{Recovery, Tally};
 use shoal_manager::Operator;
@@ -15,30 +15,30 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// All times here are steady times. They describe the target as of the last [`Storage::read_catalog`].
-pub struct Storage {
-    target: Target,
+/// All times here are steady times. They describe the storage as of the last [`MemoryStorage::read_catalog`].
+pub struct MemoryStorage {
+    storage: Storage,
     catalog: Catalog,
 }
 
 #[derive(Default)]
 struct Objects(Mutex<BTreeMap<String, Vec<u8>>>);
 
-impl Default for Storage {
+impl Default for MemoryStorage {
     fn default() -> Self {
-        Self { target: Target::of("memory".to_owned(), Objects::default()), catalog: Catalog::default() }
+        Self { storage: Storage::of("memory".to_owned(), Objects::default()), catalog: Catalog::default() }
     }
 }
 
-impl Storage {
-    pub fn target(&self) -> &Target {
-        &self.target
+impl MemoryStorage {
+    pub fn storage(&self) -> &Storage {
+        &self.storage
     }
 
     /// # Errors
-    /// A part of the target is missing or damaged.
+    /// A part of the storage is missing or damaged.
     pub fn read_catalog(&mut self) -> Outcome {
-        let Archive { catalog, faults, .. } = Archive::open(&self.target)?;
+        let Archive { catalog, faults, .. } = Archive::open(&self.storage)?;
         self.catalog = catalog;
         Error::join(&faults).map_or(Ok(()), Err)
     }
@@ -92,7 +92,7 @@ impl Storage {
     /// The recovery has failed.
     pub fn recover(&self, id: LossId, recovery: Recovery<'_>) -> Outcome<Tally> {
         let scratch = tempfile::tempdir().map_err(Error::of_spool)?;
-        BackupLosses::open(&self.target)?.recover_in(
+        BackupLosses::open(&self.storage)?.recover_in(
             scratch.path(),
             &Operator::default(),
             id,
@@ -108,8 +108,14 @@ impl Storage {
     pub fn restore(&self, time_ms: u64, is_partial: bool) -> Outcome<Vec<Vec<u8>>> {
         let scratch = tempfile::tempdir().map_err(Error::of_spool)?;
         let selection = Selection { is_partial, ..Selection::default() };
-        let shards =
-            stage::at(&Operator::default(), &self.target, &self.catalog, time_ms, selection, scratch.path())?;
+        let shards = stage::at(
+            &Operator::default(),
+            &self.storage,
+            &self.catalog,
+            time_ms,
+            selection,
+            scratch.path(),
+        )?;
         shards.iter().map(|shard| std::fs::read(&shard.path).map_err(Error::of_spool)).collect()
     }
 }
@@ -120,7 +126,7 @@ impl Objects {
     }
 }
 
-impl Store for Objects {
+impl Backend for Objects {
     fn list(&self, folder: &str, _after: Option<&str>) -> Outcome<Vec<String>> {
         Ok(self.lock().keys().filter(|name| name.starts_with(folder)).cloned().collect())
     }

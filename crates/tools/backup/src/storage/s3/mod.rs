@@ -1,9 +1,9 @@
-//! A target in S3, through the crate `object_store`. It reads the variables that begin with `AWS_`.
+//! A storage in S3, through the crate `object_store`. It reads the variables that begin with `AWS_`.
 //!
 //! This module has its own retries and time limits. Those of the library count from the start of a request,
 //! so they end a transfer that is only slow, and they repeat a request that the server does not implement.
 
-use super::{Sink, Store, TargetOptions, credentials};
+use super::{Backend, Sink, StorageOptions, credentials};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::multipart::MultipartStore as _;
@@ -86,8 +86,8 @@ struct Retries {
 }
 
 impl Bucket {
-    /// `place` is `BUCKET` or `BUCKET/PREFIX`.
-    pub fn open(place: &str, options: &TargetOptions) -> Outcome<Self> {
+    /// `location` is `BUCKET` or `BUCKET/PREFIX`.
+    pub fn open(location: &str, options: &StorageOptions) -> Outcome<Self> {
         let mut builder = AmazonS3Builder::from_env();
         let mut file = None;
         if let Some(token) =
@@ -100,11 +100,11 @@ impl Bucket {
             let path = format!("/proc/self/fd/{}", file.as_raw_fd());
             builder = builder.with_config(Key::ContainerAuthorizationTokenFile, path);
         }
-        Ok(Self { _token: file, ..Self::with(builder, place)? })
+        Ok(Self { _token: file, ..Self::with(builder, location)? })
     }
 
-    fn with(builder: AmazonS3Builder, place: &str) -> Outcome<Self> {
-        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
+    fn with(builder: AmazonS3Builder, location: &str) -> Outcome<Self> {
+        let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
         let mut builder = builder
             .with_bucket_name(bucket)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
@@ -121,10 +121,10 @@ impl Bucket {
         if bucket.is_empty()
             || !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
         {
-            fail!(Refused: "s3://{place} does not begin with the name of a bucket.");
+            fail!(Refused: "s3://{location} does not begin with the name of a bucket.");
         }
         let wrong = |error: &dyn std::error::Error| {
-            ErrorKind::Refused.error(format!("Cannot use s3://{place}: {error}"))
+            ErrorKind::Refused.error(format!("Cannot use s3://{location}: {error}"))
         };
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| wrong(&error));
         Ok(Self {
@@ -144,7 +144,7 @@ impl Bucket {
         })
     }
 
-    fn place(&self, name: &str) -> ObjectPath {
+    fn path_of(&self, name: &str) -> ObjectPath {
         self.prefix.parts().chain(ObjectPath::from(name).parts()).collect()
     }
 
@@ -216,10 +216,10 @@ impl Bucket {
     }
 
     fn put(&self, name: &str, payload: &PutPayload, mode: &PutMode) -> Result<(), Failure> {
-        let place = self.place(name);
+        let path = self.path_of(name);
         let bytes = payload.content_length() as u64;
         self.with_checksums(async |client| {
-            let request = || client.put_opts(&place, payload.clone(), mode.clone().into());
+            let request = || client.put_opts(&path, payload.clone(), mode.clone().into());
             self.insist(WRITE_RETRY_TIME, bytes, request).await.map(drop)
         })
     }
@@ -227,17 +227,17 @@ impl Bucket {
     async fn put_parts(
         &self,
         client: &AmazonS3,
-        place: &ObjectPath,
+        path: &ObjectPath,
         file: &File,
         size: u64,
     ) -> Result<(), Failure> {
-        let id = &self.insist(WRITE_RETRY_TIME, 0, || client.create_multipart(place)).await?;
+        let id = &self.insist(WRITE_RETRY_TIME, 0, || client.create_multipart(path)).await?;
         let part_bytes = PART_BYTES.max(size.div_ceil(PARTS_MAX));
         let put_part = |(index, start): (usize, u64)| async move {
             let bytes = part_bytes.min(size - start);
             let part = read_part(file, start, bytes).map_err(|error| Failure { error, status: None })?;
             let sent = self
-                .insist(PART_RETRY_TIME, bytes, || client.put_part(place, id, index, part.clone()))
+                .insist(PART_RETRY_TIME, bytes, || client.put_part(path, id, index, part.clone()))
                 .await?;
             Ok::<_, Failure>((index, sent))
         };
@@ -247,22 +247,22 @@ impl Bucket {
             parts.sort_unstable_by_key(|(index, _)| *index);
             let ids = || parts.iter().map(|(_, id)| id.clone()).collect();
             // Some servers copy all parts before they reply.
-            self.insist(PART_RETRY_TIME, size / 256, || client.complete_multipart(place, id, ids())).await
+            self.insist(PART_RETRY_TIME, size / 256, || client.complete_multipart(path, id, ids())).await
         };
         let completed = complete.await;
         if completed.is_err() {
             // The first error is the one to report.
-            _ = self.attempt(0, client.abort_multipart(place, id)).await;
+            _ = self.attempt(0, client.abort_multipart(path, id)).await;
         }
         completed.map(drop)
     }
 
     /// Reads from the byte `start` on, and advances it.
     /// The sink runs outside the runtime, which other threads share.
-    fn read_from(&self, place: &ObjectPath, start: &mut u64, sink: Sink<'_>) -> Result<(), Failure> {
+    fn read_from(&self, path: &ObjectPath, start: &mut u64, sink: Sink<'_>) -> Result<(), Failure> {
         let options =
             GetOptions { range: (*start > 0).then_some(GetRange::Offset(*start)), ..GetOptions::default() };
-        let reply = self.runtime.block_on(self.attempt(0, self.client().get_opts(place, options)))?;
+        let reply = self.runtime.block_on(self.attempt(0, self.client().get_opts(path, options)))?;
         let size = reply.meta.size;
         let mut pieces = reply.into_stream();
         while *start < size {
@@ -282,8 +282,8 @@ impl Bucket {
 
     fn delete_with(&self, client: &AmazonS3, names: &[String]) -> Result<(), Failure> {
         let request = || {
-            let places: Vec<_> = names.iter().map(|name| Ok(self.place(name))).collect();
-            let results = client.delete_stream(stream::iter(places).boxed()).map(|result| match result {
+            let paths: Vec<_> = names.iter().map(|name| Ok(self.path_of(name))).collect();
+            let results = client.delete_stream(stream::iter(paths).boxed()).map(|result| match result {
                 Err(object_store::Error::NotFound { .. }) => Ok(()),
                 result => result.map(drop),
             });
@@ -295,13 +295,13 @@ impl Bucket {
     /// Adds the names after the last of `found`, or after `first`.
     async fn list_from(
         &self,
-        place: &ObjectPath,
+        path: &ObjectPath,
         first: Option<&ObjectPath>,
         found: &mut Vec<ObjectPath>,
     ) -> Result<(), Failure> {
         let mut objects = match found.last().or(first) {
-            Some(after) => self.client().list_with_offset(Some(place), after),
-            None => self.client().list(Some(place)),
+            Some(after) => self.client().list_with_offset(Some(path), after),
+            None => self.client().list(Some(path)),
         };
         while let Some(object) = self.attempt(0, objects.try_next()).await? {
             found.push(object.location);
@@ -310,27 +310,27 @@ impl Bucket {
     }
 }
 
-impl Store for Bucket {
+impl Backend for Bucket {
     fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
-        let place = self.place(folder);
-        let first = after.map(|name| self.place(name));
+        let path = self.path_of(folder);
+        let first = after.map(|name| self.path_of(name));
         let mut found = Vec::new();
         let mut retries = self.retries(READ_RETRY_TIME);
-        while let Err(failure) = self.runtime.block_on(self.list_from(&place, first.as_ref(), &mut found)) {
+        while let Err(failure) = self.runtime.block_on(self.list_from(&path, first.as_ref(), &mut found)) {
             self.runtime.block_on(retries.wait(failure))?;
         }
         let name =
-            |path: &ObjectPath| Some(format!("{folder}{}", path.as_ref().strip_prefix(place.as_ref())?));
+            |object: &ObjectPath| Some(format!("{folder}{}", object.as_ref().strip_prefix(path.as_ref())?));
         Ok(found.iter().filter_map(name).collect())
     }
 
     fn read(&self, name: &str, sink: Sink<'_>) -> Outcome {
-        let place = self.place(name);
+        let path = self.path_of(name);
         let mut start = 0;
         let mut retries = self.retries(READ_RETRY_TIME);
         loop {
             let before = start;
-            let Err(failure) = self.read_from(&place, &mut start, sink) else { return Ok(()) };
+            let Err(failure) = self.read_from(&path, &mut start, sink) else { return Ok(()) };
             if start > before {
                 retries = self.retries(READ_RETRY_TIME);
             }
@@ -368,12 +368,12 @@ impl Store for Bucket {
     }
 
     fn write_file(&self, name: &str, file: &File) -> Outcome {
-        let place = self.place(name);
+        let path = self.path_of(name);
         let size = file.metadata().map_err(Error::of_spool)?.len();
         if size <= PART_BYTES {
             return Ok(self.put(name, &read_part(file, 0, size)?, &PutMode::Overwrite)?);
         }
-        Ok(self.with_checksums(async |client| self.put_parts(client, &place, file, size).await)?)
+        Ok(self.with_checksums(async |client| self.put_parts(client, &path, file, size).await)?)
     }
 
     fn delete(&self, names: &[String]) -> Outcome {

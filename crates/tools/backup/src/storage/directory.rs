@@ -1,6 +1,6 @@
-//! A target in the file system. Only its owner can read it, because a backup has all data and the settings.
+//! A storage in the file system. Only its owner can read it, because a backup has all data and the settings.
 
-use super::{Sink, Store};
+use super::{Backend, Sink};
 use crate::archive::CATALOGS;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat};
 use rustix::process::geteuid;
@@ -67,7 +67,7 @@ impl Directory {
     }
 }
 
-impl Store for Directory {
+impl Backend for Directory {
     fn path(&self) -> Option<&Path> {
         Some(&self.root)
     }
