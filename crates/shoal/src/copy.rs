@@ -4,7 +4,7 @@ use crate::arguments::{flag, option, parse};
 use crate::sides::{Logins, Side, choice, choice_arguments, with_login_hint};
 use clap::{ArgMatches, Command, value_parser};
 use shoal_copy::Topology;
-use shoal_copy::live::{self, CopyOptions, SwitchOptions};
+use shoal_copy::live::{self, CopyOptions, CutoverOptions};
 use shoal_manager::operator::{Manner, Operator};
 use shoal_source::Outcome;
 use shoal_terminal::frontend::attend;
@@ -42,7 +42,7 @@ fn command() -> Command {
             .args(Side::Destination.arguments(DESTINATION_HELP))
             .after_help(Logins::help())
     };
-    let switch =
+    let cutover =
         order("switch", "Performs the cutover: stops writes at the source, copies the last ones, and lets clients write to the destination")
             .arg(flag("reverse").help("Copies later writes back to the source, so that a second `switch` can roll back"))
             .arg(
@@ -54,9 +54,10 @@ fn command() -> Command {
                 flag("force")
                     .help("Cuts over even if only some keys are copied, or despite a loss that an earlier attempt has reported"),
             );
-    let open = order("open", "Promotes a standby whose source is lost, so that clients can write to it").arg(
-        flag("force").help("Promotes the standby even if it is incomplete, or if its source still works"),
-    );
+    let promote = order("open", "Promotes a standby whose source is lost, so that clients can write to it")
+        .arg(
+            flag("force").help("Promotes the standby even if it is incomplete, or if its source still works"),
+        );
     Command::new("shoal copy")
         .about("Copies a server, Sentinel group, cluster or proxy pool into Shoal, even while clients write")
         .args(Side::Source.arguments(SOURCE_HELP))
@@ -75,7 +76,7 @@ fn command() -> Command {
         )
         .arg(directory("spool").help("The directory for temporary files: snapshots, and changes that are not applied yet"))
         .arg(flag("dry-run").help("Shows the plan, and changes nothing"))
-        .subcommands([switch, open, order("reset", "Makes a destination forget its earlier copy, so that a new copy may replace its data")])
+        .subcommands([cutover, promote, order("reset", "Makes a destination forget its earlier copy, so that a new copy may replace its data")])
         .args_conflicts_with_subcommands(true)
         .subcommand_negates_reqs(true)
         .disable_help_subcommand(true)
@@ -104,14 +105,14 @@ fn carry_out(
             live::run([source, destination], &options, operator)
         }
         (None, "switch") => {
-            let options = SwitchOptions {
+            let options = CutoverOptions {
                 reverses: matches.get_flag("reverse"),
                 has_stopped_writers: matches.get_flag("writers-stopped"),
                 is_forced: matches.get_flag("force"),
             };
-            live::switch(destination, options, operator)
+            live::cut_over(destination, options, operator)
         }
-        (None, "open") => live::open(destination, matches.get_flag("force"), operator),
+        (None, "open") => live::promote(destination, matches.get_flag("force"), operator),
         (None, _) => live::reset(destination, operator),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  admit ─┬─────────────────────────────────────────────────────── resume ──┬─▶ follow
-//!         └─▶ look ─┬─▶ begin and await snapshots ─▶ [set aside] ─▶ replace ─┤
+//!         └─▶ read ─┬─▶ begin and await snapshots ─▶ [set aside] ─▶ replace ─┤
 //!                   └──────────────────────────────▶ [set aside] ─▶ scan ────┘
 //! ```
 //!
@@ -64,7 +64,7 @@ pub enum Action {
     /// Continues the streams from the stored position.
     Resume,
     /// Asks the primaries of the source for their lineages.
-    Look,
+    ReadSourceState,
     /// `is_checked` means that the snapshots must be whole and parsed before anything is deleted.
     BeginSnapshots {
         is_checked: bool,
@@ -74,9 +74,10 @@ pub enum Action {
     SetAside {
         reason: String,
     },
-    /// Stores the places of the snapshots, empties the destination, and sends them.
+    /// Stores the positions of the snapshots, empties the destination, and sends them.
     Replace(JudgedPermit),
-    /// Stores the places of the last look, and begins to overwrite the destination key by key.
+    /// Stores the positions of the last state of the source, and begins to overwrite the destination key by
+    /// key.
     Scan(JudgedPermit),
     /// Applies batches until the copy ends or fails.
     Follow,
@@ -103,16 +104,16 @@ enum Phase {
     #[default]
     Idle,
     Admitting,
-    Looking(Admission),
-    /// The ruling is that of the look. It counts if the source refuses PSYNC.
+    ReadingSourceState(Admission),
+    /// The ruling is that of the source's last state. It counts if the source refuses PSYNC.
     Beginning(Admission, Ruling),
     Awaiting(Held),
-    SettingAside(Way),
-    Supplying(Way),
+    SettingAside(Mode),
+    Supplying(Mode),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Mode {
     Streams,
     Snapshots,
     Scan,
@@ -137,19 +138,19 @@ impl Control {
         self.extend_pause(now_ms, &phase, &observation);
         let (next, action) = match (phase, observation) {
             (Phase::Admitting, Observation::Admitted(admission)) => self.after_admission(admission),
-            (Phase::Looking(admission), Observation::Primaries(primaries)) => {
-                self.after_look(now_ms, admission, &primaries)
+            (Phase::ReadingSourceState(admission), Observation::Primaries(primaries)) => {
+                self.after_source_state(now_ms, admission, &primaries)
             }
             (Phase::Beginning(admission, _), Observation::Done) => {
                 self.unanswered = 0;
                 (Phase::Awaiting(admission.held), Action::AwaitSnapshots)
             }
-            (Phase::Beginning(_, ruling), Observation::Refused) => carry_out(ruling, Way::Scan),
+            (Phase::Beginning(_, ruling), Observation::Refused) => carry_out(ruling, Mode::Scan),
             (Phase::Awaiting(held), Observation::Primaries(snapshots)) => {
-                carry_out(self.judge(&held, &snapshots), Way::Snapshots)
+                carry_out(self.judge(&held, &snapshots), Mode::Snapshots)
             }
-            (Phase::SettingAside(way), Observation::Done) => {
-                carry_out(Ruling::Replace(JudgedPermit(Permit::saved())), way)
+            (Phase::SettingAside(mode), Observation::Done) => {
+                carry_out(Ruling::Replace(JudgedPermit(Permit::saved())), mode)
             }
             (Phase::Supplying(_), Observation::Done) => {
                 self.is_lost = false;
@@ -184,19 +185,24 @@ impl Control {
 
     fn after_admission(&self, admission: Admission) -> (Phase, Action) {
         if admission.can_resume && !self.is_lost && !self.settings.scans {
-            (Phase::Supplying(Way::Streams), Action::Resume)
+            (Phase::Supplying(Mode::Streams), Action::Resume)
         } else {
-            (Phase::Looking(admission), Action::Look)
+            (Phase::ReadingSourceState(admission), Action::ReadSourceState)
         }
     }
 
     /// If the source has lost data (`Ruling::Keep`), the copy ends at once. The snapshots are judged again,
     /// because the source can change until they begin.
-    fn after_look(&self, now_ms: u64, admission: Admission, primaries: &[Primary]) -> (Phase, Action) {
+    fn after_source_state(
+        &self,
+        now_ms: u64,
+        admission: Admission,
+        primaries: &[Primary],
+    ) -> (Phase, Action) {
         let ruling = self.judge(&admission.held, primaries);
         let left_ms = self.pause.map_or(0, |pause| pause.end_ms.saturating_sub(now_ms));
         if matches!(ruling, Ruling::Keep(_)) || self.settings.scans || !admission.takes_snapshots {
-            carry_out(ruling, Way::Scan)
+            carry_out(ruling, Mode::Scan)
         } else if left_ms > 0 {
             (Phase::Idle, Action::Wait { duration_ms: left_ms.min(PAUSES.first_ms()) })
         } else {
@@ -219,19 +225,19 @@ impl Control {
         let doubled_ms = PAUSES.next_ms(last.map_or(0, |pause| pause.duration_ms));
         let duration_ms = match phase {
             Phase::Beginning(..) if has_failed => PAUSES.first_ms(),
-            Phase::Awaiting(_) | Phase::SettingAside(Way::Snapshots) if has_failed => doubled_ms,
-            Phase::Supplying(Way::Snapshots) => doubled_ms,
+            Phase::Awaiting(_) | Phase::SettingAside(Mode::Snapshots) if has_failed => doubled_ms,
+            Phase::Supplying(Mode::Snapshots) => doubled_ms,
             _ => return,
         };
         self.pause = Some(Pause { end_ms: now_ms.saturating_add(duration_ms), duration_ms });
     }
 }
 
-fn carry_out(ruling: Ruling, way: Way) -> (Phase, Action) {
+fn carry_out(ruling: Ruling, mode: Mode) -> (Phase, Action) {
     match ruling {
-        Ruling::Replace(permit) if way == Way::Scan => (Phase::Supplying(way), Action::Scan(permit)),
-        Ruling::Replace(permit) => (Phase::Supplying(way), Action::Replace(permit)),
-        Ruling::SetAside(reason) => (Phase::SettingAside(way), Action::SetAside { reason }),
+        Ruling::Replace(permit) if mode == Mode::Scan => (Phase::Supplying(mode), Action::Scan(permit)),
+        Ruling::Replace(permit) => (Phase::Supplying(mode), Action::Replace(permit)),
+        Ruling::SetAside(reason) => (Phase::SettingAside(mode), Action::SetAside { reason }),
         Ruling::Keep(loss) => (Phase::Idle, Action::Stop { loss }),
     }
 }
@@ -272,17 +278,17 @@ mod tests {
                 Settings::default(),
                 [admitted(true), Done, Failed, admitted(true), Done, Lost, admitted(true)]
             ),
-            "Resume Follow Admit Resume Follow Admit Look"
+            "Resume Follow Admit Resume Follow Admit ReadSourceState"
         );
     }
 
     #[test]
-    fn the_snapshots_are_judged_and_not_the_look_before_them() {
+    fn the_snapshots_are_judged_and_not_the_state_before_them() {
         let after = |settings, snapshot| {
             actions(settings, [admitted(false), seen(restarted(50)), Done, seen(snapshot), Done])
         };
         let usual = Settings::default();
-        let begun = "Look BeginSnapshots AwaitSnapshots";
+        let begun = "ReadSourceState BeginSnapshots AwaitSnapshots";
         assert_eq!(after(usual, restarted(50)), format!("{begun} Replace Follow"));
         assert_eq!(after(usual, unknown()), format!("{begun} SetAside Replace"));
         assert_eq!(after(usual, restarted(49)), format!("{begun} Stop Admit"));
@@ -294,8 +300,8 @@ mod tests {
     fn nothing_is_overwritten_unless_the_data_are_set_aside() {
         let refused =
             |result| actions(Settings::default(), [admitted(false), seen(unknown()), Refused, result]);
-        assert_eq!(refused(Done), "Look BeginSnapshots SetAside Scan");
-        assert_eq!(refused(Failed), "Look BeginSnapshots SetAside Admit");
+        assert_eq!(refused(Done), "ReadSourceState BeginSnapshots SetAside Scan");
+        assert_eq!(refused(Failed), "ReadSourceState BeginSnapshots SetAside Admit");
     }
 
     #[test]

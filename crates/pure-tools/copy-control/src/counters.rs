@@ -27,7 +27,7 @@ const FLUSHES: [&str; 5] = ["flushall", "flushdb", "swapdb", "sflush", "cluster|
 /// All other writes to streams can change a group without an event.
 const STREAM_WRITES_WITH_EVENT: [&str; 5] = ["xadd", "xtrim", "xdel", "xsetid", "xgroup"];
 
-/// The state of one primary at one survey.
+/// The state of one primary at one inspection.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
     /// The number of calls or removals for each class. `None` if the server hides its calls.
@@ -36,7 +36,7 @@ pub struct Counters {
     changes: [Option<Changes>; 2],
     /// The server shows a `notify-keyspace-events` with all classes.
     pub is_configured: bool,
-    /// [`Heard::commands`] before the survey.
+    /// [`Heard::commands`] before the inspection.
     pub heard_commands: u64,
 }
 
@@ -48,7 +48,7 @@ pub struct Heard {
     pub commands: u64,
 }
 
-/// The result of a survey.
+/// The result of an inspection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Finding {
     pub gap: Gap,
@@ -106,7 +106,7 @@ impl Counters {
         self.counts.is_some()
     }
 
-    /// Judges the time since an earlier survey of the same process.
+    /// Judges the time since an earlier inspection of the same process.
     pub fn since(&self, earlier: &Self, heard: &Heard) -> Finding {
         let Some((old, new)) = earlier.counts.as_ref().zip(self.counts.as_ref()) else {
             let has_writes = earlier.changes[1] != self.changes[1];

@@ -1,7 +1,7 @@
 //! Decides up to which time a copy with SCAN provably has all writes, and when it must read keys again.
 //!
-//! Each *survey* of the source shows whether events have covered all writes since the previous one. If not,
-//! the time stays until the affected keys were read again. So the lag grows instead of hiding the gap.
+//! Each *inspection* of the source shows whether events have covered all writes since the previous one. If
+//! not, the time stays until the affected keys were read again. So the lag grows instead of hiding the gap.
 
 /// The keys that may have changed without an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,9 +30,9 @@ impl Coverage {
         *self = Self { open: Gap::None, is_reading: true, covered_ms: now_ms, ..*self };
     }
 
-    /// Takes the result of the survey that has begun at `began_ms`. Returns the keys that the copy must begin
-    /// to read now. Without `may_read`, they wait for a later survey.
-    pub fn see_survey(&mut self, began_ms: u64, gap: Gap, may_read: bool) -> Gap {
+    /// Takes the result of the inspection that has begun at `began_ms`. Returns the keys that the copy must
+    /// begin to read now. Without `may_read`, they wait for a later inspection.
+    pub fn see_inspection(&mut self, began_ms: u64, gap: Gap, may_read: bool) -> Gap {
         self.open = self.open.max(gap);
         if self.open != Gap::None && (self.is_reading || !may_read) {
             return Gap::None;
@@ -68,30 +68,30 @@ mod tests {
     }
 
     #[test]
-    fn the_time_needs_both_a_survey_and_the_events() {
+    fn the_time_needs_both_an_inspection_and_the_events() {
         let mut coverage = after_first_pass();
-        assert_eq!(coverage.see_survey(20, Gap::None, true), Gap::None);
+        assert_eq!(coverage.see_inspection(20, Gap::None, true), Gap::None);
         assert_eq!([18, 29].map(|events_ms| coverage.see_rest(events_ms)), [18, 20]);
     }
 
     #[test]
     fn a_gap_during_a_reading_needs_another_one() {
         let mut coverage = after_first_pass();
-        assert_eq!(coverage.see_survey(20, Gap::AllKeys, true), Gap::AllKeys);
-        assert_eq!(coverage.see_survey(30, Gap::Groups, true), Gap::None);
-        assert_eq!(coverage.see_survey(40, Gap::None, true), Gap::None);
+        assert_eq!(coverage.see_inspection(20, Gap::AllKeys, true), Gap::AllKeys);
+        assert_eq!(coverage.see_inspection(30, Gap::Groups, true), Gap::None);
+        assert_eq!(coverage.see_inspection(40, Gap::None, true), Gap::None);
         assert_eq!(coverage.see_rest(45), 20);
-        assert_eq!(coverage.see_survey(50, Gap::None, true), Gap::Groups);
+        assert_eq!(coverage.see_inspection(50, Gap::None, true), Gap::Groups);
         assert_eq!(coverage.see_rest(55), 50);
     }
 
     #[test]
     fn an_abandoned_reading_proves_nothing() {
         let mut coverage = after_first_pass();
-        coverage.see_survey(20, Gap::AllKeys, true);
+        coverage.see_inspection(20, Gap::AllKeys, true);
         coverage.abandon();
-        assert_eq!(coverage.see_survey(30, Gap::None, false), Gap::None);
+        assert_eq!(coverage.see_inspection(30, Gap::None, false), Gap::None);
         assert_eq!(coverage.see_rest(35), 10);
-        assert_eq!(coverage.see_survey(40, Gap::None, true), Gap::AllKeys);
+        assert_eq!(coverage.see_inspection(40, Gap::None, true), Gap::AllKeys);
     }
 }

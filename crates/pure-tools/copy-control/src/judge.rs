@@ -22,7 +22,7 @@ pub enum Held {
     },
 }
 
-/// The place in the stream of one shard that the destination has reached.
+/// The position in the stream of one shard that the destination has reached.
 #[derive(Clone, Debug)]
 pub struct Origin {
     /// The index of its server in a pool.
@@ -232,14 +232,14 @@ pub(crate) mod tests {
     #[test]
     fn only_a_lineage_permits_the_replacement() {
         let promoted = |last| Primary { address: 2, ..restarted(last) };
-        let stranger = Primary { lineage: Lineage::of_empty_server(), ..promoted(0) };
+        let unrelated = Primary { lineage: Lineage::of_empty_server(), ..promoted(0) };
         for (primary, expected) in [
             (restarted(50), "Replace"),
             (Primary { keys: 0, ..restarted(50) }, "Replace"),
             (restarted(49), "Keep(\"A primary of the source has restarted with older data."),
             (promoted(20), "SetAside(\"The source has lost its last writes."),
             (promoted(19), "Keep(\"A failover"),
-            (stranger, "Keep(\"The source has lost the data"),
+            (unrelated, "Keep(\"The source has lost the data"),
             (Primary { part: 1, ..restarted(50) }, "Keep(\"The source has lost the data"),
             (unknown(), "SetAside(\"Nothing shows"),
             (

@@ -8,14 +8,14 @@ mod closing;
 mod control;
 mod counters;
 mod coverage;
+mod cutover;
 mod judge;
 mod retries;
-mod switch;
 
 pub use closing::{has_let_script_write, lets_scripts_write};
 pub use control::{Action, Admission, Control, Observation, Settings};
 pub use counters::{Counters, Finding, Heard};
 pub use coverage::{Coverage, Gap};
+pub use cutover::{Cutover, CutoverPlan, CutoverStep};
 pub use judge::{Held, JudgedPermit, Origin, Primary, Ruling, judge};
 pub use retries::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
-pub use switch::{Switch, SwitchPlan, SwitchStep};

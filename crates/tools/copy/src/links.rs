@@ -45,7 +45,7 @@ impl Links {
     pub fn to(&mut self, address: &Address, access: &Access) -> Outcome<&mut Link> {
         match self.open.entry(address.to_string()) {
             Entry::Occupied(link) => Ok(link.into_mut()),
-            Entry::Vacant(place) => Ok(place.insert(Link::open(address, access, self.limit)?)),
+            Entry::Vacant(entry) => Ok(entry.insert(Link::open(address, access, self.limit)?)),
         }
     }
 

@@ -10,11 +10,11 @@ fn source(kind: Kind, lines: &str) -> Server {
 }
 
 for_each_kind! {
-    a_switch_releases_blocked_clients,
-    the_rights_in_the_manual_suffice,
+    a_cutover_releases_blocked_clients,
+    the_permissions_in_the_manual_suffice,
 }
 
-fn a_switch_releases_blocked_clients(kind: Kind) {
+fn a_cutover_releases_blocked_clients(kind: Kind) {
     let (old, new) = (source(kind, ""), Server::shoal(""));
     let copy = Copy::follow(&format!("{} {}", old.address(), new.address()));
     std::thread::scope(|scope| {
@@ -25,7 +25,7 @@ fn a_switch_releases_blocked_clients(kind: Kind) {
     });
 }
 
-fn the_rights_in_the_manual_suffice(kind: Kind) {
+fn the_permissions_in_the_manual_suffice(kind: Kind) {
     let closing = if kind == Kind::Shoal { "+destination" } else { "+config" };
     let reading = "+info +psync +replconf +scan +exists +dump +pexpiretime +select +function|list";
     let user = format!("user reader on >word ~* {reading} +client|pause +client|unpause {closing}");
@@ -77,7 +77,7 @@ fn a_frozen_replica_does_not_lengthen_the_pause() {
 
 #[test]
 #[ignore = "needs Redis"]
-fn the_way_back_takes_long_commands_and_admits_a_failure() {
+fn a_rollback_takes_long_commands_and_admits_a_failure() {
     let (old, mut new) = (source(Kind::Redis, ""), Server::shoal(""));
     let sides = format!("{} {}", old.address(), new.address());
     let plan = super::try_run(&format!("{sides} --dry-run")).unwrap();
@@ -118,7 +118,7 @@ fn the_way_back_takes_long_commands_and_admits_a_failure() {
 
 #[test]
 #[ignore = "needs Redis"]
-fn the_way_back_admits_a_key_that_has_expired_too_early() {
+fn a_rollback_admits_a_key_that_has_expired_too_early() {
     let (old, mut new) = (source(Kind::Redis, ""), Server::shoal("rdb-version-compat 10"));
     let mut copy = Copy::follow(&format!("{} {}", old.address(), new.address()));
     copy.order(&format!("switch {} --reverse", new.address()));

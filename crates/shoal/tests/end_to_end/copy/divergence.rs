@@ -20,7 +20,7 @@ fn expired_bucket() -> String {
 }
 
 #[test]
-fn a_lost_bucket_stops_a_switch_after_any_number_of_warnings() {
+fn a_lost_bucket_stops_a_cutover_after_any_number_of_warnings() {
     let source = Server::shoal("");
     let destination = Server::shoal("");
     call(&source, "SELECT 1; TS.ADD single 1 1");
@@ -107,7 +107,7 @@ fn late_commands_of_modules_are_compared_in_the_pause() {
 }
 
 #[test]
-fn a_switch_repairs_more_keys_than_it_remembers() {
+fn a_cutover_repairs_more_keys_than_it_remembers() {
     let source = Server::shoal(SOURCE_LINES);
     let destination = Server::shoal("");
     call(&source, "SET stale 1");

@@ -40,7 +40,7 @@ fn a_single_copy_needs_only_scan_and_dump() {
 }
 
 #[test]
-fn changes_arrive_without_events_and_stop_a_switch() {
+fn changes_arrive_without_events_and_stop_a_cutover() {
     let source = Server::shoal("");
     let destination = Server::shoal("");
     let copy = Copy::follow(&format!("{} {}", WITHOUT_CONFIG.before(&source), destination.address()));
@@ -108,7 +108,7 @@ fn a_lost_open_bucket_is_a_difference() {
 }
 
 #[test]
-fn a_switch_names_a_source_that_it_cannot_close() {
+fn a_cutover_names_a_source_that_it_cannot_close() {
     let source = Server::shoal(SOURCE_LINES);
     let destination = Server::shoal("");
     let service = Service {
@@ -122,7 +122,7 @@ fn a_switch_names_a_source_that_it_cannot_close() {
 }
 
 #[test]
-fn a_switch_repairs_a_large_key_that_keeps_changing() {
+fn a_cutover_repairs_a_large_key_that_keeps_changing() {
     let source = Server::shoal(SOURCE_LINES);
     let destination = Server::shoal("");
     call(&source, "SETRANGE large 300000 x");

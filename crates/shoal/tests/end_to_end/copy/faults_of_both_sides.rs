@@ -244,7 +244,7 @@ fn a_second_process_changes_nothing() {
 }
 
 #[test]
-fn a_switch_that_fails_leaves_the_source_open() {
+fn a_cutover_that_fails_leaves_the_source_open() {
     let (source, destination, arguments) = sides("", "");
     let mut copy = Copy::follow(&arguments);
     call(&source, "ACL SETUSER default -dump");

@@ -222,7 +222,7 @@ fn an_import_sets_the_keys_of_an_abandoned_one_aside() {
 }
 
 #[test]
-fn a_migration_that_changes_its_target_proves_nothing() {
+fn a_migration_that_changes_its_receiving_node_proves_nothing() {
     let source = Forwarded::start(3, 0, SOURCE_LINES);
     let destination = Server::shoal("");
     let nodes = &source.cluster.nodes;

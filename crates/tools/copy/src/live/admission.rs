@@ -55,7 +55,7 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
         (CopyState::Open, _) if !stored.is_agreed => {
             format!("Only some shards of {name} are open. `shoal copy open {name} --force` opens the others.")
         }
-        (_, CopyState::Retired) if !position.is_switching => {
+        (_, CopyState::Retired) if !position.has_cutover_intent => {
             format!("The data of the source have moved to {}. Copy from there.", source_record.peer)
         }
         (_, CopyState::Copying) => {
@@ -163,7 +163,7 @@ mod tests {
                 source: if known.is_empty() { Vec::new() } else { source(known) },
                 streams: vec![StreamPosition::default()],
                 loss: has("loss").then(String::new),
-                is_switching: has("switching"),
+                has_cutover_intent: has("switching"),
                 ..Position::default()
             };
             let facts = Facts {

@@ -46,7 +46,7 @@ pub(super) struct Batch {
     has_flush: bool,
     /// With this batch, the destination has all keys, and all writes up to this uptime of the process.
     pub reached_ms: Option<u64>,
-    /// The same for the writes that have sent an event. That suffices for a switch, which compares all keys.
+    /// The same for the writes that have sent an event. That suffices for a cutover, which compares all keys.
     pub drained_ms: Option<u64>,
     /// A transaction across the source's shards is prepared, and can still change keys.
     pub has_open_spans: bool,

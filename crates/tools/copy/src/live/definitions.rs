@@ -102,10 +102,10 @@ pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: b
 ///
 /// # Errors
 /// An index does not fit. An open destination would evict keys for it, or refuse its queries.
-pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
-    let mut is_scanning = false;
+pub(super) fn is_indexing(side: &mut Side) -> Outcome<bool> {
+    let mut is_indexing = false;
     for shard in side.serving() {
-        is_scanning |= side.at(&shard, |link| {
+        is_indexing |= side.at(&shard, |link| {
             let info = link.client.text(&["INFO", "memory", "search"])?;
             let facts = Facts::read(&info, "");
             let has = |name| info_count(&info, name) > 0;
@@ -118,7 +118,7 @@ pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
             Ok(has("search_number_of_active_indexes_indexing"))
         })?;
     }
-    Ok(is_scanning)
+    Ok(is_indexing)
 }
 
 /// Gives each primary the newest records of all, and returns them. Closed nodes do not exchange them.

@@ -16,17 +16,17 @@
 use super::admission::{Facts, Start, admit, loss_text, recovery_text};
 use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
-use super::feed::{Feed, Obstacle, Snapshots};
 use super::follower::Follower;
-use super::look::{self, SourceState};
-use super::mail::Inbox;
+use super::notes::Inbox;
 use super::notices::{Troubles, tell, warn};
 use super::position::Position;
 use super::reports::{Reporter, State};
 use super::scanning::{self, Scanning};
 use super::settings::Differences;
+use super::source_state::{self, SourceState};
+use super::streaming::{Obstacle, Snapshots, Streaming};
 use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
-use super::{ADDRESSES_MAX, CopyOptions, End, first, libraries, plan, returning, switch, way_back};
+use super::{ADDRESSES_MAX, CopyOptions, End, cutover, first, libraries, plan, returning, rollback};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
 use shoal_copy_control::{Action, Admission, Control, Fault, Held, JudgedPermit, Observation, Settings};
@@ -40,7 +40,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The time between two updates of the source's addresses, checks of its proxy file, and reports to it.
-const LOOK_MS: u64 = 1000;
+const UPKEEP_MS: u64 = 1000;
 const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
     changes without an event are missed. The cutover must therefore compare all keys, and pauses the writes for that long.";
 const UNSEEN: &str = "The source has taken writes without an event during the copy, so these can be missing. Stop the \
@@ -66,8 +66,8 @@ pub(super) struct Driver<'a> {
 /// The results that one action keeps for a later action. Each admission drops them.
 #[derive(Default)]
 struct Product {
-    /// The offsets and lineages of the primaries of the source, from [`Action::Look`].
-    look: SourceState,
+    /// The offsets and lineages of the primaries of the source, from [`Action::ReadSourceState`].
+    source_state: SourceState,
     snapshots: Option<Snapshots>,
     /// The producer of the batches that [`Action::Follow`] applies.
     supply: Option<Box<dyn Supply>>,
@@ -121,17 +121,17 @@ impl<'a> Driver<'a> {
             Action::Wait { duration_ms } => std::thread::sleep(Duration::from_millis(duration_ms)),
             Action::Resume => {
                 let is_whole = self.writer.record().state == CopyState::Following;
-                let feed =
-                    Feed::resume(&self.filter, self.directory, &self.writer.position.streams, is_whole)?;
-                self.product.supply = Some(Box::new(feed));
+                let streaming =
+                    Streaming::resume(&self.filter, self.directory, &self.writer.position.streams, is_whole)?;
+                self.product.supply = Some(Box::new(streaming));
             }
-            Action::Look => {
+            Action::ReadSourceState => {
                 if self.options.scans || self.writer.destination.is_foreign() {
-                    look::begin_streams(&mut self.source)?;
+                    source_state::begin_streams(&mut self.source)?;
                 }
-                self.product.look = SourceState::with_lineages(&mut self.source)?;
+                self.product.source_state = SourceState::with_lineages(&mut self.source)?;
                 self.source.require_chosen_primaries()?;
-                return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
+                return Ok(Continue(Observation::Primaries(self.product.source_state.primaries.clone())));
             }
             Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),
             Action::AwaitSnapshots => {
@@ -150,12 +150,15 @@ impl<'a> Driver<'a> {
     }
 
     /// Stores the loss, and returns the error that ends the copy. A verdict counts only against primaries
-    /// that are still the chosen ones, so a restart or a failover since the look leads to a new one.
+    /// that are still the chosen ones, so a restart or a failover since their state was read leads to a new
+    /// verdict.
     fn stop(&mut self, loss: String) -> Flow<Error> {
         self.source.survey()?;
         self.source.require_chosen_primaries()?;
-        let runs = |look: &SourceState| Vec::from_iter(look.primaries.iter().map(|primary| primary.run));
-        if runs(&SourceState::at(&mut self.source)?) != runs(&self.product.look) {
+        let runs = |source_state: &SourceState| {
+            Vec::from_iter(source_state.primaries.iter().map(|primary| primary.run))
+        };
+        if runs(&SourceState::at(&mut self.source)?) != runs(&self.product.source_state) {
             return Err(Halt::Changed);
         }
         let name = self.writer.name();
@@ -164,7 +167,7 @@ impl<'a> Driver<'a> {
             "Or add --continue-after-loss, which sets the data aside and follows the source. Then {recovery}"
         );
         let error = ErrorKind::Refused.error(loss_text(name, &loss, &remedy));
-        self.writer.position.record_loss(loss, &self.product.look.points);
+        self.writer.position.record_loss(loss, &self.product.source_state.points);
         self.writer.write_position()?;
         Ok(error)
     }
@@ -255,7 +258,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Decides how the copy starts, shows the plan, and claims the destination, which has `keys` keys. Also
-    /// recovers from a switch that an earlier process has not finished. Returns `None` after a dry run.
+    /// recovers from a cutover that an earlier process has not finished. Returns `None` after a dry run.
     fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
         let Self { source, writer, options, .. } = self;
         let source_record = record_of(source).unwrap_or_default();
@@ -289,7 +292,7 @@ impl<'a> Driver<'a> {
             warn(&writer.operator, "A shard of the destination has lost a part of the copy.");
         }
         if !self.has_begun {
-            writer.destination.has_redis_source = way_back::redis_version(source)?.is_some();
+            writer.destination.has_redis_source = rollback::redis_version(source)?.is_some();
         }
         self.has_begun = true;
         writer.persist(|destination| destination.claim(false))?;
@@ -297,8 +300,8 @@ impl<'a> Driver<'a> {
             settings.copy(&mut writer.destination.side, &writer.operator)?;
             self.open_settings = None;
         }
-        if writer.position.is_switching {
-            switch::recover(writer, &source.topology)?;
+        if writer.position.has_cutover_intent {
+            cutover::recover(writer, &source.topology)?;
         }
         match (&options.save_to, start) {
             (Some(directory), Start::SaveFirst) => {
@@ -337,11 +340,11 @@ impl<'a> Driver<'a> {
 
     fn replace(&mut self, permit: JudgedPermit) -> Flow {
         let snapshots = self.product.snapshots.take().ok_or(Halt::Changed)?;
-        let feed = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
-        if matches!(&feed, Err(Halt::Failed(error)) if can_pass(error)) {
+        let streaming = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
+        if matches!(&streaming, Err(Halt::Failed(error)) if can_pass(error)) {
             warn(&self.writer.operator, "The snapshots have not arrived whole, so they are taken again.");
         }
-        self.product.supply = Some(Box::new(feed?));
+        self.product.supply = Some(Box::new(streaming?));
         Ok(())
     }
 
@@ -352,7 +355,7 @@ impl<'a> Driver<'a> {
         scanning::ask_for_events(source)?.iter().for_each(|text| warn(&writer.operator, text));
         let is_whole = writer.stored.is_agreed && writer.record().state == CopyState::Following;
         let state = if is_whole { CopyState::Following } else { CopyState::Copying };
-        first::close(writer, source, filter, state, std::mem::take(&mut product.look), permit)?;
+        first::close(writer, source, filter, state, std::mem::take(&mut product.source_state), permit)?;
         let topologies = [&source.topology, &writer.destination.side.topology];
         product.supply = Some(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator)));
         Ok(())
@@ -381,7 +384,7 @@ impl<'a> Driver<'a> {
             );
             return Err(ErrorKind::Refused.error(text).into());
         }
-        self.writer.open_after_scans()?;
+        self.writer.open_after_indexing()?;
         let name = self.writer.name();
         let time = time::show(self.writer.record().time_ms);
         tell(
@@ -402,10 +405,10 @@ fn apply_batches(
 ) -> Flow<Option<End>> {
     let topology = &filter.topology;
     let began_ms = uptime_ms();
-    let mut look_ms = 0;
+    let mut upkeep_ms = 0;
     while is_endless || !follower.has_reached(began_ms) {
-        if uptime_ms() >= look_ms {
-            look_ms = uptime_ms() + LOOK_MS;
+        if uptime_ms() >= upkeep_ms {
+            upkeep_ms = uptime_ms() + UPKEEP_MS;
             if let Some(reporter) = &reporter {
                 let is_incomplete = follower.writer.position.fault.is_some();
                 reporter.update(State { reached_ms: follower.reached_ms(), is_incomplete });
@@ -421,7 +424,7 @@ fn apply_batches(
         let request = inbox.take(&follower.writer.stored.status.request);
         if is_endless
             && let Some(request) = request
-            && let Some(end) = switch::run(follower, filter, request)?
+            && let Some(end) = cutover::run(follower, filter, request)?
         {
             return Ok(Some(end));
         }

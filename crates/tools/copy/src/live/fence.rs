@@ -44,7 +44,7 @@ pub(super) struct Fence {
     missed: BTreeSet<String>,
 }
 
-/// The warning about a primary that a switch cannot close for scripts. `info` has the section `Server`.
+/// The warning about a primary that a cutover cannot close for scripts. `info` has the section `Server`.
 pub(super) fn script_warning(address: &Address, info: &str) -> Option<String> {
     (info_field(info, "shoal_version").is_none() && lets_scripts_write(version_in(info))).then(|| {
         format!(
@@ -213,7 +213,7 @@ impl Fence {
         })
     }
 
-    /// Reopens the source after a switch that has not ended. That can have begun to reverse the copy.
+    /// Reopens the source after a cutover that has not ended. That can have begun to reverse the copy.
     pub fn undo(&mut self, min_replicas: &MinReplicas) -> Outcome {
         self.reopen(min_replicas)?;
         self.unpause();

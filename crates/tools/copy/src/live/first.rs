@@ -3,12 +3,12 @@
 use super::admission::{loss_text, recovery_text};
 use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::definitions;
-use super::feed::{Feed, Snapshots};
 use super::libraries;
-use super::look::SourceState;
 use super::notices::{seconds_text, tell, warn};
 use super::plan::key_count;
 use super::position::Position;
+use super::source_state::SourceState;
+use super::streaming::{Snapshots, Streaming};
 use super::writer::Writer;
 use crate::side::Side;
 use shoal_copy_control::{JudgedPermit, Primary};
@@ -23,11 +23,11 @@ use shoal_source::{Error, ErrorKind, Outcome, count_text, size_text};
 use std::cell::Cell;
 use std::time::Duration;
 
-/// The time between two looks at a snapshot that is arriving, and between two lines of progress.
-const LOOK_TIME: Duration = Duration::from_millis(20);
+/// The time between two polls of a snapshot that is arriving, and between two lines of progress.
+const POLL_TIME: Duration = Duration::from_millis(20);
 const PROGRESS_MS: u64 = 10_000;
-/// The number of keys between two looks at the clock.
-const KEYS_PER_LOOK: u64 = 256;
+/// The number of keys between two readings of the clock.
+const KEYS_PER_CLOCK_READING: u64 = 256;
 
 /// Lets the destination save its data. It keeps them, and the copy ends, if that is impossible.
 pub(super) fn set_aside(writer: &mut Writer, source: &str, reason: &str) -> Flow {
@@ -64,13 +64,13 @@ pub(super) fn set_aside(writer: &mut Writer, source: &str, reason: &str) -> Flow
 }
 
 /// Closes the destination for this source, whose keys may then replace its own.
-/// `look` is the origin of these keys.
+/// `source_state` is the origin of these keys.
 pub(super) fn close(
     writer: &mut Writer,
     source: &Side,
     filter: &Filter,
     state: CopyState,
-    look: SourceState,
+    source_state: SourceState,
     _permit: JudgedPermit,
 ) -> Flow {
     let was_open = !writer.record().is_closed();
@@ -81,7 +81,7 @@ pub(super) fn close(
         placement: filter.topology.placement_digest(),
         ..writer.position.emptied()
     };
-    look.store_in(&mut writer.position);
+    source_state.store_in(&mut writer.position);
     if was_open {
         writer.position.own_libraries = libraries::names(&mut writer.destination.side)?;
         writer.position.own_definitions = definitions::names(&mut writer.destination.side)?;
@@ -101,7 +101,7 @@ pub(super) fn close(
 pub(super) fn receive(writer: &mut Writer, snapshots: &Snapshots) -> Outcome<Vec<Primary>> {
     let mut shown_ms = uptime_ms();
     while (snapshots.is_checked || snapshots.bytes() == 0)
-        && snapshots.files.iter().any(|file| file.is_arriving(LOOK_TIME))
+        && snapshots.files.iter().any(|file| file.is_arriving(POLL_TIME))
     {
         snapshots.check()?;
         // This keeps the claim. The next batch notices a failure.
@@ -122,14 +122,14 @@ pub(super) fn replace(
     filter: &Filter,
     snapshots: Snapshots,
     permit: JudgedPermit,
-) -> Flow<Feed> {
+) -> Flow<Streaming> {
     let began_ms = uptime_ms();
-    let look = SourceState {
-        points: snapshots.files.iter().map(|file| file.place.clone()).collect(),
+    let source_state = SourceState {
+        points: snapshots.files.iter().map(|file| file.position.clone()).collect(),
         sizes: snapshots.files.iter().map(|file| file.size.clone()).collect(),
         ..SourceState::default()
     };
-    close(writer, source, filter, CopyState::Copying, look, permit)?;
+    close(writer, source, filter, CopyState::Copying, source_state, permit)?;
     writer.destination.witnesses = writer.persist(|destination| destination.side.processes())?;
     if writer.persist(|destination| key_count(&mut destination.side))? > 0 {
         writer.write(
@@ -141,8 +141,8 @@ pub(super) fn replace(
     let sent = send(writer, filter, &snapshots);
     let Copied { keys, libraries: codes, definitions: saved, warning } = snapshots.check().and(sent)?;
     warning.iter().for_each(|text| tell(&writer.operator, &format!("Warning: {text}")));
-    let (feed, places) = snapshots.into_feed()?;
-    writer.position.streams = places;
+    let (streaming, positions) = snapshots.into_streaming()?;
+    writer.position.streams = positions;
     writer.position.points.clear();
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;
     steps.extend(codes.iter().map(|code| DestinationCommand::load_library(code)));
@@ -154,7 +154,7 @@ pub(super) fn replace(
         &writer.operator,
         &format!("Sent {} in {duration}. The changes since the snapshots follow.", count_text(keys, "key")),
     );
-    Ok(feed)
+    Ok(streaming)
 }
 
 fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copied> {
@@ -170,22 +170,24 @@ fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copi
     let functions = Vec::from_iter(snapshots.files.iter().map(|file| {
         let route = move |database, key: &[u8]| {
             keys.set(keys.get() + 1_u64);
-            if keys.get().is_multiple_of(KEYS_PER_LOOK) && uptime_ms() >= shown_ms.get() + PROGRESS_MS {
+            if keys.get().is_multiple_of(KEYS_PER_CLOCK_READING)
+                && uptime_ms() >= shown_ms.get() + PROGRESS_MS
+            {
                 tell(&writer.operator, &format!("Read {} of about {total} keys.", keys.get()));
                 shown_ms.set(uptime_ms());
             }
             // A snapshot can have hidden keys of slots that have left.
-            let is_own = !file.place.is_of_cluster || file.place.held.contains(key_slot(key));
+            let is_own = !file.position.is_of_cluster || file.position.held.contains(key_slot(key));
             let own_database = filter.database(database)?;
-            (is_own && filter.has_key(file.place.part, key)).then_some(own_database)
+            (is_own && filter.has_key(file.position.part, key)).then_some(own_database)
         };
         let left_out = move |database, key: &[u8]| {
             let is_chosen = filter.database(database).is_some() && filter.choice.has_key(key);
-            if is_chosen && filter.topology.part_of(key) != file.place.part {
+            if is_chosen && filter.topology.part_of(key) != file.position.part {
                 misplaced.set(misplaced.get() + 1);
             }
         };
-        (file.path.as_path(), || file.is_arriving(LOOK_TIME), route, left_out)
+        (file.path.as_path(), || file.is_arriving(POLL_TIME), route, left_out)
     }));
     let files = Vec::from_iter(functions.iter().map(|(path, grows, route, left_out)| Arriving {
         path,

@@ -34,7 +34,7 @@ pub(super) struct Follower<'a> {
     has_warned: bool,
     /// The number of steps so far that no expiry can have caused.
     pub writes: u64,
-    /// Only a switch collects them.
+    /// Only a cutover collects them.
     pub changed: Option<Changed>,
     written_at: Instant,
     /// The time of the last line of progress, and the number of steps since then.

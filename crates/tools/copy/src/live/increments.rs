@@ -2,7 +2,7 @@
 //!
 //! Up to 8.8, Redis sends `TS.INCRBY` and `TS.DECRBY` to its replicas as the client has written them. Without
 //! `TIMESTAMP`, the destination uses its own clock. Nothing in the stream has the right time, so the copy
-//! warns, and a switch copies these series again.
+//! warns, and a cutover copies these series again.
 
 use super::batch::DestinationCommand;
 use crate::links::version_in;

@@ -1,48 +1,48 @@
 //! `shoal copy`. `docs/development/copy.md` has the reasons behind it.
 //!
 //! ```text
-//!  shoal-copy-control ◀─▶ driver ─▶ admission, look, first: snapshots
-//!                           └─▶ follower ◀── batches ── feed and merge, or scanning
+//!  shoal-copy-control ◀─▶ driver ─▶ admission, source_state, first: snapshots
+//!                           └─▶ follower ◀── batches ── streaming and merge, or scanning
 //!                                 ├─▶ writer ─▶ destination
-//!                                 └─▶ switch ─▶ fence, verification ─▶ suspects
+//!                                 └─▶ cutover ─▶ fence, verification ─▶ suspects
 //!
 //!  scanning, verification ─▶ fetching ─▶ series
 //! ```
 
 mod admission;
 mod batch;
+mod commands;
+mod cutover;
 mod definitions;
 mod destination;
 mod driver;
-mod feed;
 mod fence;
 mod fetching;
 mod first;
 mod follower;
 mod increments;
 mod libraries;
-mod look;
-mod mail;
 mod merge;
+mod notes;
 mod notices;
-mod orders;
 mod plan;
 mod position;
 mod reports;
 mod returning;
+mod rollback;
 mod scanning;
 mod scratch;
 mod series;
 mod settings;
+mod source_state;
+mod streaming;
 mod suspects;
-mod switch;
 mod verification;
-mod way_back;
 mod writer;
 
-pub use mail::SwitchOptions;
+pub use commands::{cut_over, promote, reset};
 pub use merge::fuzz;
-pub use orders::{open, reset, switch};
+pub use notes::CutoverOptions;
 
 use crate::choice::Choice;
 use crate::pool::PoolFile;
@@ -144,12 +144,13 @@ fn reach(topology: Topology) -> Outcome<Side> {
     Ok(side)
 }
 
-/// Both sides follow each other for a moment during a switch. The one that has noted it is the destination.
+/// Both sides follow each other for a moment during a cutover. The one with its intent is the destination.
 fn is_reversed(source: &mut Side, destination: &mut Side) -> bool {
     let position =
         record_of(source).filter(|record| record.is_closed()).and_then(|record| Position::of(&record).ok());
     position.is_some_and(|position| {
         position.is_of(destination.fingerprints())
-            && (position.is_switching || record_of(destination).is_none_or(|record| !record.is_closed()))
+            && (position.has_cutover_intent
+                || record_of(destination).is_none_or(|record| !record.is_closed()))
     })
 }

@@ -5,8 +5,8 @@ use super::admission::Start;
 use super::fence::script_warning;
 use super::increments;
 use super::notices::seconds_text;
+use super::rollback;
 use super::settings::Differences;
-use super::way_back;
 use super::writer::Writer;
 use crate::choice::Choice;
 use crate::compare::CLOCKS_APART_MS;
@@ -131,7 +131,7 @@ pub(super) fn show(
     settings.show(options.copies_settings, &operator);
     warn_about_clocks(source, &mut writer.destination.side, &operator);
     if options.is_dry_run && sides[0].len() == 1 && choice.is_everything() {
-        way_back::needs(source, writer)?.iter().for_each(|text| operator.print(text));
+        rollback::needs(source, writer)?.iter().for_each(|text| operator.print(text));
     }
     operator.print(&action(start, options));
     Ok(settings)

@@ -34,17 +34,18 @@ pub(super) struct Position {
     pub choice: Choice,
     /// It is empty until the snapshots have arrived, and while the source is read with SCAN.
     pub streams: Vec<StreamPosition>,
-    /// Without streams, the data have come from these places. They cannot be continued.
+    /// Without streams, the data have come from these positions. They cannot be continued.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub points: Vec<StreamPosition>,
     pub sizes: Vec<Size>,
     /// The source lacked these data when a copy last judged it. The text describes the loss.
     pub loss: Option<String>,
-    /// A switch may have closed the source.
-    pub is_switching: bool,
-    /// That switch has made the source follow the destination.
+    /// A cutover may have closed the source.
+    #[serde(rename = "is_switching")]
+    pub has_cutover_intent: bool,
+    /// That cutover has made the source follow the destination.
     pub is_reversed: bool,
-    /// The `min-replicas-to-write` of the source before that switch.
+    /// The `min-replicas-to-write` of the source before that cutover.
     pub source_min_replicas: MinReplicas,
     /// The same for a destination that runs Redis.
     pub own_min_replicas: MinReplicas,
@@ -175,10 +176,10 @@ impl Position {
         }
     }
 
-    /// The places from which the data have come.
+    /// The positions from which the data have come.
     pub fn origins(&self) -> Vec<Origin> {
-        let places = if self.streams.is_empty() { &self.points } else { &self.streams };
-        let mut origins = Vec::from_iter(places.iter().map(|place| place.origin(&self.sizes)));
+        let streams = if self.streams.is_empty() { &self.points } else { &self.streams };
+        let mut origins = Vec::from_iter(streams.iter().map(|stream| stream.origin(&self.sizes)));
         // A slot can be between two streams, and earlier releases have stored no points.
         for size in &self.sizes {
             let own = origins.iter().filter(|origin| origin.part == size.part);
@@ -190,7 +191,7 @@ impl Position {
                     settled: 0,
                     run: size.process.run,
                     address: size.process.address,
-                    keys: places.is_empty().then_some(size.keys),
+                    keys: streams.is_empty().then_some(size.keys),
                 });
             }
         }
@@ -211,12 +212,12 @@ impl Position {
     /// writes. So its ID must never give a proof.
     pub fn record_loss(&mut self, loss: String, present: &[StreamPosition]) {
         self.loss = Some(loss);
-        for place in self.streams.iter_mut().chain(&mut self.points) {
+        for stream in self.streams.iter_mut().chain(&mut self.points) {
             if present
                 .iter()
-                .any(|end| end.replication_id == place.replication_id && end.offset < place.changed)
+                .any(|end| end.replication_id == stream.replication_id && end.offset < stream.changed)
             {
-                place.replication_id.clear();
+                stream.replication_id.clear();
             }
         }
     }
@@ -315,20 +316,21 @@ mod tests {
 
     #[test]
     fn a_stream_that_has_gone_back_is_no_origin() {
-        let place = |letter: &str, offset| StreamPosition::default().at(letter.repeat(40), offset);
-        let mut position = Position { streams: vec![place("a", 70), place("b", 70)], ..Position::default() };
-        position.record_loss(String::new(), &[place("a", 69), place("b", 70)]);
+        let stream = |letter: &str, offset| StreamPosition::default().at(letter.repeat(40), offset);
+        let mut position =
+            Position { streams: vec![stream("a", 70), stream("b", 70)], ..Position::default() };
+        position.record_loss(String::new(), &[stream("a", 69), stream("b", 70)]);
         let known = Vec::from_iter(position.origins().iter().map(|origin| origin.point.id.is_some()));
         assert_eq!(known, [false, true]);
     }
 
     #[test]
-    fn slots_without_a_place_have_an_unknown_origin() {
+    fn slots_without_a_stream_have_an_unknown_origin() {
         let slots = |text: &str| SlotRanges::parse(text.as_bytes()).unwrap();
-        let place = StreamPosition { is_of_cluster: true, held: slots("0-8"), ..StreamPosition::default() }
+        let stream = StreamPosition { is_of_cluster: true, held: slots("0-8"), ..StreamPosition::default() }
             .at("a".repeat(40), 70);
         let mut position = Position {
-            streams: vec![place],
+            streams: vec![stream],
             sizes: vec![Size { slots: slots("0-9"), keys: 5, ..Size::default() }],
             ..Position::default()
         };

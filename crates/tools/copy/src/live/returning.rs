@@ -1,9 +1,9 @@
 //! Saves the data of a former source before it becomes the destination.
 
 use super::batch::{Filter, Flow, Halt, Supply as _};
-use super::feed::Feed;
 use super::notices::tell;
 use super::position::Position;
+use super::streaming::Streaming;
 use super::writer::Writer;
 use shoal_backup::save::{self, SaveOptions, Status};
 use shoal_backup::{Storage, StorageOptions};
@@ -106,13 +106,13 @@ fn list(
     if position.streams.is_empty() {
         return Err(Halt::Lost("the copy had no place in the streams".to_owned()));
     }
-    let mut feed = Feed::resume(filter, spool, &position.streams, true)?;
+    let mut streaming = Streaming::resume(filter, spool, &position.streams, true)?;
     let began_ms = uptime_ms();
     let mut count = 0;
     let mut database = None;
     let mut changed_at = Instant::now();
     while changed_at.elapsed() < READING_LIMIT {
-        let batch = feed.next(&mut Position::default())?;
+        let batch = streaming.next(&mut Position::default())?;
         for step in &batch.steps {
             if database.replace(step.call.database) != Some(step.call.database) {
                 print(format!("SELECT {}", step.call.database))?;
@@ -121,7 +121,7 @@ fn list(
             count += 1;
             changed_at = Instant::now();
         }
-        feed.release();
+        streaming.release();
         if batch.reached_ms > Some(began_ms) {
             return Ok(count);
         }

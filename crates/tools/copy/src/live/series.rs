@@ -214,7 +214,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// The place of the result among the doubles of a rule's stored state, if the result is all that matters.
+/// The index of the result among the doubles of a rule's stored state, if the result is all that matters.
 /// `stored/rules.rs` of `shoal-timeseries` describes that form, which is the one of Redis.
 fn state_index(rule: &Rule) -> Option<usize> {
     match rule.aggregator.as_str() {

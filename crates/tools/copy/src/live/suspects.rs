@@ -1,4 +1,4 @@
-//! Finds the keys that a switch must compare or copy again.
+//! Finds the keys that a cutover must compare or copy again.
 
 use crate::choice::{Choice, Key};
 use crate::compare::differing;

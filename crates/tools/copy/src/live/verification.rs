@@ -1,4 +1,4 @@
-//! The comparisons of a switch. Each runs in another thread, while the copy follows.
+//! The comparisons of a cutover. Each runs in another thread, while the copy follows.
 
 use super::batch::Halt;
 use super::fetching::{Fetched, fetch};
@@ -27,10 +27,10 @@ const ROUNDS_MAX: usize = 5;
 const PAUSED_TIME: Duration = Duration::from_millis(200);
 const READ_TOGETHER: usize = 128;
 
-pub(super) type Switching<T = ()> = Result<T, Stop>;
+pub(super) type StepResult<T = ()> = Result<T, Stop>;
 
 pub(super) enum Stop {
-    /// The switch fails, and the copy continues.
+    /// The cutover fails, and the copy continues.
     Failed(Error),
     Halted(Halt),
 }
@@ -38,7 +38,7 @@ pub(super) enum Stop {
 /// The copy, as a comparison sees it.
 pub(super) trait Following {
     /// Applies one batch, or waits a moment.
-    fn pulse(&mut self) -> Switching;
+    fn pulse(&mut self) -> StepResult;
 
     /// The keys that batches have changed since the last call.
     fn take_changed(&mut self) -> Changed;
@@ -121,7 +121,7 @@ impl Verification {
     }
 
     /// Compares all keys under writes, and then those that have changed meanwhile.
-    pub fn prepare(&mut self, copy: &mut dyn Following) -> Switching<Prepared> {
+    pub fn prepare(&mut self, copy: &mut dyn Following) -> StepResult<Prepared> {
         copy.take_changed();
         let choice = self.choice.clone();
         let (prepared, found) = self.beside(copy, move |sides| compare_all(sides, choice))?;
@@ -147,7 +147,7 @@ impl Verification {
 
     /// The source must be paused, and the destination must have all its writes.
     /// Without `is_exact`, any changed key can differ.
-    pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
+    pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> StepResult<Verified> {
         self.take_changed(copy);
         if self.has_unknown && (!is_exact || self.doubts_modules()) {
             self.found = None;
@@ -189,7 +189,7 @@ impl Verification {
         &mut self,
         copy: &mut dyn Following,
         verified: &mut Verified,
-    ) -> Switching<Vec<Key>> {
+    ) -> StepResult<Vec<Key>> {
         let Some(mut pass) = verified.pass.take() else {
             let count = verified.different.len().min(REPAIRED_TOGETHER);
             return Ok(verified.different.drain(..count).collect());
@@ -204,7 +204,7 @@ impl Verification {
     }
 
     /// See [`suspects::cause`].
-    pub fn cause(&mut self, copy: &mut dyn Following, key: Key) -> Switching<&'static str> {
+    pub fn cause(&mut self, copy: &mut dyn Following, key: Key) -> StepResult<&'static str> {
         if self.is_mixed {
             self.beside(copy, move |sides| suspects::cause(&mut sides[0], &key))
         } else {
@@ -219,7 +219,7 @@ impl Verification {
         copy: &mut dyn Following,
         keys: Vec<Key>,
         is_to_shoal: bool,
-    ) -> Switching<Fetched> {
+    ) -> StepResult<Fetched> {
         let choice = self.choice.clone();
         self.beside(copy, move |sides| {
             let mut fetched = fetch(&mut sides[0], &choice, &keys)?;
@@ -237,7 +237,7 @@ impl Verification {
         &mut self,
         copy: &mut dyn Following,
         keys: Vec<Key>,
-    ) -> Switching<Vec<(Key, Difference)>> {
+    ) -> StepResult<Vec<(Key, Difference)>> {
         self.beside(copy, move |sides| differences(sides, &keys))
     }
 
@@ -246,7 +246,7 @@ impl Verification {
     }
 
     /// The keys that changes of these keys can have made different, although each change has arrived.
-    fn doubtful(&mut self, copy: &mut dyn Following, changed: &BTreeSet<Key>) -> Switching<BTreeSet<Key>> {
+    fn doubtful(&mut self, copy: &mut dyn Following, changed: &BTreeSet<Key>) -> StepResult<BTreeSet<Key>> {
         if !self.doubts_modules() {
             return Ok(BTreeSet::new());
         }
@@ -268,7 +268,7 @@ impl Verification {
         &mut self,
         copy: &mut dyn Following,
         work: impl FnOnce(&mut [Side; 2]) -> Outcome<T> + Send + 'static,
-    ) -> Switching<T> {
+    ) -> StepResult<T> {
         let mut sides = self.sides.take().ok_or_else(ended)?;
         let (sender, receiver) = mpsc::sync_channel(1);
         spawn("compare", move || {
@@ -289,7 +289,7 @@ impl Verification {
     }
 }
 
-/// Compares all keys. Differences of libraries are ignored, because the switch corrects them in any case.
+/// Compares all keys. Differences of libraries are ignored, because the cutover corrects them in any case.
 fn compare_all(sides: &mut [Side; 2], choice: Choice) -> Outcome<(Prepared, Found)> {
     let options = CompareOptions { choice, wait: CATCH_UP_TIME, expiry_tolerance: Duration::ZERO };
     let mut found = Found::default();

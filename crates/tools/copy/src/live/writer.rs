@@ -140,14 +140,14 @@ impl Writer {
     }
 
     /// Lets clients write when the search indexes are complete.
-    pub fn open_after_scans(&mut self) -> Flow {
-        while self.persist(Destination::await_scans)? {}
+    pub fn open_after_indexing(&mut self) -> Flow {
+        while self.persist(Destination::await_indexing)? {}
         self.open_for_clients(&[])
     }
 
     /// Lets clients write, after these last steps.
     pub fn open_for_clients(&mut self, steps: &[DestinationCommand]) -> Flow {
-        self.position.is_switching = false;
+        self.position.has_cutover_intent = false;
         self.write(steps, CopyState::Open, None)?;
         if self.destination.is_foreign() {
             let mut fence = Fence::survey(&self.destination.side.topology)?;

@@ -128,16 +128,17 @@ fn lineage_in(info: &str) -> Option<Lineage> {
 /// Waits until the node with the last copy has the recovered keys too. Otherwise a crash of their primary
 /// could lose them again, and no list would show that. Returns false if that takes too long.
 pub(super) fn await_replica(lists: &mut Side, node: &Shard, primaries: &mut Side) -> Outcome<bool> {
-    let place = |info: &str| {
+    let position = |info: &str| {
         let offset = info_field(info, "master_repl_offset")?.parse::<u64>().ok()?;
         Some((info_field(info, "master_replid")?.to_owned(), offset))
     };
-    let goals =
-        Vec::from_iter(ask_primaries(primaries, "replication")?.iter().filter_map(|(_, info)| place(info)));
+    let ends = Vec::from_iter(
+        ask_primaries(primaries, "replication")?.iter().filter_map(|(_, info)| position(info)),
+    );
     for _ in 0..REPLICA_PAUSES_MAX {
         let info = lists.at(node, |link| Ok(link.client.text(&["INFO", "replication"])?))?;
         let is_behind =
-            place(&info).is_some_and(|(id, offset)| goals.iter().any(|goal| goal.0 == id && goal.1 > offset));
+            position(&info).is_some_and(|(id, offset)| ends.iter().any(|end| end.0 == id && end.1 > offset));
         if !is_behind && info_field(&info, "master_link_status") != Some("down") {
             return Ok(true);
         }

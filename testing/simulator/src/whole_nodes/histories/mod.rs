@@ -9,10 +9,11 @@
 //! 3. A recovery undoes no confirmed write, and brings back each lost one unless it lists a conflict. See [`advice`].
 //! 4. After ordinary events, no tool or node stops, sets anything aside or lists a loss, and the newest backup has all
 //!    writes.
-//! 5. At most one side of a switch takes writes. After a switch that has failed, that is the source.
+//! 5. At most one side of a cutover takes writes. After a cutover that has failed, that is the source.
 
 mod advice;
 mod backup;
+mod cutover;
 mod disguise;
 mod events;
 mod failovers;
@@ -21,7 +22,6 @@ mod last_copies;
 mod recovery;
 mod source;
 mod standby;
-mod switch;
 #[cfg(test)]
 mod tests;
 
@@ -137,7 +137,7 @@ impl World {
             self.advice.follow(&mut self.source, &self.backups)?;
         }
         self.run_tools()?;
-        switch::run(&mut self.source)
+        cutover::run(&mut self.source)
     }
 
     fn follow_ordinary_event(&mut self) -> Result<(), String> {

@@ -25,7 +25,7 @@ pub(super) struct Standby {
 struct Process {
     control: Control,
     observation: Observation,
-    /// The last look, or the snapshots that have begun.
+    /// The last state of the source, or the snapshots that have begun.
     snapshots: Vec<Snapshot>,
 }
 
@@ -79,7 +79,7 @@ impl Standby {
             Action::Resume => Observation::Done,
             // The backlog is always too short, so that each history needs many refills.
             Action::Follow => Observation::Lost,
-            Action::Look if self.read(source) => self.primaries(),
+            Action::ReadSourceState if self.read(source) => self.primaries(),
             Action::BeginSnapshots { .. } if is_broken => Observation::Refused,
             Action::BeginSnapshots { .. } if self.read(source) => Observation::Done,
             Action::AwaitSnapshots if !is_broken => self.primaries(),
@@ -101,7 +101,7 @@ impl Standby {
                 self.process = Process::new(self.settings);
                 Observation::Failed
             }
-            Action::Look
+            Action::ReadSourceState
             | Action::BeginSnapshots { .. }
             | Action::AwaitSnapshots
             | Action::SetAside { .. } => Observation::Failed,

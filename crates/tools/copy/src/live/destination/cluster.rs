@@ -61,8 +61,8 @@ struct Work<'a> {
     step: &'a DestinationCommand,
     /// Only a step with keys of several slots, or with partners there, has one.
     plan: Option<Box<Plan>>,
-    /// The places of the replies that the plan needs.
-    places: Option<Range<usize>>,
+    /// The indexes of the replies that the plan needs.
+    reply_range: Option<Range<usize>>,
 }
 
 /// The reason why a span ends early.
@@ -130,12 +130,12 @@ impl<'a> Work<'a> {
         let follows_links = expects_partners && step.command.has(Properties::FOLLOWS_LINKS);
         let needs_plan = step.slot.is_none() || uses_unnamed_keys(step) || follows_links;
         let plan = needs_plan.then(|| Plan::new(step.command, step.call.clone())).flatten();
-        Self { step, plan: plan.map(Box::new), places: None }
+        Self { step, plan: plan.map(Box::new), reply_range: None }
     }
 
     fn feed(&mut self, replies: &[Vec<u8>]) {
-        if let Some((plan, places)) = self.plan.as_mut().zip(self.places.take()) {
-            plan.feed(replies.get(places).unwrap_or_default().to_vec());
+        if let Some((plan, reply_range)) = self.plan.as_mut().zip(self.reply_range.take()) {
+            plan.feed(replies.get(reply_range).unwrap_or_default().to_vec());
         }
     }
 }
@@ -219,11 +219,11 @@ impl Span<'_> {
         match next {
             Next::Reply(reply) => self.see_reply(&step.call.words, &reply),
             Next::Calls { calls, is_last } => {
-                work.places = (!is_last).then(|| self.calls.len()..self.calls.len() + calls.len());
+                work.reply_range = (!is_last).then(|| self.calls.len()..self.calls.len() + calls.len());
                 self.add(step, calls);
             }
         }
-        work.places.is_some()
+        work.reply_range.is_some()
     }
 
     /// Sends the calls, and returns their replies. The last ones come with the commit.

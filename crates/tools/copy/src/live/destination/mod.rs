@@ -4,21 +4,21 @@
 //! |---|---|---|
 //! | a cluster of Shoal | a span that locks all slots | at each primary |
 //! | another Shoal | MULTI and EXEC | at the primary |
-//! | one Redis, on the way back | a script | in a key |
+//! | one Redis, for a rollback | a script | in a key |
 
 mod cluster;
-mod foreign;
+mod redis;
 mod server;
 mod splitting;
 mod translation;
 
-pub(super) use foreign::{CLOSED_MIN_REPLICAS, MIN_REPLICAS, may_evict};
+pub(super) use redis::{CLOSED_MIN_REPLICAS, MIN_REPLICAS, may_evict};
 
 use super::batch::DestinationCommand;
 use super::definitions;
-use super::feed::LEASE_S;
 use super::libraries;
 use super::position::{Position, StreamPosition};
+use super::streaming::LEASE_S;
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_client::ClientError;
@@ -133,7 +133,7 @@ pub(super) fn record_of(side: &mut Side) -> Option<CopyRecord> {
     if side.topology.parts.len() != 1 {
         return None;
     }
-    let read = |link: &mut Link| status_of(link)?.map_or_else(|| Ok(foreign::status(link)?.0), Ok);
+    let read = |link: &mut Link| status_of(link)?.map_or_else(|| Ok(redis::status(link)?.0), Ok);
     side.at(&shard, read).ok().map(|status| status.record)
 }
 
@@ -266,10 +266,10 @@ impl Destination {
             let (replication_id, offset) = self.side.at(&shard, origin)?;
             Ok(StreamPosition::of_shard(&shard, true).at(replication_id, offset))
         });
-        let places = origins.collect();
+        let positions = origins.collect();
         // A server that begins a backlog gets another ID.
         self.side.survey()?;
-        places
+        positions
     }
 
     /// Lets each primary save its data in a file that stays. Returns a description of each file.
@@ -295,7 +295,7 @@ impl Destination {
     pub fn glance(&mut self) -> Outcome<Status> {
         let kind = self.kind;
         self.side.at(&first_shard(&self.side)?, |link| match kind {
-            Kind::Foreign => Ok(foreign::status(link)?.0),
+            Kind::Foreign => Ok(redis::status(link)?.0),
             _ => Status::parse(&run(link, &["DESTINATION", "STATUS"])?),
         })
     }
@@ -303,38 +303,38 @@ impl Destination {
     pub fn leave_note(&mut self, note: Note, text: &str) -> Outcome {
         let kind = self.kind;
         self.side.at(&first_shard(&self.side)?, |link| match kind {
-            Kind::Foreign => foreign::leave_note(link, note, text),
+            Kind::Foreign => redis::leave_note(link, note, text),
             _ => run(link, &["DESTINATION", note.name(), text]).map(drop),
         })
     }
 
     /// Deletes the key in which an opened Redis has the last answer.
     pub fn forget_notes(&mut self) -> Outcome {
-        if self.is_foreign() { self.side.at(&first_shard(&self.side)?, foreign::forget) } else { Ok(()) }
+        if self.is_foreign() { self.side.at(&first_shard(&self.side)?, redis::forget) } else { Ok(()) }
     }
 
     /// Checks that the destination cannot evict keys. A closed Shoal evicts nothing, but Redis would.
     pub fn require_no_eviction(&mut self) -> Outcome {
         if self.is_foreign() {
-            self.side.at(&first_shard(&self.side)?, foreign::require_no_eviction)
+            self.side.at(&first_shard(&self.side)?, redis::require_no_eviction)
         } else {
             Ok(())
         }
     }
 
-    /// See [`definitions::is_scanning`].
-    pub fn is_scanning(&mut self) -> Outcome<bool> {
-        Ok(!self.is_foreign() && definitions::is_scanning(&mut self.side)?)
+    /// See [`definitions::is_indexing`].
+    pub fn is_indexing(&mut self) -> Outcome<bool> {
+        Ok(!self.is_foreign() && definitions::is_indexing(&mut self.side)?)
     }
 
-    /// Like [`Self::is_scanning`], but waits for a moment before it returns true.
-    pub fn await_scans(&mut self) -> Outcome<bool> {
+    /// Like [`Self::is_indexing`], but waits for a moment before it returns true.
+    pub fn await_indexing(&mut self) -> Outcome<bool> {
         const PAUSE: Duration = Duration::from_millis(100);
-        let is_scanning = self.is_scanning()?;
-        if is_scanning {
+        let is_indexing = self.is_indexing()?;
+        if is_indexing {
             std::thread::sleep(PAUSE);
         }
-        Ok(is_scanning)
+        Ok(is_indexing)
     }
 
     pub fn require_database(&mut self, number: u64) -> Outcome {
@@ -375,7 +375,7 @@ impl Destination {
                 self.side.at(&shard, |link| server::apply(link, &shard, &self.witnesses, change))
             }),
             Kind::Foreign => first_shard(&self.side)
-                .and_then(|shard| self.side.at(&shard, |link| foreign::apply(link, &shard.address, change))),
+                .and_then(|shard| self.side.at(&shard, |link| redis::apply(link, &shard.address, change))),
         };
         if !matches!(result, Ok(Committed::Done { .. })) {
             // This also ends the branches of a span.

@@ -29,18 +29,19 @@ impl Recorded for Vec<u8> {
 pub fn fuzz(bytes: &[u8]) {
     let mut pieces = bytes.split(|byte| *byte == SEPARATOR);
     let record = pieces.next().and_then(CopyRecord::parse).unwrap_or_default();
-    let mut places = Position::of(&record).unwrap_or_default().streams.into_iter();
+    let mut positions = Position::of(&record).unwrap_or_default().streams.into_iter();
     let mut merger = Merger::new(whole_filter(), true);
     let mut round = Round::default();
     for stream in pieces.take(STREAMS_MAX) {
-        let place =
-            places.next().unwrap_or(StreamPosition { held: SlotRanges::all(), ..StreamPosition::default() });
+        let position = positions
+            .next()
+            .unwrap_or(StreamPosition { held: SlotRanges::all(), ..StreamPosition::default() });
         round.entries.push(Entry {
             offset: stream.len() as u64,
-            own: place.held.clone(),
+            own: position.held.clone(),
             ..Entry::default()
         });
-        merger.add_stream(place, Arc::new(stream.to_vec()));
+        merger.add_stream(position, Arc::new(stream.to_vec()));
     }
     merger.add_round(round.clone());
     merger.add_round(round);

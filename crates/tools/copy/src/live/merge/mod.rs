@@ -2,8 +2,8 @@
 //! It has no clock and no connection.
 //!
 //! The order matters if a key moves between shards, and for a span, which must reach the destination whole.
-//! A *unit* is a transaction of one stream, or a command outside of one. The *place* of a stream is the
-//! position up to which it is applied, and a *scout* reads ahead of it. A stream *holds* a slot once no other
+//! A *unit* is a transaction of one stream, or a command outside of one. The *position* of a stream is the
+//! offset up to which it is applied, and a *scout* reads ahead of it. A stream *holds* a slot once no other
 //! stream has earlier changes of that slot left.
 //!
 //! In each *round*, the copy asks all primaries for their offsets. A round begins after the previous one has
@@ -89,10 +89,10 @@ pub(super) struct Merger {
 }
 
 struct Stream {
-    place: StreamPosition,
+    position: StreamPosition,
     recorded: Arc<dyn Recorded>,
     walker: Walker,
-    /// The unit after the place, if it has had to wait.
+    /// The unit after the position, if it has had to wait.
     next: Option<Unit>,
     /// The time of the last mark.
     time_ms: u64,
@@ -119,16 +119,16 @@ pub(super) fn queue_round(rounds: &mut VecDeque<Round>, round: Round) {
 }
 
 impl Merger {
-    /// `is_whole` is false if the places are those of snapshots, or if no round has followed them yet.
+    /// `is_whole` is false if the positions are those of snapshots, or if no round has followed them yet.
     pub fn new(filter: Filter, is_whole: bool) -> Self {
         let (streams, rounds, passed) = Default::default();
         Self { filter: Arc::new(filter), streams, rounds, passed, doubtful: is_whole.then(BTreeSet::new) }
     }
 
-    pub fn add_stream(&mut self, place: StreamPosition, recorded: Arc<dyn Recorded>) {
-        let walker = Walker::new(&recorded, &self.filter, &place);
+    pub fn add_stream(&mut self, position: StreamPosition, recorded: Arc<dyn Recorded>) {
+        let walker = Walker::new(&recorded, &self.filter, &position);
         self.streams.push(Stream {
-            place,
+            position,
             recorded,
             walker,
             next: None,
@@ -145,7 +145,7 @@ impl Merger {
             // A stream can end before marks that an earlier round has.
             entry.offset = entry.offset.max(self.rounds.back().map_or(0, |last| last.offset(index)));
             // The ID of a successor is valid for the earlier offsets too.
-            stream.place.replication_id.clone_from(&entry.replication_id);
+            stream.position.replication_id.clone_from(&entry.replication_id);
         }
         queue_round(&mut self.rounds, round);
     }
@@ -156,12 +156,12 @@ impl Merger {
     /// Later bytes of the old primary were applied.
     pub fn cut(&mut self, index: usize, offset: u64) -> Flow {
         let stream = &mut self.streams[index];
-        if stream.place.offset > offset {
+        if stream.position.offset > offset {
             return Err(Halt::Lost(
                 "a failover or a restart of the source has undone the end of the copied stream".to_owned(),
             ));
         }
-        stream.walker = Walker::new(&stream.recorded, &self.filter, &stream.place);
+        stream.walker = Walker::new(&stream.recorded, &self.filter, &stream.position);
         stream.next = None;
         stream.keys = None;
         stream.spans = None;
@@ -172,7 +172,8 @@ impl Merger {
     pub fn next_batch(&mut self, is_full: impl Fn(&Batch) -> bool) -> Flow<Batch> {
         let mut batch = Batch::default();
         while self.rounds.len() > 1 && !is_full(&batch) {
-            let is_behind = |index: &usize| self.streams[*index].place.offset < self.rounds[0].offset(*index);
+            let is_behind =
+                |index: &usize| self.streams[*index].position.offset < self.rounds[0].offset(*index);
             // After an outage, a round is long. The marks then keep the streams side by side.
             match (0..self.streams.len()).filter(is_behind).min_by_key(|&index| self.streams[index].time_ms) {
                 None => self.pass_round(&mut batch)?,
@@ -180,7 +181,8 @@ impl Merger {
                 Some(_) => break,
             }
         }
-        batch.has_open_spans = self.streams.iter().any(|stream| stream.place.open != stream.place.early);
+        batch.has_open_spans =
+            self.streams.iter().any(|stream| stream.position.open != stream.position.early);
         Ok(batch)
     }
 
@@ -192,11 +194,11 @@ impl Merger {
             .iter()
             .enumerate()
             .filter(|(index, _)| entry(*index).is_none_or(|entry| !entry.is_last));
-        position.streams = going.map(|(_, stream)| stream.place.clone()).collect();
+        position.streams = going.map(|(_, stream)| stream.position.clone()).collect();
         if let Some(round) = &self.passed {
-            let size = |(stream, entry): (&Stream, &Entry)| entry.size(stream.place.part);
+            let size = |(stream, entry): (&Stream, &Entry)| entry.size(stream.position.part);
             let serves =
-                |(stream, entry): &(&Stream, &Entry)| !stream.place.is_of_cluster || !entry.own.is_empty();
+                |(stream, entry): &(&Stream, &Entry)| !stream.position.is_of_cluster || !entry.own.is_empty();
             position.sizes = self.streams.iter().zip(&round.entries).filter(serves).map(size).collect();
             position.source.clone_from(&round.source);
         }
@@ -204,7 +206,7 @@ impl Merger {
 
     /// The applied offset of each stream.
     pub fn offsets(&self) -> impl Iterator<Item = u64> {
-        self.streams.iter().map(|stream| stream.place.offset)
+        self.streams.iter().map(|stream| stream.position.offset)
     }
 
     /// Applies the next unit of a stream, or one that it waits for.
@@ -237,7 +239,7 @@ impl Merger {
     }
 
     fn turn(&mut self, index: usize, unit: &mut Unit) -> Flow<Turn> {
-        if self.streams.len() == 1 || !self.streams[index].place.is_of_cluster {
+        if self.streams.len() == 1 || !self.streams[index].position.is_of_cluster {
             return Ok(Turn::Now(Vec::new()));
         }
         let horizon = self.rounds.iter().take_while(|round| round.offset(index) < unit.end).count() + 1;
@@ -246,7 +248,7 @@ impl Merger {
         }
         let turn = match unit.event {
             Some(CutEvent::Decided(id)) => self.turn_of_decision(index, id, unit.branches, horizon)?,
-            Some(CutEvent::Ended(id)) if self.streams[index].place.early.contains(&span_key(id)) => {
+            Some(CutEvent::Ended(id)) if self.streams[index].position.early.contains(&span_key(id)) => {
                 unit.steps.clear();
                 Turn::Now(Vec::new())
             }
@@ -273,7 +275,7 @@ impl Merger {
 
     /// A branch that is neither open nor ahead was in the snapshot of its shard.
     fn turn_of_decision(&mut self, home: usize, id: SpanId, count: usize, horizon: usize) -> Flow<Turn> {
-        let is_open = |index: &usize| self.streams[*index].place.open.contains(&span_key(id));
+        let is_open = |index: &usize| self.streams[*index].position.open.contains(&span_key(id));
         let open = Vec::from_iter((0..self.streams.len()).filter(is_open));
         if open.len() < count
             && let Some(other) = self.search(home, CutEvent::Prepared(id), horizon)?
@@ -320,7 +322,7 @@ impl Merger {
         horizon: usize,
     ) -> Flow<Option<usize>> {
         for step in steps {
-            if !arrives && step.slot.is_none_or(|slot| self.streams[own].place.held.contains(slot)) {
+            if !arrives && step.slot.is_none_or(|slot| self.streams[own].position.held.contains(slot)) {
                 continue;
             }
             for (_, key) in step.keys() {
@@ -359,9 +361,9 @@ impl Merger {
         is_meant: fn(bool) -> bool,
     ) -> Flow<Option<usize>> {
         for (index, stream) in self.streams.iter_mut().enumerate().filter(|(index, _)| *index != own) {
-            let place = stream.place.offset;
+            let position = stream.position.offset;
             let end = self.rounds[horizon].offset(index);
-            if stream.key_scout(&self.filter).changes(key, place, end)?.any(is_meant) {
+            if stream.key_scout(&self.filter).changes(key, position, end)?.any(is_meant) {
                 return Ok(Some(index));
             }
         }
@@ -375,7 +377,7 @@ impl Merger {
         branches: Vec<(usize, Vec<DestinationCommand>)>,
         batch: &mut Batch,
     ) -> Flow {
-        let has_unmarked = || self.streams.iter().any(|stream| stream.place.counted.marked.is_none());
+        let has_unmarked = || self.streams.iter().any(|stream| stream.position.counted.marked.is_none());
         match (unit.halt.take(), unit.kind) {
             (Some(halt), _) => return Err(halt),
             (_, Kind::Flush) if self.streams.len() > 1 => {
@@ -388,11 +390,11 @@ impl Merger {
             _ => {}
         }
         for (other, steps) in branches {
-            let place = &mut self.streams[other].place;
+            let position = &mut self.streams[other].position;
             if let Some(CutEvent::Decided(id)) = unit.event {
-                place.early.insert(span_key(id));
+                position.early.insert(span_key(id));
             }
-            add_steps(place, steps, batch);
+            add_steps(position, steps, batch);
         }
         self.streams[index].pass(unit, batch);
         Ok(())
@@ -400,11 +402,11 @@ impl Merger {
 
     /// All streams have reached the first round.
     fn pass_round(&mut self, batch: &mut Batch) -> Flow {
-        for (index, Stream { place, .. }) in self.streams.iter().enumerate() {
+        for (index, Stream { position, .. }) in self.streams.iter().enumerate() {
             let entries = || self.rounds.iter().filter_map(|round| round.entries.get(index));
             let is_there =
                 |slot| entries().any(|entry| entry.own.contains(slot) || entry.importing.contains(slot));
-            if !place.arriving.iter().all(is_there) {
+            if !position.arriving.iter().all(is_there) {
                 return Err(Halt::Lost(
                     "a slot of the source has left a shard while it was arriving there".to_owned(),
                 ));
@@ -413,16 +415,16 @@ impl Merger {
         let Some(round) = self.rounds.pop_front() else { return Ok(()) };
         (0..round.entries.len()).for_each(|index| self.hand_over(index, &round));
         for stream in &mut self.streams {
-            stream.keys.take_if(|scout| scout.offset() <= stream.place.offset);
-            stream.keys.iter_mut().for_each(|scout| scout.pass(stream.place.offset));
+            stream.keys.take_if(|scout| scout.offset() <= stream.position.offset);
+            stream.keys.iter_mut().for_each(|scout| scout.pass(stream.position.offset));
             stream.age(round.at_ms);
         }
         self.streams
             .iter_mut()
             .zip(&round.entries)
-            .for_each(|(stream, entry)| stream.place.process = entry.process);
+            .for_each(|(stream, entry)| stream.position.process = entry.process);
         let open =
-            || self.streams.iter().flat_map(|stream| stream.place.open.difference(&stream.place.early));
+            || self.streams.iter().flat_map(|stream| stream.position.open.difference(&stream.position.early));
         let doubtful = self.doubtful.get_or_insert_with(|| open().copied().collect());
         doubtful.retain(|id| open().any(|other| other == id));
         batch.reached_ms = doubtful.is_empty().then_some(round.at_ms);
@@ -433,21 +435,21 @@ impl Merger {
     /// Lets a stream hold the slots that only its primary has claimed.
     /// Their old owners have no changes of them after this round.
     fn hand_over(&mut self, index: usize, round: &Round) {
-        let place = &self.streams[index].place;
-        let mut gained = place.counted.owned(&round.entries[index].own.minus(&place.held));
+        let position = &self.streams[index].position;
+        let mut gained = position.counted.owned(&round.entries[index].own.minus(&position.held));
         if gained.is_empty() {
             return;
         }
         for (_, other) in round.entries.iter().enumerate().filter(|(other, _)| *other != index) {
             gained = gained.minus(&other.own);
         }
-        self.streams.iter_mut().for_each(|stream| stream.place.held = stream.place.held.minus(&gained));
-        let place = &mut self.streams[index].place;
+        self.streams.iter_mut().for_each(|stream| stream.position.held = stream.position.held.minus(&gained));
+        let position = &mut self.streams[index].position;
         if !gained.is_empty() {
-            place.changed = place.offset;
+            position.changed = position.offset;
         }
-        place.held.add(&gained);
-        place.arriving = place.arriving.minus(&gained);
+        position.held.add(&gained);
+        position.arriving = position.arriving.minus(&gained);
     }
 }
 
@@ -460,58 +462,58 @@ impl Round {
 impl Stream {
     /// Advances the position past a unit.
     fn pass(&mut self, unit: Unit, batch: &mut Batch) {
-        let place = &mut self.place;
-        place.offset = unit.end;
-        place.database = unit.database;
-        place.changed = if unit.steps.is_empty() { place.changed } else { unit.end };
+        let position = &mut self.position;
+        position.offset = unit.end;
+        position.database = unit.database;
+        position.changed = if unit.steps.is_empty() { position.changed } else { unit.end };
         self.time_ms = unit.time_ms.unwrap_or(self.time_ms);
         if let Some(counted) = unit.counted {
-            place.held = counted.owned(&place.held);
-            place.counted = *counted;
+            position.held = counted.owned(&position.held);
+            position.counted = *counted;
         }
         if unit.kind == Kind::Arrival {
             // A slot that returns must not overtake the shard that had it meanwhile.
-            place.held = place.held.minus(&unit.steps.iter().filter_map(|step| step.slot).collect());
+            position.held = position.held.minus(&unit.steps.iter().filter_map(|step| step.slot).collect());
         }
         match unit.event {
-            Some(CutEvent::Prepared(id)) => _ = place.open.insert(span_key(id)),
+            Some(CutEvent::Prepared(id)) => _ = position.open.insert(span_key(id)),
             Some(CutEvent::Ended(id)) => {
-                place.open.remove(&span_key(id));
-                place.early.remove(&span_key(id));
+                position.open.remove(&span_key(id));
+                position.early.remove(&span_key(id));
             }
             _ => {}
         }
         self.spans.iter_mut().zip(unit.event).for_each(|(scout, event)| scout.pass(event));
-        add_steps(place, unit.steps, batch);
+        add_steps(position, unit.steps, batch);
     }
 
     /// Updates `changed_earlier`, the offset of the last change that is too old for a usual failover to undo.
     fn age(&mut self, at_ms: u64) {
-        let (since_ms, changed) = *self.changed_at.get_or_insert((at_ms, self.place.changed));
+        let (since_ms, changed) = *self.changed_at.get_or_insert((at_ms, self.position.changed));
         if at_ms >= since_ms + UNDOABLE_MS {
-            self.place.changed_earlier = changed;
-            self.changed_at = Some((at_ms, self.place.changed));
+            self.position.changed_earlier = changed;
+            self.changed_at = Some((at_ms, self.position.changed));
         }
     }
 
     fn key_scout(&mut self, filter: &Arc<Filter>) -> &mut KeyScout {
-        self.keys.take_if(|scout| scout.offset() < self.place.offset);
-        self.keys.get_or_insert_with(|| KeyScout::new(Walker::new(&self.recorded, filter, &self.place)))
+        self.keys.take_if(|scout| scout.offset() < self.position.offset);
+        self.keys.get_or_insert_with(|| KeyScout::new(Walker::new(&self.recorded, filter, &self.position)))
     }
 
     fn span_scout(&mut self, filter: &Arc<Filter>) -> &mut SpanScout {
-        self.spans.take_if(|scout| scout.offset() < self.place.offset);
-        self.spans.get_or_insert_with(|| SpanScout::new(Walker::new(&self.recorded, filter, &self.place)))
+        self.spans.take_if(|scout| scout.offset() < self.position.offset);
+        self.spans.get_or_insert_with(|| SpanScout::new(Walker::new(&self.recorded, filter, &self.position)))
     }
 }
 
-fn add_steps(place: &mut StreamPosition, mut steps: Vec<DestinationCommand>, batch: &mut Batch) {
-    if place.is_of_cluster {
+fn add_steps(position: &mut StreamPosition, mut steps: Vec<DestinationCommand>, batch: &mut Batch) {
+    if position.is_of_cluster {
         // A node without slots deletes and loads libraries while it joins.
-        steps.retain(|step| !(step.is_of_library() || step.is_of_definition()) || !place.held.is_empty());
-        place
+        steps.retain(|step| !(step.is_of_library() || step.is_of_definition()) || !position.held.is_empty());
+        position
             .arriving
-            .extend(steps.iter().filter_map(|step| step.slot).filter(|slot| !place.held.contains(*slot)));
+            .extend(steps.iter().filter_map(|step| step.slot).filter(|slot| !position.held.contains(*slot)));
     }
     batch.add(steps);
 }

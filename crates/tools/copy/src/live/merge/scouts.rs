@@ -1,4 +1,4 @@
-//! Reads a stream ahead of its place, to find the changes that belong to those of another stream.
+//! Reads a stream ahead of its position, to find the changes that belong to those of another stream.
 
 use super::walker::{Kind, Walker};
 use crate::live::batch::{DestinationCommand, Flow, Halt};
@@ -33,8 +33,9 @@ impl KeyScout {
         self.walker.offset()
     }
 
-    /// For each change of a key that ends after `place` and up to `horizon`, whether the key arrives with it.
-    pub fn changes(&mut self, key: &[u8], place: u64, horizon: u64) -> Flow<impl Iterator<Item = bool>> {
+    /// For each change of a key that ends after `applied` and up to `horizon`, whether the key arrives with
+    /// it.
+    pub fn changes(&mut self, key: &[u8], applied: u64, horizon: u64) -> Flow<impl Iterator<Item = bool>> {
         while let Some(unit) = self.walker.next(horizon)? {
             for step in &unit.steps {
                 step.for_each_key(|key| {
@@ -48,13 +49,13 @@ impl KeyScout {
             }
         }
         let hash = crc64(key);
-        let later = self.changes.range((hash, place + 1, false)..);
+        let later = self.changes.range((hash, applied + 1, false)..);
         Ok(later.take_while(move |change| change.0 == hash && change.1 <= horizon).map(|change| change.2))
     }
 
     /// Forgets the changes up to this offset.
-    pub fn pass(&mut self, place: u64) {
-        self.changes.retain(|change| change.1 > place);
+    pub fn pass(&mut self, applied: u64) {
+        self.changes.retain(|change| change.1 > applied);
     }
 }
 

@@ -72,7 +72,7 @@ fn merged(is_marked: bool, streams: &[&str]) -> String {
 }
 
 #[test]
-fn a_place_has_its_last_change_and_one_from_a_minute_before() {
+fn a_position_has_its_last_change_and_one_from_a_minute_before() {
     let mut merger = Merger::new(fuzz::whole_filter(), true);
     let tape = Arc::new(Tape::default());
     merger.add_stream(StreamPosition::default(), tape.clone());
@@ -87,8 +87,8 @@ fn a_place_has_its_last_change_and_one_from_a_minute_before() {
     merger.next_batch(Batch::is_full).unwrap();
     let mut position = Position::default();
     merger.describe(&mut position);
-    let place = &position.streams[0];
-    assert_eq!([place.changed_earlier, place.changed, place.offset], ends[1..]);
+    let stream = &position.streams[0];
+    assert_eq!([stream.changed_earlier, stream.changed, stream.offset], ends[1..]);
     assert_eq!([ends[3], ends[2]].map(|offset| merger.cut(0, offset).is_ok()), [true, false]);
 }
 

@@ -73,11 +73,11 @@ struct Sorter {
 }
 
 impl Walker {
-    /// The first unit is the one after the place.
-    pub fn new(recorded: &Arc<dyn Recorded>, filter: &Arc<Filter>, place: &StreamPosition) -> Self {
-        let &StreamPosition { part, is_of_cluster, offset, database, .. } = place;
+    /// The first unit is the one after the position.
+    pub fn new(recorded: &Arc<dyn Recorded>, filter: &Arc<Filter>, position: &StreamPosition) -> Self {
+        let &StreamPosition { part, is_of_cluster, offset, database, .. } = position;
         let filter = Arc::clone(filter);
-        let counted = place.counted.clone();
+        let counted = position.counted.clone();
         let unit = Unit::default();
         let sorter =
             Sorter { filter, part, is_of_cluster, offset, database, counted, is_in_transaction: false, unit };

@@ -65,7 +65,7 @@ pub(super) fn sends_events(link: &mut Link) -> Outcome<Option<bool>> {
 }
 
 impl Subscription {
-    /// A primary that refuses the subscription sends no events, which the surveys then notice.
+    /// A primary that refuses the subscription sends no events, which the inspections then notice.
     pub fn begin(source: &Side, shards: &[Shard]) -> Outcome<Self> {
         let mut subscription = Self::default();
         subscription.open().heard = vec![Heard::default(); shards.len()];

@@ -1,13 +1,13 @@
 //! The supply for a source that refuses PSYNC. It reads a whole key again after each of its keyspace events.
 //!
-//! A *pass* lists the keys of both sides. It repairs what a lost connection has missed. Each second, a
-//! *survey* compares the counters of the primaries with the events that have arrived. [`Coverage`] then
+//! A *pass* lists the keys of both sides. It repairs what a lost connection has missed. Each second, an
+//! *inspection* compares the counters of the primaries with the events that have arrived. [`Coverage`] then
 //! decides which keys are read again, and which time the destination may show.
 
 mod events;
 mod groups;
+mod inspection;
 mod losses;
-mod survey;
 mod warnings;
 
 pub(super) use events::ask_for_events;
@@ -16,8 +16,8 @@ use super::batch::{Batch, Flow, Halt, Supply};
 use super::definitions;
 use super::fetching::{READ_TOGETHER, fetch};
 use super::libraries;
-use super::look::SourceState;
 use super::position::{Position, StreamPosition};
+use super::source_state::SourceState;
 use crate::choice::{Choice, Key};
 use crate::questions::Existence;
 use crate::scan::{Page, Scan};
@@ -25,6 +25,7 @@ use crate::side::{Shard, Side};
 use crate::topology::Topology;
 use events::Subscription;
 use groups::GroupedStreams;
+use inspection::Answers;
 use losses::LostBuckets;
 use shoal_copy_control::{Counters, Coverage, Finding, Gap, Held, Ruling, judge};
 use shoal_manager::Operator;
@@ -32,10 +33,9 @@ use shoal_protocol::SlotRanges;
 use shoal_source::time::uptime_ms;
 use shoal_source::{ErrorKind, Outcome};
 use std::time::{Duration, Instant};
-use survey::Answers;
 use warnings::{Topic, Warnings};
 
-const SURVEY_TIME: Duration = Duration::from_secs(1);
+const INSPECTION_TIME: Duration = Duration::from_secs(1);
 /// The pause while no key has changed.
 const IDLE_PAUSE: Duration = Duration::from_millis(20);
 /// The time in which an event usually arrives.
@@ -49,7 +49,7 @@ pub(super) struct Scanning {
     choice: Choice,
     warnings: Warnings,
     lost_buckets: LostBuckets,
-    /// The primaries that have a listener, and their counters at the last survey.
+    /// The primaries that have a listener, and their counters at the last inspection.
     shards: Vec<Shard>,
     counters: Vec<Counters>,
     subscription: Subscription,
@@ -58,15 +58,15 @@ pub(super) struct Scanning {
     pass: Option<Pass>,
     grouped_streams: GroupedStreams,
     coverage: Coverage,
-    surveyed_at: Instant,
+    inspected_at: Instant,
     /// The retries of the source when the listeners began.
     retries: u64,
-    /// The number of surveys that have found writes without an event.
+    /// The number of inspections that have found writes without an event.
     unseen_writes: u64,
-    /// The number of changes of libraries and search definitions at the last survey.
+    /// The number of changes of libraries and search definitions at the last inspection.
     definition_changes: u64,
     are_definitions_due: bool,
-    /// A switch is about to compare all keys, so only events are followed.
+    /// A cutover is about to compare all keys, so only events are followed.
     is_hurried: bool,
 }
 
@@ -74,7 +74,7 @@ struct Pass {
     /// The index of the side that is listed.
     side: usize,
     scan: Scan,
-    /// The destination can lack many changes, so a switch must wait for the end of this pass.
+    /// The destination can lack many changes, so a cutover must wait for the end of this pass.
     is_required: bool,
 }
 
@@ -92,7 +92,7 @@ impl Scanning {
             pass: None,
             grouped_streams: GroupedStreams::default(),
             coverage: Coverage::default(),
-            surveyed_at: Instant::now(),
+            inspected_at: Instant::now(),
             retries: 0,
             unseen_writes: 0,
             definition_changes: 0,
@@ -111,12 +111,12 @@ impl Scanning {
     }
 
     /// Begins to read the keys again that may have changed without an event.
-    fn survey(&mut self, position: &mut Position) -> Flow {
+    fn inspect(&mut self, position: &mut Position) -> Flow {
         let began_ms = uptime_ms();
         let heard = Vec::from_iter(self.subscription.open().heard.iter().map(|heard| heard.commands));
-        let Answers { look, mut counters, lacks_events, definition_changes } =
+        let Answers { source_state, mut counters, lacks_events, definition_changes } =
             self.sides[0].persist(Answers::of)?;
-        self.advance(position, look)?;
+        self.advance(position, source_state)?;
         self.are_definitions_due |=
             std::mem::replace(&mut self.definition_changes, definition_changes) != definition_changes;
         let is_same = self.sides[0].serving() == self.shards && !self.has_gap();
@@ -130,15 +130,15 @@ impl Scanning {
             if lacks_events {
                 ask_for_events(&mut self.sides[0])?;
             }
-            let gap = self.coverage.see_survey(began_ms, finding.gap, !self.is_hurried);
+            let gap = self.coverage.see_inspection(began_ms, finding.gap, !self.is_hurried);
             self.read_again(gap);
         }
         position.source = self.sides[0].fingerprints().to_vec();
-        self.surveyed_at = Instant::now();
+        self.inspected_at = Instant::now();
         Ok(())
     }
 
-    /// Joins the findings of all primaries since the last survey.
+    /// Joins the findings of all primaries since the last inspection.
     fn examine(&self, counters: &[Counters]) -> Finding {
         let join = || {
             let mut all = Finding::default();
@@ -244,24 +244,24 @@ impl Scanning {
         Ok(())
     }
 
-    /// Moves the position to a look, if each of its streams continues there.
+    /// Moves the position to a newer state of the source, if each of its streams continues there.
     /// Slots can move between these streams.
-    fn advance(&self, position: &mut Position, mut look: SourceState) -> Flow {
+    fn advance(&self, position: &mut Position, mut source_state: SourceState) -> Flow {
         // Some services show no stream. Then only an unbroken connection proves that the data continue.
         let is_same_process = |(old, new): (&StreamPosition, &StreamPosition)| {
             old.replication_id.is_empty() && new.replication_id.is_empty() && old.process == new.process
         };
         let is_unbroken = !self.has_reconnected()
-            && position.points.len() == look.points.len()
-            && !look.points.is_empty()
-            && position.points.iter().zip(&look.points).all(is_same_process);
-        look.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
+            && position.points.len() == source_state.points.len()
+            && !source_state.points.is_empty()
+            && position.points.iter().zip(&source_state.points).all(is_same_process);
+        source_state.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
         if !is_unbroken
-            && !matches!(judge(&Held::Data(position.origins()), &look.primaries), Ruling::Replace(_))
+            && !matches!(judge(&Held::Data(position.origins()), &source_state.primaries), Ruling::Replace(_))
         {
             return Err(Halt::Lost("a primary of the source has another stream now".to_owned()));
         }
-        look.store_in(position);
+        source_state.store_in(position);
         Ok(())
     }
 }
@@ -269,8 +269,8 @@ impl Scanning {
 impl Supply for Scanning {
     fn next(&mut self, position: &mut Position) -> Flow<Batch> {
         let mut batch = Batch::default();
-        if self.shards.is_empty() || self.surveyed_at.elapsed() >= SURVEY_TIME || self.has_gap() {
-            self.survey(position)?;
+        if self.shards.is_empty() || self.inspected_at.elapsed() >= INSPECTION_TIME || self.has_gap() {
+            self.inspect(position)?;
         }
         if std::mem::take(&mut self.are_definitions_due) {
             self.sides[1].persist(Side::survey)?;
@@ -292,11 +292,12 @@ impl Supply for Scanning {
             }
         }
         if !batch.steps.is_empty() {
-            let look = self.sides[0].persist(SourceState::at)?;
-            self.advance(position, look)?;
+            let source_state = self.sides[0].persist(SourceState::at)?;
+            self.advance(position, source_state)?;
         }
         if self.has_reconnected() {
-            // These keys can have come from several processes. The pass of the next survey reads them again.
+            // These keys can have come from several processes. The pass of the next inspection reads them
+            // again.
             return Ok(Batch::default());
         }
         position.lost_bucket = self.lost_buckets.description();
@@ -321,9 +322,9 @@ impl Supply for Scanning {
     fn unseen_writes(&mut self, position: &mut Position) -> Flow<u64> {
         // The caller ends the copy, so a further pass would be useless.
         let was_hurried = std::mem::replace(&mut self.is_hurried, true);
-        let surveyed = self.survey(position);
+        let inspected = self.inspect(position);
         self.is_hurried = was_hurried;
-        surveyed.map(|()| self.unseen_writes)
+        inspected.map(|()| self.unseen_writes)
     }
 
     fn blindness(&self) -> Option<String> {

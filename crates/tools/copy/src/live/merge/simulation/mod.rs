@@ -25,7 +25,7 @@ struct World {
     data: Data,
     position: String,
     is_whole: bool,
-    /// The shards whose snapshots are still missing, and the places of the others.
+    /// The shards whose snapshots are still missing, and the positions of the others.
     snapshots: Option<(usize, Vec<StreamPosition>)>,
     /// The round that is being read. Each shard gives its slots first, and its offset in a later step.
     probing: Option<(Round, Vec<u8>)>,
@@ -115,7 +115,7 @@ impl World {
             self.readers.fail_over(index);
             self.probing = None;
             let position: Position = serde_json::from_str(&self.position).unwrap_or_default();
-            let is_behind = position.streams.get(index).is_none_or(|place| place.offset <= offset);
+            let is_behind = position.streams.get(index).is_none_or(|stream| stream.offset <= offset);
             if self.snapshots.is_some()
                 || !self.merger.as_mut().map_or(is_behind, |merger| merger.cut(index, offset).is_ok())
             {
@@ -134,16 +134,16 @@ impl World {
     }
 
     fn take_snapshot(&mut self) {
-        let Some((index, places)) = self.snapshots.as_mut() else { return };
-        let Some((place, data)) = self.source.snapshot(*index) else { return };
+        let Some((index, positions)) = self.snapshots.as_mut() else { return };
+        let Some((position, data)) = self.source.snapshot(*index) else { return };
         if *index == 0 {
             self.data.clear();
         }
         self.data.extend(data);
-        places.push(place);
+        positions.push(position);
         *index += 1;
         if *index == self.source.shard_count() {
-            self.position = Position { streams: std::mem::take(places), ..Position::default() }.text();
+            self.position = Position { streams: std::mem::take(positions), ..Position::default() }.text();
             self.snapshots = None;
             self.resume();
         }
@@ -156,7 +156,7 @@ impl World {
             .streams
             .into_iter()
             .enumerate()
-            .for_each(|(index, place)| merger.add_stream(place, self.source.tape(index)));
+            .for_each(|(index, position)| merger.add_stream(position, self.source.tape(index)));
         self.merger = Some(merger);
         self.readers = Readers::new(self.source.shard_count());
     }

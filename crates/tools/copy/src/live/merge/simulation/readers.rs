@@ -1,7 +1,7 @@
 //! Runs the shipped assignment of readers as the watcher does. Connections break, attempts fail, and
 //! primaries change.
 
-use crate::live::feed::RETRY_RULES;
+use crate::live::streaming::RETRY_RULES;
 use shoal_state_machine::Rng;
 use shoal_stream::{Action, Assignment, Ending, ReaderId};
 

@@ -168,10 +168,10 @@ impl Source {
     pub fn snapshot(&self, index: usize) -> Option<(StreamPosition, Data)> {
         let Shard { tape, data, holding, .. } = &self.shards[index];
         let is_prepared = |span: &&Span| {
-            let place = span.parts.iter().skip(1).position(|(tag, _)| self.owners[*tag].0 == index);
-            place.is_some_and(|place| (place + 1..=place + span.parts.len()).contains(&span.stage))
+            let rank = span.parts.iter().skip(1).position(|(tag, _)| self.owners[*tag].0 == index);
+            rank.is_some_and(|rank| (rank + 1..=rank + span.parts.len()).contains(&span.stage))
         };
-        let place = StreamPosition {
+        let position = StreamPosition {
             is_of_cluster: true,
             offset: tape.end(),
             counted: Counted { marked: self.is_marked.then(|| holding.clone()), ..Counted::default() },
@@ -179,7 +179,7 @@ impl Source {
             open: self.spans.iter().filter(is_prepared).map(|span| span_key(span.id)).collect(),
             ..StreamPosition::default()
         };
-        (self.moves.is_empty() && self.doomed.is_none()).then(|| (place, data.clone()))
+        (self.moves.is_empty() && self.doomed.is_none()).then(|| (position, data.clone()))
     }
 
     /// `reached_ms` is the time up to which the copy has the writes, or `None` while it takes snapshots.
@@ -319,10 +319,10 @@ impl Source {
     }
 
     fn continue_move(&mut self) {
-        let place = self.rng.index(self.moves.len());
-        let Move { tag, from, to, is_whole, .. } = self.moves[place];
+        let chosen = self.rng.index(self.moves.len());
+        let Move { tag, from, to, is_whole, .. } = self.moves[chosen];
         let slot = SlotRanges::one(slot_of(tag));
-        let stage = self.moves[place].stages[0];
+        let stage = self.moves[chosen].stages[0];
         let keys = keys_of(&self.shards[from].data, tag);
         if let Some(key) = self.shards[from].migrating.take_if(|key| keys.contains(key)) {
             return self.run(from, &[format!("DEL {key}")], None);
@@ -373,7 +373,7 @@ impl Source {
                 self.owners[tag].1 = Some(self.now_ms);
             }
         }
-        self.moves[place].stages.pop_front();
+        self.moves[chosen].stages.pop_front();
         self.moves.retain(|one| !one.stages.is_empty());
     }
 

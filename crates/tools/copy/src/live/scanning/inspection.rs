@@ -2,7 +2,7 @@
 
 use super::events::sends_events;
 use crate::links::Link;
-use crate::live::look::SourceState;
+use crate::live::source_state::SourceState;
 use crate::side::Side;
 use shoal_copy_control::Counters;
 use shoal_manager::definitions::is_change;
@@ -19,10 +19,10 @@ const DEFINITION_CHANGES: [&str; 6] = [
     "ft._shard|change",
 ];
 
-/// The answers of the primaries in one survey.
+/// The answers of the primaries in one inspection.
 #[derive(Default)]
 pub(super) struct Answers {
-    pub look: SourceState,
+    pub source_state: SourceState,
     /// In the order of the serving primaries.
     pub counters: Vec<Counters>,
     /// A primary shows that some of its events are off.
@@ -32,11 +32,11 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// After a failure, all questions must be asked again. Otherwise `look` could describe a process that has
-    /// ended.
+    /// After a failure, all questions must be asked again. Otherwise `source_state` could describe a process
+    /// that has ended.
     pub fn of(source: &mut Side) -> Outcome<Self> {
         source.survey()?;
-        let mut answers = Self { look: SourceState::at(source)?, ..Self::default() };
+        let mut answers = Self { source_state: SourceState::at(source)?, ..Self::default() };
         for shard in source.serving() {
             source.at(&shard, |link| answers.add(link))?;
         }

@@ -5,7 +5,7 @@
 //! finds the note can reopen the source.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SwitchStep {
+pub enum CutoverStep {
     /// Refuses what cannot work, before anything changes.
     Check,
     /// Compares all keys, while the source still takes writes.
@@ -37,27 +37,27 @@ pub enum SwitchStep {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct SwitchPlan {
+pub struct CutoverPlan {
     /// False if the user has stopped the writers.
     pub closes_source: bool,
     pub reverses: bool,
 }
 
 #[derive(Debug)]
-pub struct Switch {
+pub struct Cutover {
     /// The steps that are left, the present one last.
-    steps: Vec<SwitchStep>,
+    steps: Vec<CutoverStep>,
     is_noted: bool,
 }
 
-impl Switch {
-    pub fn new(plan: SwitchPlan) -> Self {
-        use SwitchStep::*;
+impl Cutover {
+    pub fn new(plan: CutoverPlan) -> Self {
+        use CutoverStep::*;
         let all = [
             Check, Compare, Survey, CatchUp, Note, Pause, Drain, Verify, Close, LastDrain, Confirm, Reverse,
             Open,
         ];
-        let is_needed = |step: &SwitchStep| match step {
+        let is_needed = |step: &CutoverStep| match step {
             Survey | Note | Pause | Close => plan.closes_source,
             Reverse => plan.reverses,
             _ => true,
@@ -65,25 +65,25 @@ impl Switch {
         Self { steps: all.into_iter().filter(is_needed).rev().collect(), is_noted: false }
     }
 
-    /// The rest of a switch whose note a closed destination has.
+    /// The rest of a cutover whose note a closed destination has.
     pub fn interrupted() -> Self {
-        Self { steps: vec![SwitchStep::Forget, SwitchStep::Reopen], is_noted: false }
+        Self { steps: vec![CutoverStep::Forget, CutoverStep::Reopen], is_noted: false }
     }
 
     /// `None` after the end.
-    pub fn step(&self) -> Option<SwitchStep> {
+    pub fn step(&self) -> Option<CutoverStep> {
         self.steps.last().copied()
     }
 
     pub fn succeed(&mut self) {
-        self.is_noted |= self.steps.pop() == Some(SwitchStep::Note);
+        self.is_noted |= self.steps.pop() == Some(CutoverStep::Note);
     }
 
     /// The present step has failed, but may have had its effect.
     pub fn fail(&mut self) {
         // Only the destination knows whether it has opened.
         // So the source stays closed until the record is read again.
-        if self.is_noted && self.step() != Some(SwitchStep::Open) {
+        if self.is_noted && self.step() != Some(CutoverStep::Open) {
             *self = Self::interrupted();
         } else {
             self.steps.clear();
@@ -93,16 +93,16 @@ impl Switch {
 
 #[cfg(test)]
 mod tests {
-    use super::SwitchStep::*;
+    use super::CutoverStep::*;
     use super::*;
 
     /// The steps that follow the first of these failures.
-    fn steps_after(closes_source: bool, failing: &[SwitchStep]) -> Vec<SwitchStep> {
-        let mut switch = Switch::new(SwitchPlan { closes_source, reverses: true });
+    fn steps_after(closes_source: bool, failing: &[CutoverStep]) -> Vec<CutoverStep> {
+        let mut cutover = Cutover::new(CutoverPlan { closes_source, reverses: true });
         let mut steps = Vec::new();
-        while let Some(step) = switch.step() {
+        while let Some(step) = cutover.step() {
             steps.push(step);
-            if failing.contains(&step) { switch.fail() } else { switch.succeed() }
+            if failing.contains(&step) { cutover.fail() } else { cutover.succeed() }
         }
         steps.into_iter().skip_while(|step| *step != failing[0]).skip(1).collect()
     }

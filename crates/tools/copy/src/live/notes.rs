@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SwitchOptions {
+pub struct CutoverOptions {
     /// The source becomes the destination.
     pub reverses: bool,
     /// The user has stopped the writers, so the source stays open.
@@ -19,7 +19,7 @@ pub(super) struct Request {
     /// A counter that grows while the command waits. The request of an interrupted command does not change
     /// any more, and so is ignored.
     pub beat: u64,
-    pub options: SwitchOptions,
+    pub options: CutoverOptions,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,11 +33,11 @@ const HURRIED_ROUND_TIME: Duration = Duration::from_millis(5);
 const SURVEY_STEP: Duration = Duration::from_millis(100);
 const CALM_SURVEY_STEPS: u32 = 10;
 /// The time in which a primary with another stream may still give way to a replica with the known one.
-const STRANGER_MS: u64 = 5000;
+const UNRELATED_MS: u64 = 5000;
 /// The time between two attempts to read a primary. It does not grow, because the copy cannot continue
 /// meanwhile.
 pub(in crate::live) const RETRY_RULES: RetryRules =
-    RetryRules { pause_ms: 100, pause_max_ms: 100, memory_ms: Some(STRANGER_MS) };
+    RetryRules { pause_ms: 100, pause_max_ms: 100, memory_ms: Some(UNRELATED_MS) };
 
 pub(super) struct Watcher {
     parts: Vec<Arc<Part>>,
@@ -97,14 +97,14 @@ impl Watcher {
 
     pub fn run(mut self) {
         while let Some(mailbox) = self.mailbox.upgrade() {
-            let looked = self.look(&mailbox);
-            let is_changing = looked.is_err() || self.streams.iter().any(SourceStream::is_held);
+            let polled = self.poll(&mailbox);
+            let is_changing = polled.is_err() || self.streams.iter().any(SourceStream::is_held);
             self.parts.iter().for_each(|part| {
                 part.is_changing.store(is_changing || self.is_outdated(part), Ordering::Relaxed);
             });
             self.send_rounds(&mailbox);
             let mut mail = mailbox.open();
-            match looked {
+            match polled {
                 Ok(()) => mail.trouble = None,
                 Err(Halt::Failed(error)) => mail.trouble = Some(error.to_string()),
                 Err(halt) => {
@@ -119,7 +119,7 @@ impl Watcher {
         }
     }
 
-    fn look(&mut self, mailbox: &Mailbox) -> Flow {
+    fn poll(&mut self, mailbox: &Mailbox) -> Flow {
         let views = Vec::from_iter(self.parts.iter().map(|part| part.view()));
         let mut trouble = None;
         for (part, view) in views.iter().enumerate() {
@@ -151,7 +151,7 @@ impl Watcher {
     fn follow(&mut self, part: usize, view: &SourceView, mailbox: &Mailbox) -> Flow {
         self.report_detached(part);
         let assignment = &mut self.readers[part].assignment;
-        // These readers have lasted since the previous look.
+        // These readers have lasted since the previous poll.
         for reader in
             self.streams.iter().filter(|stream| stream.part == part).filter_map(|stream| stream.reader)
         {
@@ -162,7 +162,7 @@ impl Watcher {
             match action {
                 Action::Start { reader, index, tried_ms } => {
                     let primary = &view.primaries[index];
-                    let failure = match self.read(part, primary, tried_ms >= STRANGER_MS, mailbox) {
+                    let failure = match self.read(part, primary, tried_ms >= UNRELATED_MS, mailbox) {
                         Ok(()) => None,
                         Err(Halt::Failed(error)) => Some(error),
                         Err(halt) => return Err(halt),
@@ -296,7 +296,7 @@ impl Watcher {
         if is_importing || reading.has_open_slots() || !reading.entry.own.is_empty() {
             return Err(ErrorKind::Server.error(format!("{} has just got slots.", primary.address)).into());
         }
-        let place = StreamPosition {
+        let position = StreamPosition {
             part,
             replication_id: start.replication_id.unwrap_or_default(),
             is_of_cluster: true,
@@ -304,10 +304,10 @@ impl Watcher {
             counted: Counted { marked: start.is_marked.then(Holding::default), ..Counted::default() },
             ..StreamPosition::default()
         };
-        let mut stream = SourceStream::new(&place, &self.directory);
+        let mut stream = SourceStream::new(&position, &self.directory);
         recorder.record_into(&stream.spool);
         stream.attach(&primary.address, recorder, Reading { entry: stream.last.entry.clone(), ..reading });
-        mailbox.open().streams.push((place, Arc::clone(&stream.spool)));
+        mailbox.open().streams.push((position, Arc::clone(&stream.spool)));
         self.streams.push(stream);
         Ok(())
     }
@@ -319,7 +319,9 @@ impl Watcher {
             attached().fold(self.slots.clone(), |missing, stream| missing.minus(&stream.last.entry.own));
         let is_known = |id: &String| attached().any(|stream| stream.last.node_id == *id);
         let has_gap = self.streams.iter().any(|stream| !stream.is_of_cluster && !stream.is_attached());
-        if has_gap || !missing.is_empty() || !attached().flat_map(|stream| &stream.last.targets).all(is_known)
+        if has_gap
+            || !missing.is_empty()
+            || !attached().flat_map(|stream| &stream.last.receiving_nodes).all(is_known)
         {
             return Err(ErrorKind::Server
                 .error("A shard of the source has no primary that can be read.")

@@ -1,4 +1,4 @@
-//! A batch for one Redis or Valkey, after a switch has reversed the copy.
+//! A batch for one Redis or Valkey, after a cutover has reversed the copy.
 //!
 //! `min-replicas-to-write` closes that server. A transaction lowers it, runs the batch, and raises it again.
 //! The batch is a script, because the server would refuse to queue a write.

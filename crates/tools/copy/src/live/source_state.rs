@@ -1,7 +1,7 @@
 //! Asks the primaries of the source how far their streams are, and where their data come from.
 
-use super::feed::LEASE_S;
 use super::position::{Position, Process, Size, StreamPosition};
+use super::streaming::LEASE_S;
 use crate::databases::shows_keys;
 use crate::links::Link;
 use crate::side::{Shard, Side};
@@ -25,17 +25,17 @@ pub(super) struct SourceState {
 
 impl SourceState {
     pub fn at(source: &mut Side) -> Outcome<Self> {
-        let mut look = Self::default();
+        let mut state = Self::default();
         for shard in source.serving() {
-            source.at(&shard, |link| look.add(&shard, link))?;
+            source.at(&shard, |link| state.add(&shard, link))?;
         }
-        Ok(look)
+        Ok(state)
     }
 
     /// Also gets the whole lineages of the primaries that run Shoal.
     pub fn with_lineages(source: &mut Side) -> Outcome<Self> {
-        let mut look = Self::at(source)?;
-        for (shard, primary) in source.serving().iter().zip(&mut look.primaries) {
+        let mut state = Self::at(source)?;
+        for (shard, primary) in source.serving().iter().zip(&mut state.primaries) {
             let reply = source.at(shard, |link| Ok(link.client.call(&["INFO", "lineage"])?))?;
             let info = reply.as_text().unwrap_or_default();
             if let Some(lineage) =
@@ -44,7 +44,7 @@ impl SourceState {
                 primary.lineage = lineage;
             }
         }
-        Ok(look)
+        Ok(state)
     }
 
     /// Makes these answers the origin of the data.
@@ -67,19 +67,19 @@ impl SourceState {
             keys,
             has_past: has_past(&info),
         });
-        let mut place = StreamPosition { process, ..StreamPosition::of_shard(shard, false) };
-        if place.is_of_cluster {
+        let mut position = StreamPosition { process, ..StreamPosition::of_shard(shard, false) };
+        if position.is_of_cluster {
             // The offset says nothing about a slot that has left since the survey.
             let own = myself_in(&link.client.text(&["CLUSTER", "NODES"])?).slots;
-            place.held = place.held.intersection(&SlotRanges::from_iter(own));
-            if place.held.is_empty() {
+            position.held = position.held.intersection(&SlotRanges::from_iter(own));
+            if position.held.is_empty() {
                 return Ok(());
             }
         }
-        place.is_uncounted = info_count(&info, "repl_backlog_active") == 0;
+        position.is_uncounted = info_count(&info, "repl_backlog_active") == 0;
         let id = info_field(&info, "master_replid").unwrap_or_default().trim();
-        self.sizes.push(Size { part: shard.part, slots: place.held.clone(), keys, process });
-        self.points.push(place.at(id.to_owned(), info_count(&info, "master_repl_offset")));
+        self.sizes.push(Size { part: shard.part, slots: position.held.clone(), keys, process });
+        self.points.push(position.at(id.to_owned(), info_count(&info, "master_repl_offset")));
         Ok(())
     }
 }

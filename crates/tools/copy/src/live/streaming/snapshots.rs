@@ -1,8 +1,8 @@
-//! Takes one snapshot of each primary, and begins a feed behind them.
+//! Takes one snapshot of each primary, and begins a supply behind them.
 //!
 //! The snapshots have different times. So no slot may move between them, or a key could be in none.
 
-use super::Feed;
+use super::Streaming;
 use super::reading::Reading;
 use super::recorder::{Recorder, StreamRequest};
 use super::source_stream::SourceStream;
@@ -22,7 +22,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 pub(in crate::live) struct Snapshots {
-    feed: Feed,
+    streaming: Streaming,
     pub files: Vec<Snapshot>,
     /// Whether the snapshots are parsed while they arrive.
     pub is_checked: bool,
@@ -31,7 +31,7 @@ pub(in crate::live) struct Snapshots {
 /// The snapshot of one primary. Dropping this value deletes its file.
 pub(in crate::live) struct Snapshot {
     pub path: PathBuf,
-    pub place: StreamPosition,
+    pub position: StreamPosition,
     pub size: Size,
     has_past: bool,
     download: Option<Receiver<Outcome<Received>>>,
@@ -93,17 +93,17 @@ impl Snapshots {
         let mut recorders = Vec::new();
         for shard in &shards {
             let path = new_path().map_err(Error::of_spool)?;
-            let (place, size, download, result) = Default::default();
-            files.push(Snapshot { path: path.clone(), place, size, has_past: false, download, result });
+            let (position, size, download, result) = Default::default();
+            files.push(Snapshot { path: path.clone(), position, size, has_past: false, download, result });
             let request = StreamRequest::Snapshot { path, is_parsed: is_checked };
             recorders.push(Recorder::start(access(shard), &shard.address, request)?);
         }
         let mut streams = Vec::new();
         for ((shard, file), recorder) in shards.iter().zip(&mut files).zip(&mut recorders) {
             let start = recorder.await_start().map_err(|error| Obstacle { error, is_of_handshake: true })?;
-            let place = StreamPosition::of_shard(shard, start.is_marked);
-            file.place = place.at(start.replication_id.unwrap_or_default(), start.origin.unwrap_or(0));
-            let stream = SourceStream::new(&file.place, directory);
+            let position = StreamPosition::of_shard(shard, start.is_marked);
+            file.position = position.at(start.replication_id.unwrap_or_default(), start.origin.unwrap_or(0));
+            let stream = SourceStream::new(&file.position, directory);
             file.download = recorder.record_into(&stream.spool);
             streams.push(stream);
         }
@@ -111,17 +111,17 @@ impl Snapshots {
             shards.iter().zip(&mut files).zip(recorders).zip(&mut streams)
         {
             let reading = read(shard)?;
-            file.place.process = reading.entry.process;
+            file.position.process = reading.entry.process;
             file.has_past = reading.has_past;
             file.size = Size {
                 part: shard.part,
-                slots: file.place.held.clone(),
+                slots: file.position.held.clone(),
                 keys: reading.entry.keys,
                 process: reading.entry.process,
             };
             stream.attach(&shard.address, recorder, Reading { entry: stream.last.entry.clone(), ..reading });
         }
-        Ok(Self { feed: Feed::start(filter, directory, streams, false)?, files, is_checked })
+        Ok(Self { streaming: Streaming::start(filter, directory, streams, false)?, files, is_checked })
     }
 
     /// Fails if a download has failed. It does not wait.
@@ -141,20 +141,20 @@ impl Snapshots {
         self.files.iter().filter_map(|file| file.path.metadata().ok()).map(|metadata| metadata.len()).sum()
     }
 
-    /// Returns the feed, and the places at which it begins.
-    pub fn into_feed(mut self) -> Outcome<(Feed, Vec<StreamPosition>)> {
-        let mut places = Vec::new();
+    /// Returns the supply, and the positions at which it begins.
+    pub fn into_streaming(mut self) -> Outcome<(Streaming, Vec<StreamPosition>)> {
+        let mut positions = Vec::new();
         for file in &self.files {
             let prepared = open_records(&file.path)?
                 .into_iter()
                 .filter(|record| matches!(record, Record::Prepared { .. }));
-            places.push(StreamPosition {
+            positions.push(StreamPosition {
                 open: prepared.map(|record| span_key(record.id())).collect(),
-                ..file.place.clone()
+                ..file.position.clone()
             });
         }
-        self.feed.add_streams(places.clone());
-        Ok((self.feed, places))
+        self.streaming.add_streams(positions.clone());
+        Ok((self.streaming, positions))
     }
 }
 
@@ -176,13 +176,13 @@ impl Snapshot {
 
     fn primary(&self) -> Option<Primary> {
         let contents = self.result.get()?.as_ref().ok()?.contents.as_ref()?;
-        let id = ReplicationId::parse(self.place.replication_id.as_bytes())?;
+        let id = ReplicationId::parse(self.position.replication_id.as_bytes())?;
         Some(Primary {
-            part: self.place.part,
+            part: self.position.part,
             slots: self.size.served_slots(),
-            lineage: contents.lineage.with_stream(id, self.place.offset),
-            run: self.place.process.run,
-            address: self.place.process.address,
+            lineage: contents.lineage.with_stream(id, self.position.offset),
+            run: self.position.process.run,
+            address: self.position.process.address,
             keys: contents.keys,
             has_past: self.has_past,
         })

@@ -1,10 +1,10 @@
-//! Runs the steps of the shipped [`Switch`] that close and reopen the source. Each step can fail, and the process can end after each.
+//! Runs the steps of the shipped [`Cutover`] that close and reopen the source. Each step can fail, and the process can end after each.
 
 use super::events::Event;
 use super::source::Source;
 use crate::whole_nodes::keys::Key;
 use crate::whole_nodes::operator::Operator;
-use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
+use shoal_copy_control::{Cutover, CutoverPlan, CutoverStep};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_protocol::SlotRanges;
 
@@ -19,73 +19,72 @@ enum Destination {
     Open,
 }
 
-struct Switcher<'a> {
+struct Runner<'a> {
     source: &'a mut Source,
     destination: Destination,
-    /// The primaries that the switch closes.
+    /// The primaries that the cutover closes.
     fence: Vec<(usize, SlotRanges)>,
     sequence: u64,
 }
 
 pub(super) fn run(source: &mut Source) -> Result<(), String> {
-    let mut switcher =
-        Switcher { source, destination: Destination::Following, fence: Vec::new(), sequence: 0 };
-    let mut switch = Switch::new(SwitchPlan { closes_source: true, reverses: false });
+    let mut runner = Runner { source, destination: Destination::Following, fence: Vec::new(), sequence: 0 };
+    let mut cutover = Cutover::new(CutoverPlan { closes_source: true, reverses: false });
     for count in 0..2 * TROUBLED_STEPS {
-        let Some(step) = switch.step() else { break };
+        let Some(step) = cutover.step() else { break };
         let is_troubled = count < TROUBLED_STEPS;
-        switcher.take(step, &mut switch, is_troubled)?;
-        if switcher.destination == Destination::Open && switcher.writable_primaries() > 0 {
-            return Err("both sides of a switch take writes".to_owned());
+        runner.take(step, &mut cutover, is_troubled)?;
+        if runner.destination == Destination::Open && runner.writable_primaries() > 0 {
+            return Err("both sides of a cutover take writes".to_owned());
         }
-        let is_killed = is_troubled && switcher.source.rng().chance(1, 25);
-        if is_killed || switch.step().is_none() {
-            if switcher.destination != Destination::Noted {
+        let is_killed = is_troubled && runner.source.rng().chance(1, 25);
+        if is_killed || cutover.step().is_none() {
+            if runner.destination != Destination::Noted {
                 break;
             }
-            switch = Switch::interrupted();
-            switcher.fence = switcher.source.primaries()?;
+            cutover = Cutover::interrupted();
+            runner.fence = runner.source.primaries()?;
         }
     }
-    if switcher.destination == Destination::Open {
-        switcher.source.cluster.journal.count("finished switches", 1);
-    } else if switcher.writable_primaries() != switcher.source.primaries()?.len() {
-        return Err("the source stays closed after a switch that has failed".to_owned());
+    if runner.destination == Destination::Open {
+        runner.source.cluster.journal.count("finished switches", 1);
+    } else if runner.writable_primaries() != runner.source.primaries()?.len() {
+        return Err("the source stays closed after a cutover that has failed".to_owned());
     }
     Ok(())
 }
 
-impl Switcher<'_> {
+impl Runner<'_> {
     /// A step that fails can have had its effect.
-    fn take(&mut self, step: SwitchStep, switch: &mut Switch, is_troubled: bool) -> Result<(), String> {
+    fn take(&mut self, step: CutoverStep, cutover: &mut Cutover, is_troubled: bool) -> Result<(), String> {
         let fails = is_troubled && self.source.rng().chance(1, 25);
         let has_effect = !fails || self.source.rng().chance(1, 2);
         let result = if has_effect { self.carry_out(step) } else { Ok(()) };
-        self.source.cluster.record(|| format!("switch: {step:?}, fails: {fails}, {result:?}"));
+        self.source.cluster.record(|| format!("cutover: {step:?}, fails: {fails}, {result:?}"));
         if fails || result.is_err() {
-            switch.fail();
+            cutover.fail();
         } else {
-            switch.succeed();
+            cutover.succeed();
         }
         // Clients would take the error of a closed source for a fault, so events come only while it is open.
-        if step == SwitchStep::Survey && self.source.rng().chance(1, 3) {
+        if step == CutoverStep::Survey && self.source.rng().chance(1, 3) {
             Event::random(self.source, true).cause(self.source)?;
             self.source.settle()?;
         }
         Ok(())
     }
 
-    fn carry_out(&mut self, step: SwitchStep) -> Result<(), String> {
+    fn carry_out(&mut self, step: CutoverStep) -> Result<(), String> {
         match step {
-            SwitchStep::Survey => self.fence = self.source.primaries()?,
-            SwitchStep::Note => self.destination = Destination::Noted,
-            SwitchStep::Close => self.set_record(CopyState::Retired)?,
-            SwitchStep::Confirm if self.source.primaries()? != self.fence => {
+            CutoverStep::Survey => self.fence = self.source.primaries()?,
+            CutoverStep::Note => self.destination = Destination::Noted,
+            CutoverStep::Close => self.set_record(CopyState::Retired)?,
+            CutoverStep::Confirm if self.source.primaries()? != self.fence => {
                 return Err("the primaries have changed".to_owned());
             }
-            SwitchStep::Open => self.destination = Destination::Open,
-            SwitchStep::Reopen => self.set_record(CopyState::Open)?,
-            SwitchStep::Forget => self.destination = Destination::Following,
+            CutoverStep::Open => self.destination = Destination::Open,
+            CutoverStep::Reopen => self.set_record(CopyState::Open)?,
+            CutoverStep::Forget => self.destination = Destination::Following,
             _ => {}
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Checks that a source can follow its destination, before a switch reverses the copy.
+//! Checks that a source can follow its destination, before a cutover reverses the copy.
 
 use super::destination::may_evict;
 use super::reach;

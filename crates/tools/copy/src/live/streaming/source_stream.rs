@@ -39,24 +39,24 @@ pub(super) struct SourceStream {
 }
 
 impl SourceStream {
-    pub fn new(place: &StreamPosition, directory: &Path) -> Self {
+    pub fn new(position: &StreamPosition, directory: &Path) -> Self {
         let entry = Entry {
-            replication_id: place.replication_id.clone(),
-            offset: place.offset,
-            own: place.held.clone(),
-            importing: place.arriving.clone(),
-            process: place.process,
+            replication_id: position.replication_id.clone(),
+            offset: position.offset,
+            own: position.held.clone(),
+            importing: position.arriving.clone(),
+            process: position.process,
             ..Entry::default()
         };
         Self {
-            part: place.part,
-            is_of_cluster: place.is_of_cluster,
-            needs_marks: place.counted.marked.is_some(),
-            spool: Arc::new(Spool::new(directory, place.offset)),
+            part: position.part,
+            is_of_cluster: position.is_of_cluster,
+            needs_marks: position.counted.marked.is_some(),
+            spool: Arc::new(Spool::new(directory, position.offset)),
             last: Reading { entry, ..Reading::default() },
             address: None,
             reader: None,
-            idle_from: (place.held.is_empty() && place.arriving.is_empty()).then_some(place.offset),
+            idle_from: (position.held.is_empty() && position.arriving.is_empty()).then_some(position.offset),
             recorder: None,
             probe: None,
             held_until: None,

@@ -2,7 +2,7 @@
 
 use super::batch::{Flow, Halt};
 use super::destination::{Destination, Note, new_token};
-use super::mail::{self, Answer, Request, SwitchOptions};
+use super::notes::{self, Answer, CutoverOptions, Request};
 use super::notices::seconds_text;
 use super::plan::key_count;
 use super::position::address_in;
@@ -17,9 +17,9 @@ use shoal_source::time::{self, uptime_ms};
 use shoal_source::{Error, ErrorKind, Outcome, count_text};
 use std::time::{Duration, Instant};
 
-/// The time between two looks at the destination.
-const LOOK_TIME: Duration = Duration::from_millis(50);
-/// A copy that writes no batch for this time does not run, or is too slow for a switch.
+/// The time between two polls of the destination.
+const POLL_TIME: Duration = Duration::from_millis(50);
+/// A copy that writes no batch for this time does not run, or is too slow for a cutover.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The wait for the last answer after the destination has opened.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ const CODE_BYTES: usize = 16;
 ///
 /// # Errors
 /// The destination has stayed closed.
-pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator) -> Outcome {
+pub fn cut_over(destination: Topology, options: CutoverOptions, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     require_following(writer, "")?;
     let mut request = Request { id: new_token(), beat: 0, options };
@@ -48,11 +48,12 @@ pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator
     loop {
         request.beat += 1;
         let status = writer.persist(|destination| {
-            destination.leave_note(Note::Request, &mail::text(&request))?;
+            destination.leave_note(Note::Request, &notes::text(&request))?;
             destination.glance()
         })?;
-        let answer =
-            mail::read::<Answer>(&status.answer).filter(|answer| answer.id == request.id).unwrap_or_default();
+        let answer = notes::read::<Answer>(&status.answer)
+            .filter(|answer| answer.id == request.id)
+            .unwrap_or_default();
         answer.lines.iter().skip(shown).for_each(|line| operator.print(line));
         shown = if answer.id == request.id { answer.lines.len() } else { shown };
         if status.record.sequence != last.0 {
@@ -81,18 +82,18 @@ pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator
             }
             None => {}
         }
-        std::thread::sleep(LOOK_TIME);
+        std::thread::sleep(POLL_TIME);
     }
 }
 
-/// Ends the switch of a silent copy, so that it cannot finish later.
+/// Ends the cutover of a silent copy, so that it cannot finish later.
 /// Returns `Ok` only if it has just opened the destination.
 fn withdraw(writer: &mut Writer) -> Outcome {
     writer.persist(|destination| {
         destination.leave_note(Note::Request, "").and_then(|()| destination.claim(true))
     })?;
     writer.read()?;
-    let state = match writer.position.is_switching {
+    let state = match writer.position.has_cutover_intent {
         _ if !writer.record().is_closed() => return Ok(()),
         true => "The source may be closed. The copy reopens it as soon as it can.",
         false => "Nothing was changed.",
@@ -104,11 +105,11 @@ fn withdraw(writer: &mut Writer) -> Outcome {
     )))
 }
 
-/// Opens a destination without its source.
+/// Promotes a standby: opens the destination without its source.
 ///
 /// # Errors
 /// Without `is_forced`, the source must be silent and the data complete.
-pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outcome {
+pub fn promote(destination: Topology, is_forced: bool, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     if !writer.record().is_closed() && writer.stored.is_agreed {
         operator.print(&format!("{} is open already.", writer.name()));
@@ -119,7 +120,7 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
         require_whole(writer, advice)?;
         // The source is lost, so the clients must not wait for a scan.
         if writer
-            .persist(Destination::is_scanning)
+            .persist(Destination::is_indexing)
             .map_err(|error| error.reworded(|text| text.to_owned() + advice))?
         {
             operator.print("The search indexes are still being built. Their queries wait until then.");
@@ -263,7 +264,7 @@ fn await_standstill(writer: &mut Writer) -> Outcome<bool> {
     let began_at = Instant::now();
     let mut last = (writer.record().time_ms, Instant::now());
     while last.1.elapsed() < STANDSTILL_TIME && began_at.elapsed() < RETRY_TIME {
-        std::thread::sleep(LOOK_TIME);
+        std::thread::sleep(POLL_TIME);
         let time_ms = writer.persist(|destination| destination.glance())?.record.time_ms;
         if time_ms > began_ms && time_ms != last.0 {
             return Ok(false);

@@ -20,7 +20,7 @@ pub(super) struct Reading {
     pub replicas: Vec<Address>,
     pub node_id: String,
     /// The nodes that get keys of this one with MIGRATE.
-    pub targets: Vec<String>,
+    pub receiving_nodes: Vec<String>,
     /// The number of primaries that the node knows.
     pub primaries: usize,
 }
@@ -44,13 +44,13 @@ impl Reading {
             confirmed: status.confirmed,
             replicas: replicas_in(&status.info),
             node_id: status.node.id,
-            targets: status.node.migrating.into_values().collect(),
+            receiving_nodes: status.node.migrating.into_values().collect(),
             primaries: status.primaries,
         }
     }
 
     /// Whether keys of the node move one by one.
     pub fn has_open_slots(&self) -> bool {
-        !self.entry.importing.is_empty() || !self.targets.is_empty()
+        !self.entry.importing.is_empty() || !self.receiving_nodes.is_empty()
     }
 }

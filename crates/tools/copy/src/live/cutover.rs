@@ -1,21 +1,21 @@
-//! Carries out the steps of a [`Switch`], while the copy follows.
+//! Carries out the steps of a [`Cutover`], while the copy follows.
 
 use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::destination::{Destination, Note};
 use super::fence::Fence;
 use super::follower::{Changed, Follower};
-use super::mail::{self, Answer, Request};
+use super::notes::{self, Answer, Request};
 use super::notices::{seconds_text, tell};
 use super::position::Position;
-use super::verification::{Following, Stop, Switching, Verification, Verified};
+use super::verification::{Following, StepResult, Stop, Verification, Verified};
 use super::writer::Writer;
-use super::{End, definitions, libraries, plan, reach, way_back};
+use super::{End, definitions, libraries, plan, reach, rollback};
 use crate::choice::Key;
 use crate::compare::{Difference, hidden_expiry};
 use crate::side::Side;
 use crate::topology::Topology;
 use shoal_client::Address;
-use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
+use shoal_copy_control::{Cutover, CutoverPlan, CutoverStep};
 use shoal_formats::destination::CopyState;
 use shoal_protocol::quoting::quote;
 use shoal_source::time::uptime_ms;
@@ -34,7 +34,7 @@ const RENEWAL_TIME: Duration = Duration::from_secs(2);
 const REQUEST_SILENCE: Duration = Duration::from_secs(3);
 const STILL_WRITTEN: &str = "Clients still write to the source.";
 
-struct Switcher<'a, 'b> {
+struct Runner<'a, 'b> {
     follower: &'a mut Follower<'b>,
     filter: &'a Filter,
     /// The last form of the request, and its time.
@@ -62,7 +62,7 @@ struct Product {
     verification: Verification,
     /// The writer for a rollback, which copies from the destination to the source.
     back: Option<Writer>,
-    /// The fence stays here until the destination has stored the note about the switch.
+    /// The fence stays here until the destination has stored the note about the cutover.
     fence: Option<Fence>,
     /// The uptime before the pause.
     paused_ms: u64,
@@ -74,14 +74,14 @@ struct Product {
     libraries: Vec<DestinationCommand>,
 }
 
-/// Returns `None` if the switch has failed, and the copy continues.
+/// Returns `None` if the cutover has failed, and the copy continues.
 pub(super) fn run(follower: &mut Follower<'_>, filter: &Filter, request: Request) -> Flow<Option<End>> {
     let options = request.options;
     let retry_time = follower.writer.retry_time;
-    let mut switch =
-        Switch::new(SwitchPlan { closes_source: !options.has_stopped_writers, reverses: options.reverses });
+    let mut cutover =
+        Cutover::new(CutoverPlan { closes_source: !options.has_stopped_writers, reverses: options.reverses });
     let answer = Answer { id: request.id, ..Answer::default() };
-    let mut switcher = Switcher {
+    let mut runner = Runner {
         follower,
         filter,
         request: (request, Instant::now()),
@@ -100,82 +100,82 @@ pub(super) fn run(follower: &mut Follower<'_>, filter: &Filter, request: Request
         unseen_writes: 0,
         libraries: Vec::new(),
     };
-    let prepared = switcher.prepare(&mut switch, &mut product);
-    switcher.follower.writer.retry_time = retry_time;
-    switcher.follower.changed = None;
-    switcher.follower.supply.hurry(false);
+    let prepared = runner.prepare(&mut cutover, &mut product);
+    runner.follower.writer.retry_time = retry_time;
+    runner.follower.changed = None;
+    runner.follower.supply.hurry(false);
     match prepared {
-        Ok(()) => switcher.open_destination(&product.libraries, product.paused_ms).map(Some),
-        Err(stop) => switcher.give_up(switch, stop).map(|()| None),
+        Ok(()) => runner.open_destination(&product.libraries, product.paused_ms).map(Some),
+        Err(stop) => runner.give_up(cutover, stop).map(|()| None),
     }
 }
 
-/// Ends a switch whose note the destination still has.
+/// Ends a cutover whose note the destination still has.
 pub(super) fn recover(writer: &mut Writer, source: &Topology) -> Flow {
-    let mut switch = Switch::interrupted();
-    reopen(&mut switch, writer, Some(Fence::survey(source)?))?;
-    forget(&switch, writer)?;
+    let mut cutover = Cutover::interrupted();
+    reopen(&mut cutover, writer, Some(Fence::survey(source)?))?;
+    forget(&cutover, writer)?;
     tell(&writer.operator, "A cutover has not ended. The source takes writes again.");
     Ok(())
 }
 
-/// Carries out [`SwitchStep::Reopen`], if that is due.
-fn reopen(switch: &mut Switch, writer: &Writer, fence: Option<Fence>) -> Outcome {
-    if switch.step() != Some(SwitchStep::Reopen) {
+/// Carries out [`CutoverStep::Reopen`], if that is due.
+fn reopen(cutover: &mut Cutover, writer: &Writer, fence: Option<Fence>) -> Outcome {
+    if cutover.step() != Some(CutoverStep::Reopen) {
         return Ok(());
     }
     let Some(mut fence) = fence else { return Ok(()) };
     let undone = fence.undo(&writer.position.source_min_replicas);
     if undone.is_ok() {
-        switch.succeed();
+        cutover.succeed();
     } else {
         fence.unpause();
-        switch.fail();
+        cutover.fail();
     }
     undone
 }
 
-/// Carries out [`SwitchStep::Forget`], if that is due.
-fn forget(switch: &Switch, writer: &mut Writer) -> Flow {
-    if switch.step() != Some(SwitchStep::Forget) {
+/// Carries out [`CutoverStep::Forget`], if that is due.
+fn forget(cutover: &Cutover, writer: &mut Writer) -> Flow {
+    if cutover.step() != Some(CutoverStep::Forget) {
         return Ok(());
     }
-    writer.position.is_switching = false;
+    writer.position.has_cutover_intent = false;
     writer.write_position()
 }
 
-impl Switcher<'_, '_> {
+impl Runner<'_, '_> {
     /// Carries out all steps before the opening.
-    fn prepare(&mut self, switch: &mut Switch, product: &mut Product) -> Switching {
-        while let Some(step) = switch.step().filter(|step| *step != SwitchStep::Open) {
-            self.carry_out(step, product).inspect_err(|_| switch.fail())?;
-            switch.succeed();
+    fn prepare(&mut self, cutover: &mut Cutover, product: &mut Product) -> StepResult {
+        while let Some(step) = cutover.step().filter(|step| *step != CutoverStep::Open) {
+            self.carry_out(step, product).inspect_err(|_| cutover.fail())?;
+            cutover.succeed();
         }
         Ok(())
     }
 
-    fn carry_out(&mut self, step: SwitchStep, product: &mut Product) -> Switching {
+    fn carry_out(&mut self, step: CutoverStep, product: &mut Product) -> StepResult {
         match step {
-            SwitchStep::Check => {
+            CutoverStep::Check => {
                 let destination = self.writer().destination.side.topology.clone();
                 let mut sides = [reach(self.filter.topology.clone())?, reach(destination)?];
                 product.back = self.check(&mut sides)?;
                 product.verification.set_sides(sides)?;
             }
-            SwitchStep::Compare => self.compare(&mut product.verification)?,
-            SwitchStep::Survey => product.fence = Some(self.survey(&mut product.verification)?),
-            SwitchStep::CatchUp => {
+            CutoverStep::Compare => self.compare(&mut product.verification)?,
+            CutoverStep::Survey => product.fence = Some(self.survey(&mut product.verification)?),
+            CutoverStep::CatchUp => {
                 self.follower.supply.hurry(true);
                 self.catch_up()?;
                 product.paused_ms = uptime_ms();
             }
-            SwitchStep::Note => {
-                self.writer().position.is_switching = true;
+            CutoverStep::Note => {
+                self.writer().position.has_cutover_intent = true;
                 self.writer().write(&[], CopyState::Following, None)?;
                 self.fence = product.fence.take();
             }
-            SwitchStep::Pause => product.paused_ms = self.pause()?,
-            SwitchStep::Drain => {
+            CutoverStep::Pause => product.paused_ms = self.pause()?,
+            CutoverStep::Drain => {
                 self.writer().retry_time = Some(DRAIN_LIMIT);
                 self.drain()?;
                 if self.fence.is_none() {
@@ -183,7 +183,7 @@ impl Switcher<'_, '_> {
                 }
                 product.writes = self.follower.writes;
             }
-            SwitchStep::Verify => {
+            CutoverStep::Verify => {
                 self.require_whole_buckets()?;
                 let is_exact = !self.writer().destination.is_foreign();
                 let verified = product.verification.finish(self, is_exact)?;
@@ -191,17 +191,19 @@ impl Switcher<'_, '_> {
                 self.correct_definitions(&mut product.verification)?;
                 product.libraries = self.correct_libraries(&mut product.verification)?;
             }
-            SwitchStep::Close => self.close()?,
-            SwitchStep::LastDrain => self.drain()?,
-            SwitchStep::Confirm => self.confirm(product)?,
-            SwitchStep::Reverse => product.back.take().map_or(Ok(()), |back| self.reverse(back))?,
-            SwitchStep::Open | SwitchStep::Reopen | SwitchStep::Forget => unreachable!("these end a switch"),
+            CutoverStep::Close => self.close()?,
+            CutoverStep::LastDrain => self.drain()?,
+            CutoverStep::Confirm => self.confirm(product)?,
+            CutoverStep::Reverse => product.back.take().map_or(Ok(()), |back| self.reverse(back))?,
+            CutoverStep::Open | CutoverStep::Reopen | CutoverStep::Forget => {
+                unreachable!("these end a switch")
+            }
         }
         Ok(())
     }
 
-    /// Refuses what cannot work, before anything changes. Returns the writer for the way back.
-    fn check(&mut self, sides: &mut [Side; 2]) -> Switching<Option<Writer>> {
+    /// Refuses what cannot work, before anything changes. Returns the writer for a rollback.
+    fn check(&mut self, sides: &mut [Side; 2]) -> StepResult<Option<Writer>> {
         let options = self.request.0.options;
         let Filter { choice, topology } = self.filter;
         self.require_same_pool()?;
@@ -232,24 +234,24 @@ impl Switcher<'_, '_> {
         if !options.reverses {
             return Ok(None);
         }
-        let (back, warning) = way_back::open(self.filter, self.follower.writer)?;
+        let (back, warning) = rollback::open(self.filter, self.follower.writer)?;
         warning.iter().for_each(|text| self.say(text));
         Ok(Some(back))
     }
 
-    fn await_scans(&mut self) -> Switching {
-        if self.writer().persist(Destination::await_scans)? {
+    fn await_indexing(&mut self) -> StepResult {
+        if self.writer().persist(Destination::await_indexing)? {
             self.say("Waiting for the search indexes of the destination. The source still takes writes.");
-            while self.writer().persist(Destination::await_scans)? {
+            while self.writer().persist(Destination::await_indexing)? {
                 self.catch_up()?;
             }
         }
         Ok(())
     }
 
-    fn compare(&mut self, verification: &mut Verification) -> Switching {
+    fn compare(&mut self, verification: &mut Verification) -> StepResult {
         self.catch_up()?;
-        self.await_scans()?;
+        self.await_indexing()?;
         if self.writer().position.streams.is_empty() {
             self.say("The source is read with SCAN, so all keys are compared while its writes pause.");
         } else {
@@ -268,7 +270,7 @@ impl Switcher<'_, '_> {
         Ok(())
     }
 
-    fn survey(&mut self, verification: &mut Verification) -> Switching<Fence> {
+    fn survey(&mut self, verification: &mut Verification) -> StepResult<Fence> {
         let topology = self.filter.topology.clone();
         let (min_replicas, fence) = verification.beside(self, move |_| {
             let mut fence = Fence::survey(&topology)?;
@@ -279,7 +281,7 @@ impl Switcher<'_, '_> {
     }
 
     /// Returns the uptime before the pause.
-    fn pause(&mut self) -> Switching<u64> {
+    fn pause(&mut self) -> StepResult<u64> {
         let began_ms = uptime_ms();
         if let Some(fence) = &mut self.fence {
             self.paused_at = Some(Instant::now());
@@ -290,7 +292,7 @@ impl Switcher<'_, '_> {
         Ok(began_ms)
     }
 
-    fn close(&mut self) -> Switching {
+    fn close(&mut self) -> StepResult {
         if let Some(fence) = &mut self.fence {
             fence.close(self.follower.writer.name())?;
             fence.unpause();
@@ -300,7 +302,7 @@ impl Switcher<'_, '_> {
     }
 
     /// Checks that the source takes no further writes.
-    fn confirm(&mut self, product: &Product) -> Switching {
+    fn confirm(&mut self, product: &Product) -> StepResult {
         if let Some(fence) = &mut self.fence {
             fence.check()?;
             self.open_for_scripts = fence.try_writes()?;
@@ -323,12 +325,12 @@ impl Switcher<'_, '_> {
     }
 
     /// Refuses if a scan has left an open bucket without some samples. A comparison cannot always see that.
-    fn require_whole_buckets(&mut self) -> Switching {
+    fn require_whole_buckets(&mut self) -> StepResult {
         self.writer().position.lost_bucket.clone().map_or(Ok(()), |text| self.accept_lost_samples(&text))
     }
 
     /// Refuses without `--force`. Otherwise it warns once.
-    fn accept_lost_samples(&mut self, text: &str) -> Switching {
+    fn accept_lost_samples(&mut self, text: &str) -> StepResult {
         if !self.request.0.options.is_forced {
             return Err(refusal(&format!("{text}\n--force cuts over without these samples.")));
         }
@@ -339,7 +341,7 @@ impl Switcher<'_, '_> {
     }
 
     /// Copies the keys again that differ.
-    fn repair(&mut self, verification: &mut Verification, mut verified: Verified, writes: u64) -> Switching {
+    fn repair(&mut self, verification: &mut Verification, mut verified: Verified, writes: u64) -> StepResult {
         let mut copied = Tally::default();
         let mut buckets = Tally::default();
         let mut others = Tally::default();
@@ -397,7 +399,7 @@ impl Switcher<'_, '_> {
         verification: &mut Verification,
         keys: Vec<Key>,
         writes: u64,
-    ) -> Switching<Vec<(Key, Difference)>> {
+    ) -> StepResult<Vec<(Key, Difference)>> {
         let is_to_shoal = !self.writer().destination.is_foreign();
         let repairs = verification.repairs(self, keys.clone(), is_to_shoal)?;
         // A stream has brought exact buckets, so a doubtful one would be worse. A scan has computed them.
@@ -417,7 +419,7 @@ impl Switcher<'_, '_> {
         verification.differences(self, keys)
     }
 
-    fn correct_definitions(&mut self, verification: &mut Verification) -> Switching {
+    fn correct_definitions(&mut self, verification: &mut Verification) -> StepResult {
         let own = self.writer().position.own_definitions.clone();
         let choice = self.filter.choice.clone();
         let steps = verification.beside(self, move |sides| definitions::corrections(sides, &choice, &own))?;
@@ -428,7 +430,7 @@ impl Switcher<'_, '_> {
     }
 
     /// Returns the steps that must wait for the opening, because a closed Redis takes no library.
-    fn correct_libraries(&mut self, verification: &mut Verification) -> Switching<Vec<DestinationCommand>> {
+    fn correct_libraries(&mut self, verification: &mut Verification) -> StepResult<Vec<DestinationCommand>> {
         let own = self.writer().position.own_libraries.clone();
         let steps = verification.beside(self, move |sides| libraries::corrections(sides, &own))?;
         if steps.is_empty() || self.writer().destination.is_foreign() {
@@ -443,7 +445,7 @@ impl Switcher<'_, '_> {
         Ok(Vec::new())
     }
 
-    fn require_same_pool(&self) -> Switching {
+    fn require_same_pool(&self) -> StepResult {
         match &self.filter.topology.file {
             Some(file) if file.has_changed()? => Err(refusal("The file of the pool has changed.")),
             _ => Ok(()),
@@ -451,7 +453,7 @@ impl Switcher<'_, '_> {
     }
 
     /// Makes the source follow the destination, from the present end of its streams.
-    fn reverse(&mut self, mut back: Writer) -> Switching {
+    fn reverse(&mut self, mut back: Writer) -> StepResult {
         let writer = &mut *self.follower.writer;
         let began_ms = uptime_ms();
         let streams = writer.destination.origins()?;
@@ -509,8 +511,8 @@ impl Switcher<'_, '_> {
         Ok(if options.reverses { End::Reversed } else { End::Done })
     }
 
-    fn give_up(mut self, mut switch: Switch, stop: Stop) -> Flow {
-        let reopened = reopen(&mut switch, self.follower.writer, self.fence.take());
+    fn give_up(mut self, mut cutover: Cutover, stop: Stop) -> Flow {
+        let reopened = reopen(&mut cutover, self.follower.writer, self.fence.take());
         let reason = match &stop {
             Stop::Failed(error) | Stop::Halted(Halt::Failed(error)) => error.to_string(),
             Stop::Halted(Halt::Lost(reason)) => format!("The copy must begin again, because {reason}."),
@@ -527,25 +529,25 @@ impl Switcher<'_, '_> {
         match (stop, reopened) {
             (Stop::Halted(halt), _) => Err(halt),
             (_, Err(_)) => Err(Halt::Changed),
-            _ => forget(&switch, self.follower.writer),
+            _ => forget(&cutover, self.follower.writer),
         }
     }
 
-    fn catch_up(&mut self) -> Switching {
+    fn catch_up(&mut self) -> StepResult {
         let began_ms = uptime_ms();
         self.follow_until(CATCH_UP_LIMIT, |follower| {
             follower.has_reached(began_ms.max(uptime_ms().saturating_sub(LAG_MAX_MS)))
         })
     }
 
-    fn drain(&mut self) -> Switching {
+    fn drain(&mut self) -> StepResult {
         let began_ms = uptime_ms();
         self.follow_until(DRAIN_LIMIT, |follower| {
             follower.has_reached(began_ms) && follower.has_no_open_spans()
         })
     }
 
-    fn follow_until(&mut self, limit: Duration, is_done: impl Fn(&Follower<'_>) -> bool) -> Switching {
+    fn follow_until(&mut self, limit: Duration, is_done: impl Fn(&Follower<'_>) -> bool) -> StepResult {
         let began_at = Instant::now();
         while !is_done(self.follower) {
             if began_at.elapsed() >= limit {
@@ -561,7 +563,7 @@ impl Switcher<'_, '_> {
         Ok(())
     }
 
-    fn require_rest(&self, writes: u64) -> Switching {
+    fn require_rest(&self, writes: u64) -> StepResult {
         if self.follower.writes == writes { Ok(()) } else { Err(refusal(STILL_WRITTEN)) }
     }
 
@@ -585,7 +587,7 @@ impl Switcher<'_, '_> {
     /// Stores the answer for `shoal copy switch` at the destination. An error is ignored, because that
     /// command also reads the record, and so ends even without an answer.
     fn leave_answer(&mut self) {
-        _ = self.follower.writer.destination.leave_note(Note::Answer, &mail::text(&self.answer));
+        _ = self.follower.writer.destination.leave_note(Note::Answer, &notes::text(&self.answer));
     }
 
     fn writer(&mut self) -> &mut Writer {
@@ -593,18 +595,18 @@ impl Switcher<'_, '_> {
     }
 }
 
-impl Following for Switcher<'_, '_> {
-    fn pulse(&mut self) -> Switching {
+impl Following for Runner<'_, '_> {
+    fn pulse(&mut self) -> StepResult {
         self.follower.step()?;
-        let note = mail::read::<Request>(&self.follower.writer.stored.status.request);
+        let note = notes::read::<Request>(&self.follower.writer.stored.status.request);
         if let Some(request) =
             note.filter(|note| note.id == self.answer.id && note.beat != self.request.0.beat)
         {
             self.request = (request, Instant::now());
         } else if self.request.1.elapsed() >= REQUEST_SILENCE {
-            // A long batch can have delayed the look at the note.
+            // A long batch can have delayed the reading of the note.
             let note =
-                mail::read::<Request>(&self.writer().persist(|destination| destination.glance())?.request);
+                notes::read::<Request>(&self.writer().persist(|destination| destination.glance())?.request);
             let request = note.filter(|note| note.id == self.answer.id && note.beat != self.request.0.beat);
             self.request =
                 (request.ok_or_else(|| refusal("`shoal copy switch` was interrupted."))?, Instant::now());

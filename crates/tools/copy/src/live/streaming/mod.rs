@@ -33,7 +33,7 @@ use watcher::Watcher;
 const WAIT_TIME: Duration = Duration::from_millis(50);
 
 /// The supply that reads the source's replication streams. Its threads end soon after it is dropped.
-pub(super) struct Feed {
+pub(super) struct Streaming {
     merger: Merger,
     spools: Vec<Arc<Spool>>,
     mailbox: Arc<Mailbox>,
@@ -41,7 +41,7 @@ pub(super) struct Feed {
     is_idle: bool,
 }
 
-/// The state that the feed shares with its watcher.
+/// The state that the supply shares with its watcher.
 #[derive(Default)]
 struct Mailbox {
     mail: Mutex<Mail>,
@@ -59,21 +59,22 @@ struct Mail {
     is_hurried: bool,
 }
 
-impl Feed {
-    /// Continues the streams at their places. `is_whole` is false if no round has followed the snapshots yet.
+impl Streaming {
+    /// Continues the streams at their positions. `is_whole` is false if no round has followed the snapshots
+    /// yet.
     pub fn resume(
         filter: &Filter,
         directory: &Path,
-        places: &[StreamPosition],
+        positions: &[StreamPosition],
         is_whole: bool,
     ) -> Outcome<Self> {
-        let streams = Vec::from_iter(places.iter().map(|place| SourceStream::new(place, directory)));
-        let mut feed = Self::start(filter, directory, streams, is_whole)?;
-        feed.add_streams(places.to_vec());
-        Ok(feed)
+        let streams = Vec::from_iter(positions.iter().map(|position| SourceStream::new(position, directory)));
+        let mut streaming = Self::start(filter, directory, streams, is_whole)?;
+        streaming.add_streams(positions.to_vec());
+        Ok(streaming)
     }
 
-    /// The merger learns about these streams later, through [`Feed::add_streams`].
+    /// The merger learns about these streams later, through [`Streaming::add_streams`].
     fn start(filter: &Filter, directory: &Path, streams: Vec<SourceStream>, is_whole: bool) -> Outcome<Self> {
         let mailbox = Arc::new(Mailbox::default());
         let spools = streams.iter().map(|stream| Arc::clone(&stream.spool)).collect();
@@ -83,20 +84,20 @@ impl Feed {
         Ok(Self { merger, spools, mailbox, is_idle: false })
     }
 
-    fn add_streams(&mut self, places: Vec<StreamPosition>) {
-        places
+    fn add_streams(&mut self, positions: Vec<StreamPosition>) {
+        positions
             .into_iter()
             .zip(&self.spools)
-            .for_each(|(place, spool)| self.merger.add_stream(place, spool.clone()));
+            .for_each(|(position, spool)| self.merger.add_stream(position, spool.clone()));
     }
 
     /// Returns whether a round has arrived.
     fn take_mail(&mut self) -> Flow<bool> {
         let mailbox = Arc::clone(&self.mailbox);
         let mut mail = mailbox.open();
-        for (place, spool) in mail.streams.drain(..) {
+        for (position, spool) in mail.streams.drain(..) {
             self.spools.push(Arc::clone(&spool));
-            self.merger.add_stream(place, spool);
+            self.merger.add_stream(position, spool);
         }
         mail.cuts.drain(..).try_for_each(|(index, offset)| self.merger.cut(index, offset))?;
         let has_rounds = !mail.rounds.is_empty();
@@ -124,7 +125,7 @@ impl Feed {
     }
 }
 
-impl Supply for Feed {
+impl Supply for Streaming {
     fn next(&mut self, position: &mut Position) -> Flow<Batch> {
         if self.is_idle {
             let waited = self
