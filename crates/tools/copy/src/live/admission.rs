@@ -1,7 +1,7 @@
 //! Decides how a copy begins. It never deletes data that the destination may be the only one to have.
 
 use super::destination::{Stored, not_shoal};
-use super::position::Position;
+use super::position::{Position, Progress, SourceData};
 use crate::choice::Choice;
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_source::{ErrorKind, Fingerprint, Outcome, count_text};
@@ -94,8 +94,10 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
             )
         }
         // The judge decides whether the source has got the data back.
-        _ if position.loss.is_some() => return Ok(Start::Replace),
-        _ if stored.is_agreed && !position.streams.is_empty() => return Ok(Start::Resume),
+        _ if position.source_data != SourceData::Trusted => return Ok(Start::Replace),
+        _ if stored.is_agreed && matches!(position.progress, Progress::Streams(_)) => {
+            return Ok(Start::Resume);
+        }
         _ => return Ok(Start::Replace),
     };
     Err(ErrorKind::Refused.error(refusal))
@@ -154,16 +156,16 @@ mod tests {
             (Following, "own", 1, "pool", Err("keys on other servers")),
             (Following, "own", 1, "loss", Ok(Start::Replace)),
             (Following, "own", 1, "retired", Err("have moved")),
-            (Following, "own", 1, "retired switching", Ok(Start::Resume)),
+            (Following, "own", 1, "retired intent", Ok(Start::Resume)),
         ] {
             let has = |word| words.contains(word);
             let mut stored = Stored { is_agreed: !has("split"), ..Stored::default() };
             stored.status.record.state = state;
             let position = Position {
                 source: if known.is_empty() { Vec::new() } else { source(known) },
-                streams: vec![StreamPosition::default()],
-                loss: has("loss").then(String::new),
-                has_cutover_intent: has("switching"),
+                progress: Progress::Streams(vec![StreamPosition::default()]),
+                source_data: has("loss").then(String::new).into(),
+                has_cutover_intent: has("intent"),
                 ..Position::default()
             };
             let facts = Facts {

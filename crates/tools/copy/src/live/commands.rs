@@ -5,7 +5,7 @@ use super::destination::{Destination, Note, new_token};
 use super::notes::{self, Answer, CutoverOptions, Request};
 use super::notices::seconds_text;
 use super::plan::key_count;
-use super::position::address_in;
+use super::position::{Defect, Progress, SourceData, address_in};
 use super::writer::{RETRY_TIME, Writer};
 use super::{ADDRESSES_MAX, reach};
 use crate::topology::Topology;
@@ -125,7 +125,9 @@ pub fn promote(destination: Topology, is_forced: bool, operator: &Operator) -> O
         {
             operator.print("The search indexes are still being built. Their queries wait until then.");
         }
-        if !await_standstill(writer)? || writer.position.loss.is_none() && source_answers(writer) {
+        if !await_standstill(writer)?
+            || writer.position.source_data == SourceData::Trusted && source_answers(writer)
+        {
             let source = &writer.peer;
             let name = writer.name();
             return Err(refusal(format!(
@@ -153,10 +155,10 @@ pub fn promote(destination: Topology, is_forced: bool, operator: &Operator) -> O
             record.peer,
             time::show(record.time_ms)
         ));
-        if writer.position.streams.is_empty() {
+        if matches!(writer.position.progress, Progress::Points(_)) {
             operator.print("The source was read with SCAN, so changes without an event can be missing.");
         }
-        writer.position.lost_samples().iter().for_each(|text| operator.warn(text));
+        writer.position.defects.lost_samples().iter().for_each(|text| operator.warn(text));
         if writer.destination.is_foreign() {
             operator.print(
                 "It has expired keys by itself. So a key that was renewed at its last moment can differ.",
@@ -235,8 +237,8 @@ fn require_following(writer: &Writer, advice: &str) -> Outcome {
 
 fn require_whole(writer: &Writer, advice: &str) -> Outcome {
     require_following(writer, advice)?;
-    let lack = |fault| refusal(format!("{} lacks a change: {fault}.{advice}", writer.name()));
-    writer.position.fault.as_ref().map(lack).map_or(Ok(()), Err)
+    let lack = |failed_change| refusal(format!("{} lacks a change: {failed_change}.{advice}", writer.name()));
+    writer.position.defects.description(Defect::FailedChange).map(lack).map_or(Ok(()), Err)
 }
 
 /// Whether a server of the source replies, also with an error, unless its cluster is down.

@@ -6,7 +6,7 @@ use super::fence::Fence;
 use super::follower::{Changed, Follower};
 use super::notes::{self, Answer, Request};
 use super::notices::{seconds_text, tell};
-use super::position::Position;
+use super::position::{Defect, Position, Progress};
 use super::verification::{Following, StepResult, Stop, Verification, Verified};
 use super::writer::Writer;
 use super::{End, definitions, libraries, plan, reach, rollback};
@@ -228,7 +228,9 @@ impl Runner<'_, '_> {
         } else if let Some(text) = self.follower.supply.blindness() {
             self.say(&format!("Warning: {text} So the cutover cannot check that the writers have stopped."));
         }
-        if let Some(fault) = self.writer().position.fault.clone() {
+        if let Some(fault) =
+            self.writer().position.defects.description(Defect::FailedChange).map(str::to_owned)
+        {
             self.say(&format!("A change has failed at the destination, so keys are copied again: {fault}."));
         }
         if !options.reverses {
@@ -252,7 +254,7 @@ impl Runner<'_, '_> {
     fn compare(&mut self, verification: &mut Verification) -> StepResult {
         self.catch_up()?;
         self.await_indexing()?;
-        if self.writer().position.streams.is_empty() {
+        if matches!(self.writer().position.progress, Progress::Points(_)) {
             self.say("The source is read with SCAN, so all keys are compared while its writes pause.");
         } else {
             self.say("Comparing all keys. The source still takes writes.");
@@ -326,7 +328,12 @@ impl Runner<'_, '_> {
 
     /// Refuses if a scan has left an open bucket without some samples. A comparison cannot always see that.
     fn require_whole_buckets(&mut self) -> StepResult {
-        self.writer().position.lost_bucket.clone().map_or(Ok(()), |text| self.accept_lost_samples(&text))
+        self.writer()
+            .position
+            .defects
+            .description(Defect::LostBucket)
+            .map(str::to_owned)
+            .map_or(Ok(()), |text| self.accept_lost_samples(&text))
     }
 
     /// Refuses without `--force`. Otherwise it warns once.
@@ -361,8 +368,8 @@ impl Runner<'_, '_> {
                 let fault = self
                     .writer()
                     .position
-                    .fault
-                    .as_ref()
+                    .defects
+                    .description(Defect::FailedChange)
                     .map(|fault| format!(" The last failure was {fault}."));
                 return Err(refusal(&format!(
                     "The key {} still differs after it was copied again.{cause}{}\n--force cuts over despite that.",
@@ -403,7 +410,7 @@ impl Runner<'_, '_> {
         let is_to_shoal = !self.writer().destination.is_foreign();
         let repairs = verification.repairs(self, keys.clone(), is_to_shoal)?;
         // A stream has brought exact buckets, so a doubtful one would be worse. A scan has computed them.
-        let has_exact_buckets = !self.writer().position.streams.is_empty();
+        let has_exact_buckets = matches!(self.writer().position.progress, Progress::Streams(_));
         if let Some(doubt) = repairs.doubts.iter().max_by_key(|doubt| doubt.is_loss)
             && (doubt.is_loss || has_exact_buckets)
         {
@@ -463,7 +470,7 @@ impl Runner<'_, '_> {
         back.peer = writer.name().to_owned();
         back.position = Position {
             source: writer.destination.side.fingerprints().to_vec(),
-            streams,
+            progress: Progress::Streams(streams),
             generation: writer.position.generation.saturating_add(1),
             own_min_replicas: writer.position.source_min_replicas.clone(),
             ..Position::default()

@@ -19,7 +19,7 @@ use super::destination::record_of;
 use super::follower::Follower;
 use super::notes::Inbox;
 use super::notices::{Troubles, tell, warn};
-use super::position::Position;
+use super::position::{Defect, Position, Progress, SourceData};
 use super::reports::{Reporter, State};
 use super::scanning::{self, Scanning};
 use super::settings::Differences;
@@ -121,8 +121,10 @@ impl<'a> Driver<'a> {
             Action::Wait { duration_ms } => std::thread::sleep(Duration::from_millis(duration_ms)),
             Action::Resume => {
                 let is_whole = self.writer.record().state == CopyState::Following;
-                let streaming =
-                    Streaming::resume(&self.filter, self.directory, &self.writer.position.streams, is_whole)?;
+                let Progress::Streams(streams) = &self.writer.position.progress else {
+                    return Err(Halt::Changed);
+                };
+                let streaming = Streaming::resume(&self.filter, self.directory, streams, is_whole)?;
                 self.product.supply = Some(Box::new(streaming));
             }
             Action::ReadSourceState => {
@@ -222,8 +224,8 @@ impl<'a> Driver<'a> {
             Held::Nothing
         } else if position.source.is_empty() {
             Held::GivenUp
-        } else if let Some(loss) = position.loss.clone() {
-            Held::LastCopy { origins: position.origins(), loss }
+        } else if let SourceData::Lost { description } = &position.source_data {
+            Held::LastCopy { origins: position.origins(), loss: description.clone() }
         } else {
             Held::Data(position.origins())
         };
@@ -377,7 +379,7 @@ impl<'a> Driver<'a> {
             warn(&follower.writer.operator, &format!("{text} Writes during the copy can be missing."));
         }
         drop(follower);
-        if let Some(text) = self.writer.position.lost_samples() {
+        if let Some(text) = self.writer.position.defects.lost_samples() {
             let name = self.writer.name();
             let text = format!(
                 "{text}\n{name} has all other data, and stays closed. `shoal copy open {name} --force` accepts this loss."
@@ -410,7 +412,7 @@ fn apply_batches(
         if uptime_ms() >= upkeep_ms {
             upkeep_ms = uptime_ms() + UPKEEP_MS;
             if let Some(reporter) = &reporter {
-                let is_incomplete = follower.writer.position.fault.is_some();
+                let is_incomplete = follower.writer.position.defects.has(Defect::FailedChange);
                 reporter.update(State { reached_ms: follower.reached_ms(), is_incomplete });
             }
             let peers = topology.parts.iter().take(1).flat_map(Servers::peers).take(ADDRESSES_MAX);

@@ -6,7 +6,7 @@ use super::definitions;
 use super::libraries;
 use super::notices::{seconds_text, tell, warn};
 use super::plan::key_count;
-use super::position::Position;
+use super::position::{Position, Progress};
 use super::source_state::SourceState;
 use super::streaming::{Snapshots, Streaming};
 use super::writer::Writer;
@@ -142,8 +142,7 @@ pub(super) fn replace(
     let Copied { keys, libraries: codes, definitions: saved, warning } = snapshots.check().and(sent)?;
     warning.iter().for_each(|text| tell(&writer.operator, &format!("Warning: {text}")));
     let (streaming, positions) = snapshots.into_streaming()?;
-    writer.position.streams = positions;
-    writer.position.points.clear();
+    writer.position.progress = Progress::Streams(positions);
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;
     steps.extend(codes.iter().map(|code| DestinationCommand::load_library(code)));
     steps.extend(definitions::additions(saved.routed(|database| filter.database(database))));

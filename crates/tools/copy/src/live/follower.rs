@@ -3,6 +3,7 @@
 use super::batch::{DestinationCommand, Flow, Supply};
 use super::increments;
 use super::notices::{Troubles, seconds_text, tell, warn};
+use super::position::Defect;
 use super::writer::Writer;
 use crate::choice::Key;
 use shoal_copy_control::Fault;
@@ -129,7 +130,10 @@ impl<'a> Follower<'a> {
         {
             let text = increments::warning(step);
             warn(&self.writer.operator, &text);
-            self.writer.position.lost_time.get_or_insert(text);
+            let defects = &mut self.writer.position.defects;
+            if !defects.has(Defect::LostTime) {
+                defects.insert(Defect::LostTime, text);
+            }
         }
     }
 
@@ -153,10 +157,10 @@ impl<'a> Follower<'a> {
         }
         let rate = (steps as f64 / elapsed.as_secs_f64()).ceil();
         let lag = self.reached_ms.map(|reached_ms| seconds_text(uptime_ms().saturating_sub(reached_ms)));
-        let text = match (lag, &self.writer.position.fault) {
-            (Some(lag), Some(fault)) => format!(
+        let text = match (lag, self.writer.position.defects.description(Defect::FailedChange)) {
+            (Some(lag), Some(change)) => format!(
                 "The destination lacks a change until the next cutover: {}. The lag of the other keys is {lag}.",
-                fault.trim_end_matches('.')
+                change.trim_end_matches('.')
             ),
             (Some(lag), None) if is_first => format!("The destination has all keys, with a lag of {lag}."),
             (Some(lag), None) => format!("The lag is {lag}, at {rate} changes per second."),

@@ -2,7 +2,7 @@
 
 use super::batch::{Filter, Flow, Halt, Supply as _};
 use super::notices::tell;
-use super::position::Position;
+use super::position::{Position, Progress};
 use super::streaming::Streaming;
 use super::writer::Writer;
 use shoal_backup::save::{self, SaveOptions, Status};
@@ -103,10 +103,10 @@ fn list(
     spool: &Path,
     mut print: impl FnMut(String) -> Result<(), Error>,
 ) -> Flow<u64> {
-    if position.streams.is_empty() {
+    let Progress::Streams(streams) = &position.progress else {
         return Err(Halt::Lost("the copy had no place in the streams".to_owned()));
-    }
-    let mut streaming = Streaming::resume(filter, spool, &position.streams, true)?;
+    };
+    let mut streaming = Streaming::resume(filter, spool, streams, true)?;
     let began_ms = uptime_ms();
     let mut count = 0;
     let mut database = None;

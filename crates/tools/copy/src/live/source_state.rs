@@ -1,6 +1,6 @@
 //! Asks the primaries of the source how far their streams are, and where their data come from.
 
-use super::position::{Position, Process, Size, StreamPosition};
+use super::position::{Position, Process, Progress, Size, StreamPosition};
 use super::streaming::LEASE_S;
 use crate::databases::shows_keys;
 use crate::links::Link;
@@ -49,7 +49,7 @@ impl SourceState {
 
     /// Makes these answers the origin of the data.
     pub fn store_in(self, position: &mut Position) {
-        position.points = self.points;
+        position.progress = Progress::Points(self.points);
         position.sizes = self.sizes;
     }
 

@@ -4,7 +4,7 @@ use super::batch::{DestinationCommand, Flow, Halt};
 use super::destination::{Change, Committed, Destination, Stored};
 use super::fence::Fence;
 use super::notices::{Troubles, warn};
-use super::position::Position;
+use super::position::{Defect, Position, Progress};
 use crate::side::Side;
 use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS};
 use shoal_formats::destination::{CopyRecord, CopyState};
@@ -107,19 +107,21 @@ impl Writer {
             .iter()
             .for_each(|text| warn(&self.operator, text));
         match committed {
-            Ok(Committed::Done { before, fault }) => {
+            Ok(Committed::Done { before, failed_change }) => {
                 self.stored = before;
                 self.stored.status.record = record;
                 self.stored.is_agreed = true;
-                fault.map_or(Ok(()), |fault| self.see_fault(&fault))
+                failed_change.map_or(Ok(()), |failed_change| self.see_failed_change(&failed_change))
             }
             Ok(Committed::Other(found)) if found.has(&record) => {
                 self.stored = found;
                 Ok(())
             }
-            Ok(Committed::TooLarge) if self.position.streams.is_empty() => Err(ErrorKind::Refused
-                .error("A value is too large for SCAN. --match can leave its key out.")
-                .into()),
+            Ok(Committed::TooLarge) if matches!(self.position.progress, Progress::Points(_)) => {
+                Err(ErrorKind::Refused
+                    .error("A value is too large for SCAN. --match can leave its key out.")
+                    .into())
+            }
             Ok(Committed::TooLarge) => {
                 Err(Halt::Lost("a transaction is too large for the destination".to_owned()))
             }
@@ -135,7 +137,7 @@ impl Writer {
         if self.stored.is_agreed {
             return self.write(&[], self.record().state, None);
         }
-        self.position.give_up_streams();
+        self.position.progress.give_up_streams();
         self.write(&[], CopyState::Copying, None)
     }
 
@@ -181,18 +183,27 @@ impl Writer {
     }
 
     /// A change of the source has failed here, so a key differs.
-    fn see_fault(&mut self, fault: &str) -> Flow {
+    fn see_failed_change(&mut self, failed_change: &str) -> Flow {
         if self.destination.is_foreign() {
-            let remedy =
-                if names_dump_version(fault) { " Set rdb-version-compat at the source first." } else { "" };
-            warn(&self.operator, &format!("{fault}. The next cutover copies that key again.{remedy}"));
-            let is_first = self.position.fault.replace(fault.to_owned()).is_none();
+            let remedy = if names_dump_version(failed_change) {
+                " Set rdb-version-compat at the source first."
+            } else {
+                ""
+            };
+            warn(
+                &self.operator,
+                &format!("{failed_change}. The next cutover copies that key again.{remedy}"),
+            );
+            let is_first = !self.position.defects.has(Defect::FailedChange);
+            self.position.defects.insert(Defect::FailedChange, failed_change.to_owned());
             return if is_first { self.write(&[], self.record().state, None) } else { Ok(()) };
         }
-        if !self.position.give_up_streams() {
-            return Err(ErrorKind::Refused.error(format!("{fault}. --match can leave that key out.")).into());
+        if !self.position.progress.give_up_streams() {
+            return Err(ErrorKind::Refused
+                .error(format!("{failed_change}. --match can leave that key out."))
+                .into());
         }
         self.write(&[], self.record().state, None)?;
-        Err(Halt::Lost(fault.to_owned()))
+        Err(Halt::Lost(failed_change.to_owned()))
     }
 }

@@ -4,7 +4,7 @@
 //! Each lock is followed by a question for the record. Each step of the commit is followed by WAIT.
 //! So a failover to a replica that keeps up loses no part of a batch, also without `durability`.
 
-use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of};
+use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, describe_failed_change, error_of};
 use crate::links::Link;
 use crate::live::batch::DestinationCommand;
 use crate::live::scratch::EmptyKeys;
@@ -41,7 +41,7 @@ struct Span<'a> {
     sent: Vec<Option<Words>>,
     /// The size of the values that the plans have moved.
     moved_bytes: u64,
-    fault: Option<String>,
+    failed_change: Option<String>,
     witnesses: &'a BTreeSet<String>,
     change: Option<Change<'a>>,
     expects_partners: bool,
@@ -86,7 +86,7 @@ pub(super) fn apply(
     };
     let members = Vec::from_iter(side.serving().into_iter().filter_map(member));
     let attempt = Attempt::new(id, &|slot| owner(&members, slot), &SlotRanges::all());
-    let (calls, sent, moved_bytes, fault) = Default::default();
+    let (calls, sent, moved_bytes, failed_change) = Default::default();
     match (Span {
         side,
         members,
@@ -94,7 +94,7 @@ pub(super) fn apply(
         calls,
         sent,
         moved_bytes,
-        fault,
+        failed_change,
         witnesses,
         change,
         expects_partners,
@@ -164,7 +164,7 @@ impl Span<'_> {
             }
         }
         self.exchange(true)?;
-        Ok(Committed::Done { before: self.stored(), fault: self.fault })
+        Ok(Committed::Done { before: self.stored(), failed_change: self.failed_change })
     }
 
     fn add(&mut self, step: &DestinationCommand, calls: impl IntoIterator<Item = Call>) {
@@ -322,7 +322,9 @@ impl Span<'_> {
 
     fn see_reply(&mut self, words: &Words, reply: &[u8]) {
         if let Some(error) = reply.strip_prefix(b"-") {
-            self.fault.get_or_insert_with(|| fault_of(words, String::from_utf8_lossy(error).trim_end()));
+            self.failed_change.get_or_insert_with(|| {
+                describe_failed_change(words, String::from_utf8_lossy(error).trim_end())
+            });
         }
     }
 

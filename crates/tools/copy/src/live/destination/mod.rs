@@ -94,8 +94,8 @@ pub(super) struct Stored {
 
 /// The result of a batch.
 pub(super) enum Committed {
-    /// The status is from before the batch. `fault` describes a step that has failed.
-    Done { before: Stored, fault: Option<String> },
+    /// The status is from before the batch. `failed_change` describes a step that has failed.
+    Done { before: Stored, failed_change: Option<String> },
     /// The destination has another record, so nothing was changed.
     Other(Stored),
     /// Nothing was changed, because a transaction is too large.
@@ -530,7 +530,7 @@ fn error_of(text: &str) -> Error {
 }
 
 /// Describes a step that has failed, with its first key.
-fn fault_of(words: &shoal_spanning::Words, error: &str) -> String {
+fn describe_failed_change(words: &shoal_spanning::Words, error: &str) -> String {
     let request = words.request();
     let mut first_key = None;
     if let Some(command) = command_of(&request) {
@@ -545,7 +545,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_names_the_first_key() {
+    fn a_failed_change_names_the_first_key() {
         for (line, expected) in [
             ("MSETEX 2 a 1 b 2", "MSETEX a"),
             ("BITOP AND a b", "BITOP a"),
@@ -553,7 +553,7 @@ mod tests {
             ("FLUSHALL SYNC", "FLUSHALL SYNC"),
         ] {
             let words = shoal_spanning::Words::new(line.split(' '));
-            assert_eq!(fault_of(&words, "ERR"), format!("{expected} has failed with ERR"));
+            assert_eq!(describe_failed_change(&words, "ERR"), format!("{expected} has failed with ERR"));
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::splitting::split;
 use super::translation::Translator;
-use super::{Change, Committed, Note, Status, Stored, error_of, fault_of, invalid_reply, run};
+use super::{Change, Committed, Note, Status, Stored, describe_failed_change, error_of, invalid_reply, run};
 use crate::choice::STATE_KEY;
 use crate::links::Link;
 use crate::live::batch::DestinationCommand;
@@ -64,7 +64,7 @@ pub(super) fn apply(link: &mut Link, address: &Address, change: Option<Change<'_
         return Ok(if change.is_some() {
             Committed::Other(before)
         } else {
-            Committed::Done { before, fault: None }
+            Committed::Done { before, failed_change: None }
         });
     };
     let mut translator = Translator::new();
@@ -78,12 +78,12 @@ pub(super) fn apply(link: &mut Link, address: &Address, change: Option<Change<'_
     } else {
         Position::of(change.record)?.own_min_replicas.of(address)
     };
-    let fault = write(
+    let failed_change = write(
         link,
         &Vec::from_iter(own.iter().take(1).chain(steps.iter().flatten()).chain(&own)),
         min_replicas,
     )?;
-    Ok(Committed::Done { before, fault })
+    Ok(Committed::Done { before, failed_change })
 }
 
 pub(super) fn leave_note(link: &mut Link, note: Note, text: &str) -> Outcome {
@@ -168,7 +168,7 @@ fn write(link: &mut Link, steps: &[&DestinationCommand], min_replicas: u64) -> O
     // The last steps write the record.
     match step {
         Some(step) if step.call.words.get(1) != STATE_KEY.as_bytes() => {
-            Ok(Some(fault_of(&step.call.words, &error)))
+            Ok(Some(describe_failed_change(&step.call.words, &error)))
         }
         _ => Err(error_of(&error)),
     }

@@ -1,6 +1,6 @@
 //! A batch for a Shoal server outside a cluster.
 
-use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of, run};
+use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, describe_failed_change, error_of, run};
 use crate::links::Link;
 use crate::side::Shard;
 use shoal_protocol::value::Value;
@@ -19,7 +19,7 @@ pub(super) fn apply(
     let change = match change {
         Some(change) if change.fits(&before) => change,
         Some(_) => return Ok(Committed::Other(before)),
-        None => return Ok(Committed::Done { before, fault: None }),
+        None => return Ok(Committed::Done { before, failed_change: None }),
     };
     let client = &mut link.client;
     let mut queued = Vec::new();
@@ -47,9 +47,9 @@ pub(super) fn apply(
     let replies = last.as_elements().unwrap_or_default();
     refusal.or_else(|| replies.last()?.as_error().map(|text| error_of(&text))).map_or(Ok(()), Err)?;
     client.receive()?;
-    let fault = queued
+    let failed_change = queued
         .iter()
         .zip(replies)
-        .find_map(|(step, reply)| Some(fault_of(&(*step)?.call.words, &reply.as_error()?)));
-    Ok(Committed::Done { before, fault })
+        .find_map(|(step, reply)| Some(describe_failed_change(&(*step)?.call.words, &reply.as_error()?)));
+    Ok(Committed::Done { before, failed_change })
 }

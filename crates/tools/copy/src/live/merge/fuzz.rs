@@ -3,7 +3,7 @@
 use super::{Entry, Merger, Recorded, Round};
 use crate::choice::Choice;
 use crate::live::batch::{Batch, Filter};
-use crate::live::position::{Position, StreamPosition};
+use crate::live::position::{Position, Progress, StreamPosition};
 use crate::topology::Topology;
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
@@ -29,7 +29,9 @@ impl Recorded for Vec<u8> {
 pub fn fuzz(bytes: &[u8]) {
     let mut pieces = bytes.split(|byte| *byte == SEPARATOR);
     let record = pieces.next().and_then(CopyRecord::parse).unwrap_or_default();
-    let mut positions = Position::of(&record).unwrap_or_default().streams.into_iter();
+    let (Progress::Streams(positions) | Progress::Points(positions)) =
+        Position::of(&record).unwrap_or_default().progress;
+    let mut positions = positions.into_iter();
     let mut merger = Merger::new(whole_filter(), true);
     let mut round = Round::default();
     for stream in pieces.take(STREAMS_MAX) {

@@ -28,7 +28,7 @@ mod walker;
 pub use fuzz::fuzz;
 
 use super::batch::{Batch, DestinationCommand, Filter, Flow, Halt};
-use super::position::{Position, Process, Size, SpanKey, StreamPosition, span_key};
+use super::position::{Position, Process, Progress, Size, SpanKey, StreamPosition, span_key};
 use scouts::{KeyScout, SpanScout};
 use shoal_protocol::SlotRanges;
 use shoal_source::{Fingerprint, Outcome};
@@ -194,7 +194,7 @@ impl Merger {
             .iter()
             .enumerate()
             .filter(|(index, _)| entry(*index).is_none_or(|entry| !entry.is_last));
-        position.streams = going.map(|(_, stream)| stream.position.clone()).collect();
+        position.progress = Progress::Streams(going.map(|(_, stream)| stream.position.clone()).collect());
         if let Some(round) = &self.passed {
             let size = |(stream, entry): (&Stream, &Entry)| entry.size(stream.position.part);
             let serves =

@@ -87,7 +87,8 @@ fn a_position_has_its_last_change_and_one_from_a_minute_before() {
     merger.next_batch(Batch::is_full).unwrap();
     let mut position = Position::default();
     merger.describe(&mut position);
-    let stream = &position.streams[0];
+    let Progress::Streams(streams) = position.progress else { panic!("the position has no streams") };
+    let stream = &streams[0];
     assert_eq!([stream.changed_earlier, stream.changed, stream.offset], ends[1..]);
     assert_eq!([ends[3], ends[2]].map(|offset| merger.cut(0, offset).is_ok()), [true, false]);
 }

@@ -16,7 +16,7 @@ use super::batch::{Batch, Flow, Halt, Supply};
 use super::definitions;
 use super::fetching::{READ_TOGETHER, fetch};
 use super::libraries;
-use super::position::{Position, StreamPosition};
+use super::position::{Defect, Position, Progress, StreamPosition};
 use super::source_state::SourceState;
 use crate::choice::{Choice, Key};
 use crate::questions::Existence;
@@ -251,10 +251,11 @@ impl Scanning {
         let is_same_process = |(old, new): (&StreamPosition, &StreamPosition)| {
             old.replication_id.is_empty() && new.replication_id.is_empty() && old.process == new.process
         };
+        let (Progress::Points(points) | Progress::Streams(points)) = &position.progress;
         let is_unbroken = !self.has_reconnected()
-            && position.points.len() == source_state.points.len()
+            && points.len() == source_state.points.len()
             && !source_state.points.is_empty()
-            && position.points.iter().zip(&source_state.points).all(is_same_process);
+            && points.iter().zip(&source_state.points).all(is_same_process);
         source_state.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
         if !is_unbroken
             && !matches!(judge(&Held::Data(position.origins()), &source_state.primaries), Ruling::Replace(_))
@@ -300,7 +301,10 @@ impl Supply for Scanning {
             // again.
             return Ok(Batch::default());
         }
-        position.lost_bucket = self.lost_buckets.description();
+        match self.lost_buckets.description() {
+            Some(text) => position.defects.insert(Defect::LostBucket, text),
+            None => position.defects.remove(Defect::LostBucket),
+        }
         if self.taken.0.is_empty()
             && !self.has_gap()
             && !self.pass.as_ref().is_some_and(|pass| pass.is_required)

@@ -7,7 +7,7 @@ mod users;
 use super::admission::Start;
 use super::destination::run;
 use super::notices::tell;
-use super::position::Position;
+use super::position::{Position, Progress};
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use directives::Preparations;
@@ -46,7 +46,8 @@ impl Differences {
         position: &Position,
     ) -> Outcome<Self> {
         let has_begun = start != Start::Fill;
-        let earlier = Preparations { has_begun, has_scanned: has_begun && position.streams.is_empty() };
+        let has_scanned = has_begun && matches!(position.progress, Progress::Points(_));
+        let earlier = Preparations { has_begun, has_scanned };
         let mut found = Self::default();
         if let Some([wanted, own]) = found.read("directives", [source, destination], directives::read)? {
             found.directives = directives::compare(&wanted, &own, earlier);

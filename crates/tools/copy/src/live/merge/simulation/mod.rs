@@ -114,8 +114,7 @@ impl World {
         if let Some((index, offset)) = self.source.take_failover() {
             self.readers.fail_over(index);
             self.probing = None;
-            let position: Position = serde_json::from_str(&self.position).unwrap_or_default();
-            let is_behind = position.streams.get(index).is_none_or(|stream| stream.offset <= offset);
+            let is_behind = self.stored_streams().get(index).is_none_or(|stream| stream.offset <= offset);
             if self.snapshots.is_some()
                 || !self.merger.as_mut().map_or(is_behind, |merger| merger.cut(index, offset).is_ok())
             {
@@ -143,17 +142,28 @@ impl World {
         positions.push(position);
         *index += 1;
         if *index == self.source.shard_count() {
-            self.position = Position { streams: std::mem::take(positions), ..Position::default() }.text();
+            let progress = Progress::Streams(std::mem::take(positions));
+            self.position = Position { progress, ..Position::default() }.text();
             self.snapshots = None;
             self.resume();
         }
     }
 
+    /// There are none before the first snapshots.
+    fn stored_streams(&self) -> Vec<StreamPosition> {
+        if self.position.is_empty() {
+            return Vec::new();
+        }
+        let Progress::Streams(streams) = serde_json::from_str::<Position>(&self.position).unwrap().progress
+        else {
+            panic!("the position has no streams")
+        };
+        streams
+    }
+
     fn resume(&mut self) {
-        let position = serde_json::from_str::<Position>(&self.position).unwrap();
         let mut merger = Merger::new(whole_filter(), self.is_whole);
-        position
-            .streams
+        self.stored_streams()
             .into_iter()
             .enumerate()
             .for_each(|(index, position)| merger.add_stream(position, self.source.tape(index)));

@@ -1,5 +1,7 @@
 //! All that a new process needs to continue a copy. The destination stores it with each batch, as JSON.
 
+mod stored;
+
 use crate::choice::Choice;
 use crate::side::Shard;
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,7 @@ use shoal_source::slots::{Holding, text};
 use shoal_source::{ErrorKind, Fingerprint, Outcome};
 use shoal_spanning::SpanId;
 use std::collections::{BTreeMap, BTreeSet};
+use stored::{StoredDefects, StoredProgress};
 
 /// The two numbers of a [`SpanId`].
 pub(super) type SpanKey = (u64, u64);
@@ -32,18 +35,15 @@ pub(super) struct Position {
     /// The digest of a pool's placement.
     pub placement: u64,
     pub choice: Choice,
-    /// It is empty until the snapshots have arrived, and while the source is read with SCAN.
-    pub streams: Vec<StreamPosition>,
-    /// Without streams, the data have come from these positions. They cannot be continued.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub points: Vec<StreamPosition>,
+    #[serde(flatten)]
+    pub progress: Progress,
     pub sizes: Vec<Size>,
-    /// The source lacked these data when a copy last judged it. The text describes the loss.
-    pub loss: Option<String>,
-    /// A cutover may have closed the source.
+    #[serde(rename = "loss")]
+    pub source_data: SourceData,
+    /// A cutover may have closed the source, so a new process must reopen it.
     #[serde(rename = "is_switching")]
     pub has_cutover_intent: bool,
-    /// That cutover has made the source follow the destination.
+    /// The last cutover has made the source follow the destination.
     pub is_reversed: bool,
     /// The `min-replicas-to-write` of the source before that cutover.
     pub source_min_replicas: MinReplicas,
@@ -54,15 +54,46 @@ pub(super) struct Position {
     /// The same for search definitions.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub own_definitions: BTreeSet<String>,
-    /// A change has failed at that Redis, so a key differs.
-    pub fault: Option<String>,
-    /// Describes an open bucket that lacks samples, because its series was read with SCAN.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lost_bucket: Option<String>,
-    /// Describes the first sample that has arrived without its time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lost_time: Option<String>,
+    #[serde(flatten)]
+    pub defects: Defects,
 }
+
+/// The positions in the source's streams from which the data have come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredProgress", into = "StoredProgress")]
+pub(super) enum Progress {
+    /// The copy has applied the streams up to these positions, and can continue there.
+    Streams(Vec<StreamPosition>),
+    /// The copy cannot continue at these positions: it uses SCAN, still sends the snapshots, or has given up
+    /// its streams.
+    Points(Vec<StreamPosition>),
+}
+
+/// The result of the last comparison between the lineages of the source and the copied data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Option<String>", into = "Option<String>")]
+pub(super) enum SourceData {
+    #[default]
+    Trusted,
+    /// The source lacked some of the data, so the destination may have their last copy.
+    Lost { description: String },
+}
+
+/// A way in which the destination is known to differ from its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Defect {
+    /// A destination that runs Redis has refused a change.
+    FailedChange,
+    /// An open bucket lacks samples, because its series was read with SCAN.
+    LostBucket,
+    /// A sample has arrived without its time.
+    LostTime,
+}
+
+/// The defects of a destination, each with its description for the user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredDefects", into = "StoredDefects")]
+pub(super) struct Defects(BTreeMap<Defect, String>);
 
 /// The `min-replicas-to-write` of open servers, by their addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,12 +196,10 @@ impl Position {
 
     /// The position for a new beginning. It keeps the facts about the destination.
     pub fn emptied(&self) -> Self {
-        let own_min_replicas = self.own_min_replicas.clone();
-        let own_libraries = self.own_libraries.clone();
         Self {
             generation: self.generation,
-            own_min_replicas,
-            own_libraries,
+            own_min_replicas: self.own_min_replicas.clone(),
+            own_libraries: self.own_libraries.clone(),
             own_definitions: self.own_definitions.clone(),
             ..Self::default()
         }
@@ -178,7 +207,7 @@ impl Position {
 
     /// The positions from which the data have come.
     pub fn origins(&self) -> Vec<Origin> {
-        let streams = if self.streams.is_empty() { &self.points } else { &self.streams };
+        let (Progress::Streams(streams) | Progress::Points(streams)) = &self.progress;
         let mut origins = Vec::from_iter(streams.iter().map(|stream| stream.origin(&self.sizes)));
         // A slot can be between two streams, and earlier releases have stored no points.
         for size in &self.sizes {
@@ -198,21 +227,13 @@ impl Position {
         origins
     }
 
-    /// Makes sure that no process continues the streams. Returns whether there were any.
-    pub fn give_up_streams(&mut self) -> bool {
-        let had_streams = !self.streams.is_empty();
-        if had_streams {
-            self.points = std::mem::take(&mut self.streams);
-        }
-        had_streams
-    }
-
     /// Records that the source lacks data. `present` has the ends of its streams. A stream that was rewound
     /// under the same ID, as in a virtual machine that is rolled back, will reach the old offset with other
     /// writes. So its ID must never give a proof.
     pub fn record_loss(&mut self, loss: String, present: &[StreamPosition]) {
-        self.loss = Some(loss);
-        for stream in self.streams.iter_mut().chain(&mut self.points) {
+        self.source_data = SourceData::Lost { description: loss };
+        let (Progress::Streams(streams) | Progress::Points(streams)) = &mut self.progress;
+        for stream in streams {
             if present
                 .iter()
                 .any(|end| end.replication_id == stream.replication_id && end.offset < stream.changed)
@@ -220,11 +241,6 @@ impl Position {
                 stream.replication_id.clear();
             }
         }
-    }
-
-    /// Describes samples that are known to be missing or wrong at the destination.
-    pub fn lost_samples(&self) -> Option<&str> {
-        self.lost_bucket.as_deref().or(self.lost_time.as_deref())
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = Address> {
@@ -240,6 +256,45 @@ impl Position {
         !self.source.is_empty()
             && self.source.len() == fingerprints.len()
             && self.source.iter().zip(fingerprints).all(|(own, present)| own.matches(present))
+    }
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self::Points(Vec::new())
+    }
+}
+
+impl Progress {
+    /// Makes sure that no process continues the streams. Returns whether there were any.
+    pub fn give_up_streams(&mut self) -> bool {
+        let Self::Streams(streams) = self else { return false };
+        *self = Self::Points(std::mem::take(streams));
+        true
+    }
+}
+
+impl Defects {
+    pub fn has(&self, defect: Defect) -> bool {
+        self.0.contains_key(&defect)
+    }
+
+    pub fn description(&self, defect: Defect) -> Option<&str> {
+        self.0.get(&defect).map(String::as_str)
+    }
+
+    /// Describes samples that are known to be missing or wrong.
+    pub fn lost_samples(&self) -> Option<&str> {
+        self.description(Defect::LostBucket).or(self.description(Defect::LostTime))
+    }
+
+    /// Replaces the description if the defect is known already.
+    pub fn insert(&mut self, defect: Defect, description: String) {
+        self.0.insert(defect, description);
+    }
+
+    pub fn remove(&mut self, defect: Defect) {
+        self.0.remove(&defect);
     }
 }
 
@@ -317,8 +372,10 @@ mod tests {
     #[test]
     fn a_stream_that_has_gone_back_is_no_origin() {
         let stream = |letter: &str, offset| StreamPosition::default().at(letter.repeat(40), offset);
-        let mut position =
-            Position { streams: vec![stream("a", 70), stream("b", 70)], ..Position::default() };
+        let mut position = Position {
+            progress: Progress::Streams(vec![stream("a", 70), stream("b", 70)]),
+            ..Position::default()
+        };
         position.record_loss(String::new(), &[stream("a", 69), stream("b", 70)]);
         let known = Vec::from_iter(position.origins().iter().map(|origin| origin.point.id.is_some()));
         assert_eq!(known, [false, true]);
@@ -330,7 +387,7 @@ mod tests {
         let stream = StreamPosition { is_of_cluster: true, held: slots("0-8"), ..StreamPosition::default() }
             .at("a".repeat(40), 70);
         let mut position = Position {
-            streams: vec![stream],
+            progress: Progress::Streams(vec![stream]),
             sizes: vec![Size { slots: slots("0-9"), keys: 5, ..Size::default() }],
             ..Position::default()
         };
@@ -340,9 +397,9 @@ mod tests {
         };
         let expected = [(true, slots("0-8"), Some(5)), (false, slots("9"), None)];
         assert_eq!(described(&position), expected);
-        assert!(position.give_up_streams());
+        assert!(position.progress.give_up_streams());
         assert_eq!(described(&position), expected);
-        position.points.clear();
+        position.progress = Progress::default();
         assert_eq!(described(&position), [(false, slots("0-9"), Some(5))]);
     }
 }
