@@ -22,7 +22,8 @@ pub(super) struct Facts<'a> {
     pub name: &'a str,
     pub stored: &'a Stored,
     pub position: &'a Position,
-    pub is_foreign: bool,
+    /// See [`Abilities::is_closed_by_record`](super::destination::Abilities::is_closed_by_record).
+    pub is_closed_by_record: bool,
     pub keys: u64,
     pub source: &'a [Fingerprint],
     /// The record that the source has itself.
@@ -37,8 +38,7 @@ pub(super) struct Facts<'a> {
 /// # Errors
 /// The text says why the destination must stay as it is, and what the user can do.
 pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
-    let &Facts { name, stored, position, is_foreign, keys, source_record, is_returning, may_save, .. } =
-        facts;
+    let &Facts { name, stored, position, keys, source_record, is_returning, may_save, .. } = facts;
     let record = stored.record();
     let is_same = position.is_of(facts.source);
     let reset = format!("`shoal copy reset {name}` lets a copy replace its data.");
@@ -51,7 +51,7 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
             "{name} was opened after a copy of this source, so clients may use it. To make the source its standby, swap \
              the two addresses and add --save-to. To give up its data instead, empty it and run `shoal copy reset {name}`."
         ),
-        (CopyState::Open, _) if is_foreign => return Err(not_shoal(name)),
+        (CopyState::Open, _) if !facts.is_closed_by_record => return Err(not_shoal(name)),
         (CopyState::Open, _) if !stored.is_agreed => {
             format!("Only some shards of {name} are open. `shoal copy open {name} --force` opens the others.")
         }
@@ -88,7 +88,7 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
         _ if position.choice != *facts.choice => {
             format!("The copy has begun with another --match or --database. {reset}")
         }
-        _ if is_foreign && !stored.is_agreed => {
+        _ if !facts.is_closed_by_record && !stored.is_agreed => {
             format!(
                 "{name} has lost its min-replicas-to-write, so clients may have written to it. A rollback is no longer possible."
             )
@@ -144,12 +144,12 @@ mod tests {
             (Open, "own", 1, "", Err("empty it and run")),
             (Open, "own", 0, "returning", Ok(Start::Fill)),
             (Open, "", 0, "split", Err("Only some shards")),
-            (Open, "", 0, "foreign", Err("cannot be a destination")),
+            (Open, "", 0, "redis", Err("cannot be a destination")),
             (Retired, "", 1, "returning", Err("closed by a cutover")),
             (Copying, "", 1, "", Ok(Start::Replace)),
             (Following, "own", 1, "", Ok(Start::Resume)),
             (Following, "own", 1, "split", Ok(Start::Replace)),
-            (Following, "own", 1, "split foreign", Err("rollback is no longer possible")),
+            (Following, "own", 1, "split redis", Err("rollback is no longer possible")),
             (Following, "other", 1, "", Err("other servers")),
             (Following, "own", 1, "match", Err("another --match")),
             (Open, "own", 1, "returning save", Ok(Start::SaveFirst)),
@@ -172,7 +172,7 @@ mod tests {
                 name: "new",
                 stored: &stored,
                 position: &position,
-                is_foreign: has("foreign"),
+                is_closed_by_record: !has("redis"),
                 keys,
                 source: &source("own"),
                 source_record: &CopyRecord {

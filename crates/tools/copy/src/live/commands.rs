@@ -1,7 +1,7 @@
 //! The commands that know only the destination: `shoal copy switch`, `open` and `reset`.
 
 use super::batch::{Flow, Halt};
-use super::destination::{Destination, Note, new_token};
+use super::destination::{Claim, Destination, Note, new_token};
 use super::notes::{self, Answer, CutoverOptions, Request};
 use super::notices::seconds_text;
 use super::plan::key_count;
@@ -90,7 +90,7 @@ pub fn cut_over(destination: Topology, options: CutoverOptions, operator: &Opera
 /// Returns `Ok` only if it has just opened the destination.
 fn withdraw(writer: &mut Writer) -> Outcome {
     writer.persist(|destination| {
-        destination.leave_note(Note::Request, "").and_then(|()| destination.claim(true))
+        destination.leave_note(Note::Request, "").and_then(|()| destination.claim(Claim::TakeOver))
     })?;
     writer.read()?;
     let state = match writer.position.has_cutover_intent {
@@ -159,7 +159,7 @@ pub fn promote(destination: Topology, is_forced: bool, operator: &Operator) -> O
             operator.print("The source was read with SCAN, so changes without an event can be missing.");
         }
         writer.position.defects.lost_samples().iter().for_each(|text| operator.warn(text));
-        if writer.destination.is_foreign() {
+        if !writer.destination.abilities().is_exact {
             operator.print(
                 "It has expired keys by itself. So a key that was renewed at its last moment can differ.",
             );
@@ -177,7 +177,7 @@ pub fn reset(destination: Topology, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     let check =
         |writer: &mut Writer| match (writer.record().is_closed(), key_count(&mut writer.destination.side)?) {
-            (false, _) if writer.destination.is_foreign() => {
+            (false, _) if !writer.destination.abilities().is_closed_by_record => {
                 Err(super::destination::not_shoal(writer.name()))
             }
             (false, keys @ 1..) => Err(refusal(format!(
@@ -207,7 +207,7 @@ fn open_writer(destination: Topology, operator: &Operator) -> Outcome<Writer> {
 fn change<T>(writer: &mut Writer, mut work: impl FnMut(&mut Writer) -> Flow<T>) -> Outcome<T> {
     let began_at = Instant::now();
     loop {
-        writer.persist(|destination| destination.claim(true))?;
+        writer.persist(|destination| destination.claim(Claim::TakeOver))?;
         writer.read()?;
         match work(writer) {
             Ok(result) => return Ok(result),

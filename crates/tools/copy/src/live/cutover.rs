@@ -1,7 +1,7 @@
 //! Carries out the steps of a [`Cutover`], while the copy follows.
 
 use super::batch::{DestinationCommand, Filter, Flow, Halt};
-use super::destination::{Destination, Note};
+use super::destination::{Claim, Destination, Note};
 use super::fence::Fence;
 use super::follower::{Changed, Follower};
 use super::notes::{self, Answer, Request};
@@ -185,7 +185,7 @@ impl Runner<'_, '_> {
             }
             CutoverStep::Verify => {
                 self.require_whole_buckets()?;
-                let is_exact = !self.writer().destination.is_foreign();
+                let is_exact = self.writer().destination.abilities().is_exact;
                 let verified = product.verification.finish(self, is_exact)?;
                 self.repair(&mut product.verification, verified, product.writes)?;
                 self.correct_definitions(&mut product.verification)?;
@@ -217,7 +217,7 @@ impl Runner<'_, '_> {
         }
         // Redis 7.0 needs that setting, and cannot hold these times in any case.
         if let Some(text) = hidden_expiry(source)?.or(hidden_expiry(destination)?)
-            && !self.writer().destination.is_foreign()
+            && self.writer().destination.abilities().is_exact
         {
             return Err(refusal(&text));
         }
@@ -407,7 +407,7 @@ impl Runner<'_, '_> {
         keys: Vec<Key>,
         writes: u64,
     ) -> StepResult<Vec<(Key, Difference)>> {
-        let is_to_shoal = !self.writer().destination.is_foreign();
+        let is_to_shoal = self.writer().destination.abilities().is_exact;
         let repairs = verification.repairs(self, keys.clone(), is_to_shoal)?;
         // A stream has brought exact buckets, so a doubtful one would be worse. A scan has computed them.
         let has_exact_buckets = matches!(self.writer().position.progress, Progress::Streams(_));
@@ -440,7 +440,7 @@ impl Runner<'_, '_> {
     fn correct_libraries(&mut self, verification: &mut Verification) -> StepResult<Vec<DestinationCommand>> {
         let own = self.writer().position.own_libraries.clone();
         let steps = verification.beside(self, move |sides| libraries::corrections(sides, &own))?;
-        if steps.is_empty() || self.writer().destination.is_foreign() {
+        if steps.is_empty() || !self.writer().destination.abilities().takes_definitions_while_closed {
             return Ok(steps);
         }
         self.writer().write(&steps, CopyState::Following, None)?;
@@ -465,7 +465,7 @@ impl Runner<'_, '_> {
         let began_ms = uptime_ms();
         let streams = writer.destination.origins()?;
         back.retry_time = Some(DRAIN_LIMIT);
-        back.destination.claim(true)?;
+        back.destination.claim(Claim::TakeOver)?;
         back.read()?;
         back.peer = writer.name().to_owned();
         back.position = Position {

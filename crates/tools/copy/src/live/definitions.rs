@@ -1,7 +1,7 @@
 //! Gives the destination the source's search definitions. Those that it had before the copy stay.
 
 use super::batch::DestinationCommand;
-use super::destination::run;
+use super::destination::{Abilities, run};
 use super::libraries::Names;
 use crate::choice::Choice;
 use crate::compare::read_definitions;
@@ -60,7 +60,11 @@ pub(super) fn corrections(
 
 /// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless.
 /// Returns warnings.
-pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: bool) -> Outcome<Vec<String>> {
+pub(super) fn apply(
+    side: &mut Side,
+    steps: &[DestinationCommand],
+    abilities: Abilities,
+) -> Outcome<Vec<String>> {
     let mut changes = BTreeMap::<u64, Vec<&DestinationCommand>>::new();
     for step in steps {
         let database = step.call.database as u64;
@@ -73,10 +77,11 @@ pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: b
     }
     let mut warnings = Vec::new();
     for (database, steps) in changes {
-        let present = match (!is_foreign).then(|| equalise(side, database)).transpose() {
-            Err(error) if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access) => None,
-            present => present?,
-        };
+        let present =
+            match abilities.takes_definitions_while_closed.then(|| equalise(side, database)).transpose() {
+                Err(error) if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access) => None,
+                present => present?,
+            };
         let mut wanted = present.clone().unwrap_or_default();
         steps.iter().for_each(|step| wanted.apply(&Vec::from_iter(step.call.words.iter())));
         warnings.extend(wanted.take_unknown(database));
@@ -98,7 +103,7 @@ pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: b
     Ok(warnings)
 }
 
-/// Whether an index still scans the keys.
+/// Whether an index is in its initial indexing.
 ///
 /// # Errors
 /// An index does not fit. An open destination would evict keys for it, or refuse its queries.

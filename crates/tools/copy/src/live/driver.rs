@@ -11,11 +11,11 @@
 //! - *Follow* applies the changes of the source in batches, until the copy ends or fails.
 //!
 //! After a temporary failure, the copy begins again with the admission. The destination is *closed* during
-//! the copy, so it refuses the writes of clients. A *foreign* destination does not run Shoal.
+//! the copy, so it refuses the writes of clients.
 
 use super::admission::{Facts, Start, admit, loss_text, recovery_text};
 use super::batch::{Filter, Flow, Halt, Supply};
-use super::destination::record_of;
+use super::destination::{Claim, record_of};
 use super::follower::Follower;
 use super::notes::Inbox;
 use super::notices::{Troubles, tell, warn};
@@ -128,7 +128,7 @@ impl<'a> Driver<'a> {
                 self.product.supply = Some(Box::new(streaming));
             }
             Action::ReadSourceState => {
-                if self.options.scans || self.writer.destination.is_foreign() {
+                if self.options.scans || !self.writer.destination.abilities().takes_snapshots {
                     source_state::begin_streams(&mut self.source)?;
                 }
                 self.product.source_state = SourceState::with_lineages(&mut self.source)?;
@@ -213,7 +213,7 @@ impl<'a> Driver<'a> {
             }
             // Another process may have taken the destination in order to open it. The claim shows that at
             // once, so it precedes the survey of the source, which is slow if the source is unreachable.
-            writer.persist(|destination| destination.claim(false))?;
+            writer.persist(|destination| destination.claim(Claim::IfFree))?;
         }
         self.require_separate_sides()?;
         let keys = self.writer.persist(|destination| plan::key_count(&mut destination.side))?;
@@ -229,7 +229,7 @@ impl<'a> Driver<'a> {
         } else {
             Held::Data(position.origins())
         };
-        let takes_snapshots = !self.writer.destination.is_foreign();
+        let takes_snapshots = self.writer.destination.abilities().takes_snapshots;
         Ok(Continue(Observation::Admitted(Admission {
             held,
             can_resume: start == Start::Resume,
@@ -273,7 +273,7 @@ impl<'a> Driver<'a> {
             name: writer.name(),
             stored: &writer.stored,
             position: &writer.position,
-            is_foreign: writer.destination.is_foreign(),
+            is_closed_by_record: writer.destination.abilities().is_closed_by_record,
             keys,
             source: source.fingerprints(),
             source_record: &source_record,
@@ -297,7 +297,7 @@ impl<'a> Driver<'a> {
             writer.destination.has_redis_source = rollback::redis_version(source)?.is_some();
         }
         self.has_begun = true;
-        writer.persist(|destination| destination.claim(false))?;
+        writer.persist(|destination| destination.claim(Claim::IfFree))?;
         if let Some(settings) = &self.open_settings {
             settings.copy(&mut writer.destination.side, &writer.operator)?;
             self.open_settings = None;

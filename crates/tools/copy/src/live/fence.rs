@@ -1,7 +1,7 @@
 //! Pauses the writes of a source, and closes it for them.
 //! Shoal gets a record, and Redis a `min-replicas-to-write` that it cannot meet.
 
-use super::destination::{self, CLOSED_MIN_REPLICAS, MIN_REPLICAS, run, status_of};
+use super::destination::{self, CLOSED_MIN_REPLICAS, Claim, MIN_REPLICAS, run, status_of};
 use super::position::MinReplicas;
 use crate::choice::STATE_KEY;
 use crate::links::{Link, version_in};
@@ -258,7 +258,7 @@ impl Fence {
             let slots = shard.slots.clone().unwrap_or_else(SlotRanges::all);
             let text = CopyRecord { slots, ..self.record.clone() }.to_string();
             self.side.at(shard, |link| {
-                destination::claim(link, self.token, true)?;
+                destination::claim(link, self.token, Claim::TakeOver)?;
                 run(link, &["DESTINATION", "SET", &text])
             })?;
         }

@@ -120,7 +120,7 @@ pub(super) fn show(
     }
     warn_about_settings(&sides[0], options, &operator);
     warn_about_losses(source, &sides[0], options, &operator)?;
-    let settings = if writer.destination.is_foreign() {
+    let settings = if !writer.destination.abilities().takes_settings {
         if options.copies_settings {
             operator.warn("--settings has no effect, because the destination does not run Shoal.");
         }

@@ -35,7 +35,7 @@ impl Reporter {
         let position = record_of(source).and_then(|record| Position::of(&record).ok());
         let is_reverse =
             position.is_some_and(|position| position.is_of(writer.destination.side.fingerprints()));
-        if !is_reverse && !writer.destination.is_foreign() {
+        if !is_reverse && writer.destination.abilities().shows_status {
             return None;
         }
         let (updates, received) = mpsc::channel();

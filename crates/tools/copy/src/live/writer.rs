@@ -2,7 +2,6 @@
 
 use super::batch::{DestinationCommand, Flow, Halt};
 use super::destination::{Change, Committed, Destination, Stored};
-use super::fence::Fence;
 use super::notices::{Troubles, warn};
 use super::position::{Defect, Position, Progress};
 use crate::side::Side;
@@ -151,13 +150,8 @@ impl Writer {
     pub fn open_for_clients(&mut self, steps: &[DestinationCommand]) -> Flow {
         self.position.has_cutover_intent = false;
         self.write(steps, CopyState::Open, None)?;
-        if self.destination.is_foreign() {
-            let mut fence = Fence::survey(&self.destination.side.topology)?;
-            fence.reopen(&self.position.own_min_replicas)?;
-            let warnings =
-                fence.save("this server takes writes now, but could not save its min-replicas-to-write");
-            warnings.iter().for_each(|text| warn(&self.operator, text));
-        }
+        let warnings = self.destination.finish_opening(&self.position.own_min_replicas)?;
+        warnings.iter().for_each(|text| warn(&self.operator, text));
         Ok(())
     }
 
@@ -184,7 +178,7 @@ impl Writer {
 
     /// A change of the source has failed here, so a key differs.
     fn see_failed_change(&mut self, failed_change: &str) -> Flow {
-        if self.destination.is_foreign() {
+        if !self.destination.abilities().takes_snapshots {
             let remedy = if names_dump_version(failed_change) {
                 " Set rdb-version-compat at the source first."
             } else {

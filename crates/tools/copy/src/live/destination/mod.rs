@@ -5,28 +5,34 @@
 //! | a cluster of Shoal | a span that locks all slots | at each primary |
 //! | another Shoal | MULTI and EXEC | at the primary |
 //! | one Redis, for a rollback | a script | in a key |
+//!
+//! [`Program`] has all differences between Shoal and Redis as a destination.
 
 mod cluster;
+mod program;
 mod redis;
 mod server;
+mod shoal;
 mod splitting;
 mod translation;
 
+pub(super) use program::Abilities;
 pub(super) use redis::{CLOSED_MIN_REPLICAS, MIN_REPLICAS, may_evict};
+pub(super) use shoal::claim;
 
 use super::batch::DestinationCommand;
 use super::definitions;
 use super::libraries;
-use super::position::{Position, StreamPosition};
-use super::streaming::LEASE_S;
+use super::position::{MinReplicas, Position, StreamPosition};
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_client::ClientError;
+use program::Program;
+use redis::Redis;
+use shoal::Shoal;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::CommandId;
 use shoal_protocol::ErrorCode;
 use shoal_protocol::error_code::abort_cause;
-use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::keys;
 use shoal_protocol::value::Value;
 use shoal_source::time::{lead_ms, uptime_ms};
@@ -36,22 +42,16 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-/// The time for each reply. A primary that is cut off is given up after it.
-const REPLY_LIMIT: Duration = Duration::from_secs(20);
-/// The time in which a primary sets its data aside. The next claim restores the usual limit.
-const SAVE_LIMIT: Duration = Duration::from_secs(3600);
 /// The time for which a batch waits for replicas. One that is slower does not count for the next batch.
 const REPLICA_WAIT_MS: &str = "500";
 
 pub(super) struct Destination {
     pub side: Side,
-    kind: Kind,
+    program: Box<dyn Program>,
     /// Names this process as the writer.
     token: u64,
     /// A few commands of JSON and time series have another result in Redis, so the nodes must know it.
     pub has_redis_source: bool,
-    /// The number of spans so far.
-    spans: u64,
     /// The number of databases that it is known to have.
     databases: u64,
     /// The run IDs of primaries that have got keys outside of batches. Their successors can lack these keys.
@@ -62,11 +62,13 @@ pub(super) struct Destination {
     pub lost_definitions: BTreeSet<String>,
 }
 
+/// The way in which a process becomes the only writer of a destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Cluster,
-    Server,
-    Foreign,
+pub(super) enum Claim {
+    /// Fails while another writer is active.
+    IfFree,
+    /// Replaces that writer.
+    TakeOver,
 }
 
 /// The answer of one primary.
@@ -133,21 +135,8 @@ pub(super) fn record_of(side: &mut Side) -> Option<CopyRecord> {
     if side.topology.parts.len() != 1 {
         return None;
     }
-    let read = |link: &mut Link| status_of(link)?.map_or_else(|| Ok(redis::status(link)?.0), Ok);
+    let read = |link: &mut Link| status_of(link)?.map_or_else(|| Redis.status(link), Ok);
     side.at(&shard, read).ok().map(|status| status.record)
-}
-
-/// Registers a connection as one of the writer with this token. With `is_forced`, it replaces another writer.
-pub(super) fn claim(link: &mut Link, token: u64, is_forced: bool) -> Outcome {
-    if !link.is_claimed || is_forced {
-        let token = token.to_string();
-        run(
-            link,
-            &Vec::from_iter(["DESTINATION", "CLAIM", &token].into_iter().chain(is_forced.then_some("FORCE"))),
-        )?;
-        link.is_claimed = true;
-    }
-    Ok(())
 }
 
 pub(super) fn new_token() -> u64 {
@@ -157,22 +146,19 @@ pub(super) fn new_token() -> u64 {
 impl Destination {
     /// Call [`Side::survey`] first, so that the side knows its primaries.
     pub fn open(mut side: Side) -> Outcome<Self> {
-        let name = side.topology.name.clone();
         let first = first_shard(&side)?;
-        let kind = match (side.at(&first, status_of)?, &first.slots) {
-            _ if side.topology.parts.len() > 1 => None,
-            (Some(_), Some(_)) => Some(Kind::Cluster),
-            (Some(_), None) => Some(Kind::Server),
-            (None, None) => Some(Kind::Foreign),
-            (None, Some(_)) => None,
+        let token = new_token();
+        let program: Box<dyn Program> = match (side.at(&first, status_of)?, &first.slots) {
+            _ if side.topology.parts.len() > 1 => return Err(not_shoal(&side.topology.name)),
+            (Some(_), slots) => Box::new(Shoal::new(token, slots.is_some())),
+            (None, None) => Box::new(Redis),
+            (None, Some(_)) => return Err(not_shoal(&side.topology.name)),
         };
-        let kind = kind.ok_or_else(|| not_shoal(&name))?;
         Ok(Self {
             side,
-            kind,
-            token: new_token(),
+            program,
+            token,
             has_redis_source: false,
-            spans: 0,
             databases: 1,
             witnesses: BTreeSet::new(),
             refused_library: None,
@@ -180,8 +166,8 @@ impl Destination {
         })
     }
 
-    pub fn is_foreign(&self) -> bool {
-        self.kind == Kind::Foreign
+    pub fn abilities(&self) -> Abilities {
+        self.program.abilities()
     }
 
     /// The first request of the writer's other connections.
@@ -189,26 +175,9 @@ impl Destination {
         vec!["DESTINATION".to_owned(), "CLAIM".to_owned(), self.token.to_string()]
     }
 
-    /// Makes this process the only writer. With `is_forced`, it replaces a running one.
-    pub fn claim(&mut self, is_forced: bool) -> Outcome {
-        if self.kind == Kind::Foreign {
-            return Ok(());
-        }
-        let token = self.token;
-        let has_redis_source = self.has_redis_source;
-        for shard in &self.side.serving() {
-            self.side.at(shard, |link| {
-                link.client.set_reply_timeout(Some(REPLY_LIMIT)).map_err(ClientError::from)?;
-                let is_new = !link.is_claimed;
-                claim(link, token, is_forced)?;
-                if is_new && has_redis_source {
-                    // Shoal 0.3.0 refuses this request, and keeps its own results.
-                    link.client.call(&["DESTINATION", "SOURCE", "REDIS"])?;
-                }
-                Ok(())
-            })?;
-        }
-        Ok(())
+    /// Makes this process the only writer.
+    pub fn claim(&mut self, claim: Claim) -> Outcome {
+        self.program.claim(&mut self.side, claim, self.has_redis_source)
     }
 
     /// Waits for the end of a batch that another process has left.
@@ -222,12 +191,14 @@ impl Destination {
     /// Applies a batch. The batch may have been applied even if this returns an error. A repeated call then
     /// finds the batch's record.
     pub fn commit(&mut self, change: Change<'_>) -> Outcome<Committed> {
-        self.claim(false)?;
+        self.claim(Claim::IfFree)?;
         self.require_database(change.steps.iter().map(|step| step.call.database as u64).max().unwrap_or(0))?;
         let libraries = Vec::from_iter(change.steps.iter().filter(|step| step.is_of_library()));
-        if !self.is_foreign() {
+        let takes_libraries = self.abilities().takes_definitions_while_closed;
+        if takes_libraries {
             self.change_libraries(&libraries, change.record)?;
-        } else if !change.steps.is_empty() {
+        }
+        if !change.steps.is_empty() {
             self.require_no_eviction()?;
         }
         self.change_definitions(change.steps)?;
@@ -238,8 +209,7 @@ impl Destination {
         {
             self.change_definitions(change.steps)?;
         }
-        // Redis takes no library while it is closed.
-        if self.is_foreign() && !change.record.is_closed() && matches!(committed, Committed::Done { .. }) {
+        if !takes_libraries && !change.record.is_closed() && matches!(committed, Committed::Done { .. }) {
             self.change_libraries(&libraries, change.record)?;
         }
         Ok(committed)
@@ -248,23 +218,8 @@ impl Destination {
     /// The positions from which the destination's own streams can be read. No batch may change keys after
     /// this call.
     pub fn origins(&mut self) -> Outcome<Vec<StreamPosition>> {
-        let is_foreign = self.is_foreign();
-        let origin = |link: &mut Link| {
-            if is_foreign {
-                let info = link.client.text(&["INFO", "replication"])?;
-                let id = info_field(&info, "master_replid").unwrap_or_default().trim();
-                return Ok((id.to_owned(), info_count(&info, "master_repl_offset")));
-            }
-            let reply = run(link, &["DESTINATION", "ORIGIN", &LEASE_S.to_string()])?;
-            let [id, offset] = reply.as_elements().unwrap_or_default() else { return Err(invalid_reply()) };
-            Ok((
-                id.as_text().unwrap_or_default().into_owned(),
-                offset.as_integer().unwrap_or(0).unsigned_abs(),
-            ))
-        };
         let origins = self.side.serving().into_iter().map(|shard| {
-            let (replication_id, offset) = self.side.at(&shard, origin)?;
-            Ok(StreamPosition::of_shard(&shard, true).at(replication_id, offset))
+            self.side.at(&shard, |link| self.program.origin(link, StreamPosition::of_shard(&shard, true)))
         });
         let positions = origins.collect();
         // A server that begins a backlog gets another ID.
@@ -274,57 +229,33 @@ impl Destination {
 
     /// Lets each primary save its data in a file that stays. Returns a description of each file.
     pub fn set_aside(&mut self, reason: &str) -> Outcome<Vec<String>> {
-        if self.is_foreign() {
-            return Err(ErrorKind::Refused.error("it does not run Shoal"));
-        }
-        self.claim(false)?;
-        let mut files = Vec::new();
-        for shard in self.side.serving() {
-            let reply = self.side.at(&shard, |link| {
-                link.client.set_reply_timeout(Some(SAVE_LIMIT)).map_err(ClientError::from)?;
-                run(link, &["DESTINATION", "KEEP", reason])
-            })?;
-            if let Some(name) = reply.as_text().filter(|name| !name.is_empty()) {
-                files.push(format!("{name} at {}", shard.address));
-            }
-        }
-        Ok(files)
+        self.claim(Claim::IfFree)?;
+        self.program.set_aside(&mut self.side, reason)
     }
 
     /// Asks only the primary with the first slot, and takes no lock.
     pub fn glance(&mut self) -> Outcome<Status> {
-        let kind = self.kind;
-        self.side.at(&first_shard(&self.side)?, |link| match kind {
-            Kind::Foreign => Ok(redis::status(link)?.0),
-            _ => Status::parse(&run(link, &["DESTINATION", "STATUS"])?),
-        })
+        self.side.at(&first_shard(&self.side)?, |link| self.program.status(link))
     }
 
     pub fn leave_note(&mut self, note: Note, text: &str) -> Outcome {
-        let kind = self.kind;
-        self.side.at(&first_shard(&self.side)?, |link| match kind {
-            Kind::Foreign => redis::leave_note(link, note, text),
-            _ => run(link, &["DESTINATION", note.name(), text]).map(drop),
-        })
+        self.side.at(&first_shard(&self.side)?, |link| self.program.leave_note(link, note, text))
     }
 
-    /// Deletes the key in which an opened Redis has the last answer.
     pub fn forget_notes(&mut self) -> Outcome {
-        if self.is_foreign() { self.side.at(&first_shard(&self.side)?, redis::forget) } else { Ok(()) }
+        self.program.forget_notes(&mut self.side)
     }
 
-    /// Checks that the destination cannot evict keys. A closed Shoal evicts nothing, but Redis would.
     pub fn require_no_eviction(&mut self) -> Outcome {
-        if self.is_foreign() {
-            self.side.at(&first_shard(&self.side)?, redis::require_no_eviction)
-        } else {
-            Ok(())
-        }
+        self.program.require_no_eviction(&mut self.side)
     }
 
-    /// See [`definitions::is_indexing`].
+    pub fn finish_opening(&self, min_replicas: &MinReplicas) -> Outcome<Vec<String>> {
+        self.program.finish_opening(&self.side, min_replicas)
+    }
+
     pub fn is_indexing(&mut self) -> Outcome<bool> {
-        Ok(!self.is_foreign() && definitions::is_indexing(&mut self.side)?)
+        self.program.is_indexing(&mut self.side)
     }
 
     /// Like [`Self::is_indexing`], but waits for a moment before it returns true.
@@ -354,29 +285,8 @@ impl Destination {
         Ok(())
     }
 
-    /// Compaction rules between slots need slower plans. Only a batch that meets one gets them.
-    fn apply_as_span(&mut self, change: Option<Change<'_>>) -> Outcome<Committed> {
-        for expects_partners in [false, true] {
-            self.spans += 1;
-            let id = shoal_spanning::SpanId { process: self.token, number: self.spans };
-            if let Some(committed) =
-                cluster::apply(&mut self.side, id, &self.witnesses, change, expects_partners)?
-            {
-                return Ok(committed);
-            }
-        }
-        Err(ErrorKind::Server.error("A node refuses the changes of a compaction rule."))
-    }
-
     fn apply(&mut self, change: Option<Change<'_>>) -> Outcome<Committed> {
-        let result = match self.kind {
-            Kind::Cluster => self.apply_as_span(change),
-            Kind::Server => first_shard(&self.side).and_then(|shard| {
-                self.side.at(&shard, |link| server::apply(link, &shard, &self.witnesses, change))
-            }),
-            Kind::Foreign => first_shard(&self.side)
-                .and_then(|shard| self.side.at(&shard, |link| redis::apply(link, &shard.address, change))),
-        };
+        let result = self.program.apply(&mut self.side, &self.witnesses, change);
         if !matches!(result, Ok(Committed::Done { .. })) {
             // This also ends the branches of a span.
             self.side.disconnect();
@@ -385,7 +295,8 @@ impl Destination {
     }
 
     fn change_definitions(&mut self, steps: &[DestinationCommand]) -> Outcome {
-        self.lost_definitions.extend(definitions::apply(&mut self.side, steps, self.kind == Kind::Foreign)?);
+        let abilities = self.abilities();
+        self.lost_definitions.extend(definitions::apply(&mut self.side, steps, abilities)?);
         Ok(())
     }
 

@@ -1,20 +1,27 @@
-//! A batch for one Redis or Valkey, after a cutover has reversed the copy.
+//! One Redis or Valkey as a destination, after a cutover has reversed the copy.
 //!
 //! `min-replicas-to-write` closes that server. A transaction lowers it, runs the batch, and raises it again.
 //! The batch is a script, because the server would refuse to queue a write.
 
+use super::program::{Abilities, Program};
 use super::splitting::split;
 use super::translation::Translator;
-use super::{Change, Committed, Note, Status, Stored, describe_failed_change, error_of, invalid_reply, run};
+use super::{
+    Change, Claim, Committed, Note, Status, Stored, describe_failed_change, error_of, first_shard,
+    invalid_reply, run,
+};
 use crate::choice::STATE_KEY;
 use crate::links::Link;
 use crate::live::batch::DestinationCommand;
-use crate::live::position::Position;
+use crate::live::fence::Fence;
+use crate::live::position::{MinReplicas, Position, StreamPosition};
+use crate::side::Side;
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::CommandId;
 use shoal_protocol::info::{info_count, info_field};
 use shoal_source::{ErrorKind, Outcome};
+use std::collections::BTreeSet;
 
 /// All versions know this name of the directive.
 pub(in crate::live) const MIN_REPLICAS: &str = "min-slaves-to-write";
@@ -41,8 +48,91 @@ while at <= #ARGV do
 end
 return fault";
 
+pub(super) struct Redis;
+
+impl Program for Redis {
+    fn abilities(&self) -> Abilities {
+        Abilities {
+            is_closed_by_record: false,
+            takes_snapshots: false,
+            takes_settings: false,
+            takes_definitions_while_closed: false,
+            is_exact: false,
+            shows_status: false,
+        }
+    }
+
+    /// Redis knows no writers. Each batch watches the key of the record instead.
+    fn claim(&self, _side: &mut Side, _claim: Claim, _has_redis_source: bool) -> Outcome {
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        side: &mut Side,
+        _witnesses: &BTreeSet<String>,
+        change: Option<Change<'_>>,
+    ) -> Outcome<Committed> {
+        let shard = first_shard(side)?;
+        side.at(&shard, |link| apply(link, &shard.address, change))
+    }
+
+    fn status(&self, link: &mut Link) -> Outcome<Status> {
+        Ok(status(link)?.0)
+    }
+
+    fn leave_note(&self, link: &mut Link, note: Note, text: &str) -> Outcome {
+        run(link, &["WATCH", STATE_KEY])?;
+        let (status, is_closed) = status(link)?;
+        if is_closed {
+            return write(link, &[&set_field(note.name(), text.as_bytes())], CLOSED_MIN_REPLICAS).map(drop);
+        }
+        run(link, &["UNWATCH"])?;
+        if status.record != CopyRecord::default() {
+            run(link, &["HSET", STATE_KEY, note.name(), text])?;
+        }
+        Ok(())
+    }
+
+    fn forget_notes(&self, side: &mut Side) -> Outcome {
+        side.at(&first_shard(side)?, |link| {
+            link.select(0)?;
+            run(link, &["DEL", STATE_KEY]).map(drop)
+        })
+    }
+
+    fn origin(&self, link: &mut Link, position: StreamPosition) -> Outcome<StreamPosition> {
+        let info = link.client.text(&["INFO", "replication"])?;
+        let id = info_field(&info, "master_replid").unwrap_or_default().trim();
+        Ok(position.at(id.to_owned(), info_count(&info, "master_repl_offset")))
+    }
+
+    fn set_aside(&self, _side: &mut Side, _reason: &str) -> Outcome<Vec<String>> {
+        Err(ErrorKind::Refused.error("it does not run Shoal"))
+    }
+
+    fn require_no_eviction(&self, side: &mut Side) -> Outcome {
+        let text = "it could evict copied keys. Set its maxmemory-policy to noeviction.";
+        side.at(&first_shard(side)?, |link| {
+            if may_evict(link)? { Err(ErrorKind::Server.error(text)) } else { Ok(()) }
+        })
+    }
+
+    /// The copy creates no index there.
+    fn is_indexing(&self, _side: &mut Side) -> Outcome<bool> {
+        Ok(false)
+    }
+
+    /// The batch has opened only the primary, and only until a restart.
+    fn finish_opening(&self, side: &Side, min_replicas: &MinReplicas) -> Outcome<Vec<String>> {
+        let mut fence = Fence::survey(&side.topology)?;
+        fence.reopen(min_replicas)?;
+        Ok(fence.save("this server takes writes now, but could not save its min-replicas-to-write"))
+    }
+}
+
 /// Also returns whether the server refuses the writes of clients.
-pub(super) fn status(link: &mut Link) -> Outcome<(Status, bool)> {
+fn status(link: &mut Link) -> Outcome<(Status, bool)> {
     link.select(0)?;
     let fields = run(link, &["HMGET", STATE_KEY, "record", "request", "answer"])?;
     let Some([record, request, answer]) = fields.as_elements() else {
@@ -55,7 +145,7 @@ pub(super) fn status(link: &mut Link) -> Outcome<(Status, bool)> {
 }
 
 /// Without a change, it only reads.
-pub(super) fn apply(link: &mut Link, address: &Address, change: Option<Change<'_>>) -> Outcome<Committed> {
+fn apply(link: &mut Link, address: &Address, change: Option<Change<'_>>) -> Outcome<Committed> {
     run(link, &["WATCH", STATE_KEY])?;
     let (status, is_closed) = status(link)?;
     let before = Stored { is_agreed: status.record.is_closed() == is_closed, status };
@@ -86,38 +176,11 @@ pub(super) fn apply(link: &mut Link, address: &Address, change: Option<Change<'_
     Ok(Committed::Done { before, failed_change })
 }
 
-pub(super) fn leave_note(link: &mut Link, note: Note, text: &str) -> Outcome {
-    run(link, &["WATCH", STATE_KEY])?;
-    let (status, is_closed) = status(link)?;
-    if is_closed {
-        return write(link, &[&set_field(note.name(), text.as_bytes())], CLOSED_MIN_REPLICAS).map(drop);
-    }
-    run(link, &["UNWATCH"])?;
-    if status.record != CopyRecord::default() {
-        run(link, &["HSET", STATE_KEY, note.name(), text])?;
-    }
-    Ok(())
-}
-
-pub(super) fn require_no_eviction(link: &mut Link) -> Outcome {
-    if may_evict(link)? {
-        return Err(
-            ErrorKind::Server.error("it could evict copied keys. Set its maxmemory-policy to noeviction.")
-        );
-    }
-    Ok(())
-}
-
 pub(in crate::live) fn may_evict(link: &mut Link) -> Outcome<bool> {
     let info = link.client.text(&["INFO", "memory"])?;
     let keeps_keys =
         info_field(&info, "maxmemory_policy").is_some_and(|policy| policy.trim() == "noeviction");
     Ok(info_count(&info, "maxmemory") > 0 && !keeps_keys)
-}
-
-pub(super) fn forget(link: &mut Link) -> Outcome {
-    link.select(0)?;
-    run(link, &["DEL", STATE_KEY]).map(drop)
 }
 
 /// A flush in the batch deletes the notes too, so they are written again.
