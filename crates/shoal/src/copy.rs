@@ -4,7 +4,7 @@ use crate::arguments::{flag, option, parse};
 use crate::sides::{Logins, Side, choice, choice_arguments, with_login_hint};
 use clap::{ArgMatches, Command, value_parser};
 use shoal_copy::Topology;
-use shoal_copy::live::{self, CopyOptions, CutoverOptions};
+use shoal_copy::live::{self, CopyOptions, CutoverOptions, Promotion};
 use shoal_manager::operator::{Manner, Operator};
 use shoal_source::Outcome;
 use shoal_terminal::frontend::attend;
@@ -112,7 +112,9 @@ fn carry_out(
             };
             live::cut_over(destination, options, operator)
         }
-        (None, "open") => live::promote(destination, matches.get_flag("force"), operator),
+        (None, "open") => {
+            live::promote(destination, Promotion { is_forced: matches.get_flag("force") }, operator)
+        }
         (None, _) => live::reset(destination, operator),
     }
 }

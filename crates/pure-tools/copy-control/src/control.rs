@@ -6,8 +6,8 @@
 //!                   └──────────────────────────────▶ [set aside] ─▶ scan ────┘
 //! ```
 //!
-//! Each failure leads back to the admission, which reads the destination again.
-//! So a new process loses nothing by starting there.
+//! *Read* asks the primaries of the source for their state. Each failure leads back to the admission, which
+//! reads the destination again. So a new process loses nothing by starting there.
 
 use crate::judge::{Held, JudgedPermit, Primary, Ruling, judge};
 use shoal_protocol::ErrorCode;

@@ -1,21 +1,22 @@
 //! The decisions of `shoal copy` that could lose data.
 //! `docs/development/copy.md` has the reasons behind them.
 //!
-//! The machines take observations and return actions.
-//! `shoal-copy` carries these out with sockets, and the simulator does so with whole nodes.
+//! The machines take observations and return actions, and a cutover calls its steps through a trait.
+//! `shoal-copy` carries both out with sockets, and the simulator does so with whole nodes.
 
 mod closing;
 mod control;
 mod counters;
 mod coverage;
-mod cutover;
+pub mod cutover;
 mod judge;
+mod promotion;
 mod retries;
 
 pub use closing::{has_let_script_write, lets_scripts_write};
 pub use control::{Action, Admission, Control, Observation, Settings};
 pub use counters::{Counters, Finding, Heard};
 pub use coverage::{Coverage, Gap};
-pub use cutover::{Cutover, CutoverPlan, CutoverStep};
 pub use judge::{Held, JudgedPermit, Origin, Primary, Ruling, judge};
+pub use promotion::{Promotion, SourceSigns};
 pub use retries::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};

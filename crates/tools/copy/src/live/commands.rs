@@ -2,7 +2,7 @@
 
 use super::batch::{Flow, Halt};
 use super::destination::{Claim, Destination, Note, new_token};
-use super::notes::{self, Answer, CutoverOptions, Request};
+use super::notes::{self, Answer, Request};
 use super::notices::seconds_text;
 use super::plan::key_count;
 use super::position::{Defect, Progress, SourceData, address_in};
@@ -10,6 +10,8 @@ use super::writer::{RETRY_TIME, Writer};
 use super::{ADDRESSES_MAX, reach};
 use crate::topology::Topology;
 use shoal_client::{Address, Client, Timeouts};
+use shoal_copy_control::cutover::CutoverOptions;
+use shoal_copy_control::{Promotion, SourceSigns};
 use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
 use shoal_protocol::ErrorCode;
@@ -33,14 +35,17 @@ const EXISTS: &[u8] = b"EXISTS key\r\n";
 const EMPTY_TLS_HELLO: &[u8] = &[0x16, 3, 1, 0, 4, 1, 0, 0, 0];
 /// This much of a reply contains the code of an error.
 const CODE_BYTES: usize = 16;
+const FORCE_ADVICE: &str = " --force promotes it in any case.";
 
-/// Lets the running copy move the clients' writes to its destination, and shows its progress.
+/// Asks the running copy for a cutover, and shows its progress. That process does the work, in `cutover`.
 ///
 /// # Errors
 /// The destination has stayed closed.
 pub fn cut_over(destination: Topology, options: CutoverOptions, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
-    require_following(writer, "")?;
+    if let Some(reason) = reason_not_following(writer) {
+        return Err(refusal(reason));
+    }
     let mut request = Request { id: new_token(), beat: 0, options };
     let mut shown = 0;
     let mut last = (writer.record().sequence, Instant::now());
@@ -108,40 +113,24 @@ fn withdraw(writer: &mut Writer) -> Outcome {
 /// Promotes a standby: opens the destination without its source.
 ///
 /// # Errors
-/// Without `is_forced`, the source must be silent and the data complete.
-pub fn promote(destination: Topology, is_forced: bool, operator: &Operator) -> Outcome {
+/// The promotion does not accept the data of the standby, or a source that still works.
+pub fn promote(destination: Topology, promotion: Promotion, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     if !writer.record().is_closed() && writer.stored.is_agreed {
         operator.print(&format!("{} is open already.", writer.name()));
         return Ok(());
     }
-    let advice = " --force promotes it in any case.";
-    if !is_forced {
-        require_whole(writer, advice)?;
-        // The source is lost, so the clients must not wait for a scan.
-        if writer
-            .persist(Destination::is_indexing)
-            .map_err(|error| error.reworded(|text| text.to_owned() + advice))?
-        {
-            operator.print("The search indexes are still being built. Their queries wait until then.");
-        }
-        if !await_standstill(writer)?
-            || writer.position.source_data == SourceData::Trusted && source_answers(writer)
-        {
-            let source = &writer.peer;
-            let name = writer.name();
-            return Err(refusal(format!(
-                "The source {source} still works, at least in part. If all of it does, `shoal copy switch {name}` loses no write. \
-                 Otherwise keep the clients away from it, and add --force."
-            )));
-        }
+    check_data(writer, promotion)?;
+    if !promotion.accepts_source(|| observe_source(writer))? {
+        let source = &writer.peer;
+        let name = writer.name();
+        return Err(refusal(format!(
+            "The source {source} still works, at least in part. If all of it does, `shoal copy switch {name}` loses no write. \
+             Otherwise keep the clients away from it, and add --force."
+        )));
     }
     let is_complete = change(writer, |writer| {
-        let is_complete = if is_forced {
-            require_whole(writer, "").is_ok()
-        } else {
-            require_whole(writer, advice).map(|()| true)?
-        };
+        let is_complete = check_data(writer, promotion)?;
         writer.open_for_clients(&[]).map(|()| is_complete)
     })?;
     writer.destination.forget_notes()?;
@@ -218,12 +207,13 @@ fn change<T>(writer: &mut Writer, mut work: impl FnMut(&mut Writer) -> Flow<T>) 
     }
 }
 
-fn require_following(writer: &Writer, advice: &str) -> Outcome {
+/// Says why the destination does not follow a source, or returns `None` if it does.
+fn reason_not_following(writer: &Writer) -> Option<String> {
     let name = writer.name();
     let record = writer.record();
     let text = match record.state {
         _ if !writer.stored.is_agreed => format!("A shard of {name} has lost a part of the copy."),
-        CopyState::Following => return Ok(()),
+        CopyState::Following => return None,
         CopyState::Open => {
             format!("{name} is open, so no copy writes to it. Name the destination of the copy.")
         }
@@ -232,13 +222,38 @@ fn require_following(writer: &Writer, advice: &str) -> Outcome {
             format!("The data of {name} have moved to {}, so it lacks the later writes.", record.peer)
         }
     };
-    Err(refusal(text + advice))
+    Some(text)
 }
 
-fn require_whole(writer: &Writer, advice: &str) -> Outcome {
-    require_following(writer, advice)?;
-    let lack = |failed_change| refusal(format!("{} lacks a change: {failed_change}.{advice}", writer.name()));
-    writer.position.defects.description(Defect::FailedChange).map(lack).map_or(Ok(()), Err)
+/// Returns whether a standby is complete.
+///
+/// # Errors
+/// It is incomplete, and the promotion does not accept that.
+fn check_data(writer: &Writer, promotion: Promotion) -> Outcome<bool> {
+    let failed_change = writer.position.defects.description(Defect::FailedChange);
+    let lack = reason_not_following(writer)
+        .or(failed_change.map(|change| format!("{} lacks a change: {change}.", writer.name())));
+    if promotion.accepts_data(lack.is_none()) {
+        return Ok(lack.is_none());
+    }
+    Err(refusal(lack.unwrap_or_default() + FORCE_ADVICE))
+}
+
+fn observe_source(writer: &mut Writer) -> Outcome<SourceSigns> {
+    // The source is probably lost, so the clients must not wait for the indexes.
+    let is_indexing = writer.persist(Destination::is_indexing);
+    if is_indexing.map_err(|error| error.reworded(|text| text.to_owned() + FORCE_ADVICE))? {
+        writer.operator.print("The search indexes are still being built. Their queries wait until then.");
+    }
+    Ok(if !await_standstill(writer)? {
+        SourceSigns::Followed
+    } else if writer.position.source_data != SourceData::Trusted {
+        SourceSigns::LostData
+    } else if source_answers(writer) {
+        SourceSigns::Answers
+    } else {
+        SourceSigns::Silent
+    })
 }
 
 /// Whether a server of the source replies, also with an error, unless its cluster is down.

@@ -8,6 +8,7 @@ use crate::links::{Link, version_in};
 use crate::side::{Shard, Side};
 use crate::topology::Topology;
 use shoal_client::Address;
+use shoal_copy_control::cutover::Closure;
 use shoal_copy_control::{has_let_script_write, lets_scripts_write};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_protocol::SlotRanges;
@@ -30,6 +31,7 @@ const TRIAL_SCRIPT: &str = "return redis.pcall('DEL', KEYS[1])";
 /// The number of names among which each slot has one, almost certainly.
 const TRIAL_NAMES_MAX: u32 = 1 << 20;
 
+/// The connections to all servers of a source that must be closed.
 pub(super) struct Fence {
     side: Side,
     /// The primaries that run Shoal.
@@ -42,6 +44,7 @@ pub(super) struct Fence {
     record: CopyRecord,
     /// The replicas that could not be changed.
     missed: BTreeSet<String>,
+    min_replicas: MinReplicas,
 }
 
 /// The warning about a primary that a cutover cannot close for scripts. `info` has the section `Server`.
@@ -85,37 +88,41 @@ impl Fence {
             token: destination::new_token(),
             record,
             missed: BTreeSet::new(),
+            min_replicas: MinReplicas::default(),
         })
     }
 
-    /// Asks only the primaries.
+    /// Reads the `min-replicas-to-write` of the primaries. Returns whether the source is closed already.
     ///
     /// # Errors
-    /// The source is closed already, or cannot be closed.
-    pub fn require_open(&mut self) -> Outcome<MinReplicas> {
-        let read =
-            |shard: &Shard| Ok((shard.address.to_string(), self.side.at(shard, effective_min_replicas)?));
-        let found = self.others.iter().map(read).collect::<Outcome<BTreeMap<_, _>>>().map_err(|error| {
-            error.reworded(|text| {
-                format!("Cannot close {text}\nStop the writers yourself, and add --writers-stopped.")
-            })
-        })?;
-        if self.record.is_closed() || found.values().any(|value| *value == CLOSED_MIN_REPLICAS) {
-            return Err(ErrorKind::Refused.error("The source is closed already, by another copy."));
+    /// The source cannot be closed.
+    pub fn read_primaries(&mut self) -> Outcome<bool> {
+        for shard in &self.others {
+            let value = self.side.at(shard, effective_min_replicas).map_err(|error| {
+                error.reworded(|text| {
+                    format!("Cannot close {text}\nStop the writers yourself, and add --writers-stopped.")
+                })
+            })?;
+            self.min_replicas.0.insert(shard.address.to_string(), value);
         }
-        Ok(MinReplicas(found))
+        Ok(self.record.is_closed() || self.min_replicas.0.values().any(|value| *value == CLOSED_MIN_REPLICAS))
     }
 
-    /// Leaves out the replicas that do not answer, so that they cannot lengthen the pause.
-    /// Returns the values for [`Fence::reopen`].
-    pub fn prepare(&mut self) -> Outcome<MinReplicas> {
-        let mut found = self.require_open()?;
+    /// The same for the replicas. Leaves out those that do not answer, so that they cannot lengthen the
+    /// pause.
+    pub fn read_replicas(&mut self) {
+        let mut found = BTreeMap::new();
         self.configure_replicas(|link, address| {
             let value = Some(effective_min_replicas(link)?).filter(|value| *value != CLOSED_MIN_REPLICAS);
-            found.0.extend(value.map(|value| (address.to_string(), value)));
+            found.extend(value.map(|value| (address.to_string(), value)));
             Ok(())
         });
-        Ok(found)
+        self.min_replicas.0.append(&mut found);
+    }
+
+    /// The values that were read, for [`Fence::reopen`].
+    pub fn min_replicas(&self) -> &MinReplicas {
+        &self.min_replicas
     }
 
     /// The [`script_warning`] of the first primary that has one.
@@ -168,39 +175,31 @@ impl Fence {
         })
     }
 
-    /// Fails if a failover or a move has given writes to a server that may be open.
-    pub fn check(&mut self) -> Outcome {
+    /// Checks that the closed servers are still the primaries. Then it lets each closed Redis delete a key
+    /// that does not exist, directly and in a script. The pause must have ended.
+    pub fn test_closure(&mut self) -> Outcome<Closure> {
         let before = (self.side.serving(), self.side.processes()?);
         self.side.survey()?;
         for shard in self.side.serving() {
             self.side.at(&shard, |link| run(link, &["INFO", "server"]))?;
         }
         if before != (self.side.serving(), self.side.processes()?) {
-            return Err(
-                ErrorKind::Server.error("The primaries or the slots of the source have changed meanwhile.")
-            );
+            return Ok(Closure::OtherPrimaries);
         }
-        Ok(())
-    }
-
-    /// Lets each closed Redis delete a key that does not exist, directly and in a script. The pause must have
-    /// ended. Returns a primary at which scripts can still write.
-    ///
-    /// # Errors
-    /// A primary has accepted the directive, but still takes other writes.
-    pub fn try_writes(&mut self) -> Outcome<Option<Address>> {
-        let mut found = None;
+        let mut closure = Closure::Complete;
         for shard in &self.others {
             let mut names =
                 (0..TRIAL_NAMES_MAX).map(|number| format!("shoal-copy:trial:{}:{number}", self.token));
             let is_own =
                 |name: &String| shard.slots.iter().all(|slots| slots.contains(key_slot(name.as_bytes())));
             let Some(key) = names.find(is_own) else { continue };
-            if self.side.at(shard, |link| try_writes(link, &key))? {
-                found = Some(shard.address.clone());
+            match self.side.at(shard, |link| try_writes(link, &key, shard.address.to_string()))? {
+                Closure::Complete => {}
+                open @ Closure::Open { .. } => return Ok(open),
+                other => closure = other,
             }
         }
-        Ok(found)
+        Ok(closure)
     }
 
     pub fn reopen(&mut self, min_replicas: &MinReplicas) -> Outcome {
@@ -215,8 +214,9 @@ impl Fence {
 
     /// Reopens the source after a cutover that has not ended. That can have begun to reverse the copy.
     pub fn undo(&mut self, min_replicas: &MinReplicas) -> Outcome {
-        self.reopen(min_replicas)?;
+        let reopened = self.reopen(min_replicas);
         self.unpause();
+        reopened?;
         for shard in self.others.iter().filter(|shard| shard.slots.is_none()) {
             self.side.at(shard, |link| Ok(link.client.call(&["DEL", STATE_KEY])?))?;
         }
@@ -301,19 +301,19 @@ fn effective_min_replicas(link: &mut Link) -> Outcome<u64> {
     if number(link, MAX_LAG)? == 0 { Ok(0) } else { number(link, MIN_REPLICAS) }
 }
 
-/// Returns whether scripts can write.
-fn try_writes(link: &mut Link, key: &str) -> Outcome<bool> {
+fn try_writes(link: &mut Link, key: &str, address: String) -> Outcome<Closure> {
     let client = &mut link.client;
     client.queue(&["DEL", key]);
     client.queue(&["EVAL", TRIAL_SCRIPT, "1", key]);
     client.queue(&["INFO", "server"]);
     let [plain, script, info] = [client.receive()?, client.receive()?, client.receive()?];
-    if !plain.is_error() {
-        return Err(ErrorKind::Refused.error(
-            "it still takes writes despite min-replicas-to-write. Stop the writers yourself, and add --writers-stopped.",
-        ));
-    }
-    Ok(has_let_script_write(version_in(&info.as_text().unwrap_or_default()), script.error_code()))
+    Ok(if !plain.is_error() {
+        Closure::Open { address }
+    } else if has_let_script_write(version_in(&info.as_text().unwrap_or_default()), script.error_code()) {
+        Closure::OpenForScripts { address }
+    } else {
+        Closure::Complete
+    })
 }
 
 fn unblock(link: &mut Link) -> Outcome {

@@ -4,8 +4,9 @@
 //!  shoal-copy-control ◀─▶ driver ─▶ admission, source_state, first: snapshots
 //!                           └─▶ follower ◀── batches ── streaming and merge, or scanning
 //!                                 ├─▶ writer ─▶ destination
-//!                                 └─▶ cutover ─▶ fence, verification ─▶ suspects
+//!                                 └─▶ cutover ─▶ fence, rollback, verification ─▶ suspects
 //!
+//!  commands: `switch`, `open` and `reset` ─▶ writer; `switch` leaves notes for the cutover
 //!  scanning, verification ─▶ fetching ─▶ series
 //! ```
 
@@ -42,7 +43,8 @@ mod writer;
 
 pub use commands::{cut_over, promote, reset};
 pub use merge::fuzz;
-pub use notes::CutoverOptions;
+pub use shoal_copy_control::Promotion;
+pub use shoal_copy_control::cutover::CutoverOptions;
 
 use crate::choice::Choice;
 use crate::pool::PoolFile;

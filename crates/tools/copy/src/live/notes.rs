@@ -1,16 +1,15 @@
 //! The notes that `shoal copy switch` and the running copy leave for each other at the destination, as JSON.
 
 use serde::{Deserialize, Serialize};
+use shoal_copy_control::cutover::CutoverOptions;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct CutoverOptions {
-    /// The source becomes the destination.
-    pub reverses: bool,
-    /// The user has stopped the writers, so the source stays open.
-    pub has_stopped_writers: bool,
-    /// The source is closed even if only some of its keys are copied.
-    pub is_forced: bool,
+/// The JSON fields of [`CutoverOptions`], whose pure crate has no `serde`.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "CutoverOptions", default = "CutoverOptions::default")]
+struct StoredOptions {
+    reverses: bool,
+    has_stopped_writers: bool,
+    is_forced: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +18,7 @@ pub(super) struct Request {
     /// A counter that grows while the command waits. The request of an interrupted command does not change
     /// any more, and so is ignored.
     pub beat: u64,
+    #[serde(with = "StoredOptions")]
     pub options: CutoverOptions,
 }
 
@@ -58,6 +58,13 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_keeps_its_bytes() {
+        let request = read::<Request>(br#"{"id":1,"beat":2,"options":{"is_forced":true}}"#).unwrap();
+        let options = r#"{"reverses":false,"has_stopped_writers":false,"is_forced":true}"#;
+        assert_eq!(text(&request), format!(r#"{{"id":1,"beat":2,"options":{options}}}"#));
+    }
 
     #[test]
     fn only_the_request_of_a_waiting_command_is_taken() {

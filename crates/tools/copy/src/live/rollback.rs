@@ -1,4 +1,4 @@
-//! Checks that a source can follow its destination, before a cutover reverses the copy.
+//! Finds out whether a source can follow its destination, before a cutover reverses the copy.
 
 use super::destination::may_evict;
 use super::reach;
@@ -7,32 +7,40 @@ use crate::links::Link;
 use crate::live::batch::Filter;
 use crate::side::Side;
 use crate::topology::Databases;
+use shoal_copy_control::cutover::{
+    CutoverOptions, Facts as _, FormatFacts, RollbackSource, Verdict, WithFacts,
+};
 use shoal_protocol::info::info_field;
-use shoal_source::{Error, ErrorKind, Outcome};
+use shoal_source::{ErrorKind, Outcome};
+use std::collections::BTreeSet;
 
-/// Returns the writer for the source, and a warning.
+/// Opens the writer that will make the source follow the destination.
 ///
 /// # Errors
-/// The source could not take the later writes.
-pub(super) fn open(filter: &Filter, forward: &mut Writer) -> Outcome<(Writer, Option<String>)> {
+/// A side cannot be reached, or the source could evict copied keys.
+pub(super) fn prepare(filter: &Filter, forward: &mut Writer) -> Outcome<RollbackSource<Writer>> {
     if !filter.choice.is_everything() || filter.topology.databases != Databases::All {
-        return Err(refusal("a copy of all keys, from a source that is not a pool."));
+        return Ok(RollbackSource::PartlyCopied);
     }
-    let mut back = Writer::open(reach(filter.topology.clone())?, &forward.operator).map_err(|error| {
-        let is_other = error.kind == ErrorKind::Refused;
-        if is_other { refusal("a source that runs Shoal, or one primary of Redis.") } else { error }
-    })?;
+    let mut back = match Writer::open(reach(filter.topology.clone())?, &forward.operator) {
+        Err(error) if error.kind == ErrorKind::Refused => return Ok(RollbackSource::Unsupported),
+        back => back?,
+    };
     back.destination.require_no_eviction()?;
-    let warning = check_values(&mut back.destination.side, forward)?;
-    Ok((back, warning))
+    let facts = formats(&mut back.destination.side, forward)?;
+    Ok(RollbackSource::Reached(WithFacts { value: back, facts }))
 }
 
 /// Returns sentences about the changes that a cutover with `--reverse` needs first. The source has one
 /// primary.
 pub(super) fn needs(source: &mut Side, forward: &mut Writer) -> Outcome<Vec<String>> {
-    let mut needs = match check_values(source, forward) {
+    let options = CutoverOptions { reverses: true, ..CutoverOptions::default() };
+    let mut needs = match formats(source, forward).map(|facts| facts.decide(options)) {
+        Ok(Verdict::Continue) => Vec::new(),
+        Ok(Verdict::Warn(line)) => vec![line],
+        Ok(Verdict::Refuse(refusal)) => vec![format!("A cutover with {refusal}")],
         Err(error) if error.kind == ErrorKind::Refused => vec![format!("A cutover with {error}")],
-        checked => Vec::from_iter(checked?),
+        Err(error) => return Err(error),
     };
     for shard in source.serving() {
         if source.at(&shard, |link| Ok(!link.is_shoal && may_evict(link)?))? {
@@ -44,28 +52,6 @@ pub(super) fn needs(source: &mut Side, forward: &mut Writer) -> Outcome<Vec<Stri
         }
     }
     Ok(needs)
-}
-
-/// Checks that the source can read the values of its destination.
-/// Returns a warning if that depends on the data.
-///
-/// # Errors
-/// It cannot read them.
-fn check_values(source: &mut Side, forward: &mut Writer) -> Outcome<Option<String>> {
-    let (wanted, is_required) = match redis_version(source)? {
-        Some((..7, _)) => return Err(refusal("Redis 7.0 or later.")),
-        Some((7, 0)) => (10, true),
-        Some((7, 4..) | (8.., _)) => (12, false),
-        _ => return Ok(None),
-    };
-    let remedy = format!("`CONFIG SET rdb-version-compat {wanted}` on all nodes of {}", forward.name());
-    match has_compatibility(&mut forward.destination.side, wanted)? {
-        true => Ok(None),
-        false if is_required => {
-            Err(refusal(&format!("{remedy}, because Redis 7.0 cannot read newer values.")))
-        }
-        false => Ok(Some(format!("If hash fields expire, a rollback needs {remedy}."))),
-    }
 }
 
 /// `None` for Shoal and Valkey.
@@ -80,15 +66,15 @@ pub(super) fn redis_version(side: &mut Side) -> Outcome<Option<(u32, u32)>> {
     Ok(numbers.next().zip(numbers.next()))
 }
 
-fn has_compatibility(side: &mut Side, wanted: u16) -> Outcome<bool> {
-    for shard in side.serving() {
-        if side.at(&shard, Link::compatibility)? != Some(wanted) {
-            return Ok(false);
+fn formats(source: &mut Side, forward: &mut Writer) -> Outcome<FormatFacts> {
+    let redis_version = redis_version(source)?;
+    let side = &mut forward.destination.side;
+    let mut values = BTreeSet::new();
+    if redis_version.is_some() {
+        for shard in side.serving() {
+            values.insert(side.at(&shard, Link::compatibility)?);
         }
     }
-    Ok(true)
-}
-
-fn refusal(need: &str) -> Error {
-    ErrorKind::Refused.error(format!("--reverse needs {need}"))
+    let compatibility = if values.len() == 1 { values.pop_first().flatten() } else { None };
+    Ok(FormatFacts { redis_version, destination: forward.name().to_owned(), compatibility })
 }

@@ -10,6 +10,7 @@ use crate::side::Side;
 use shoal_manager::Operator;
 use shoal_source::{Error, ErrorKind, Outcome, spawn};
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
@@ -27,11 +28,12 @@ const ROUNDS_MAX: usize = 5;
 const PAUSED_TIME: Duration = Duration::from_millis(200);
 const READ_TOGETHER: usize = 128;
 
-pub(super) type StepResult<T = ()> = Result<T, Stop>;
+pub(super) type StepResult<T = ()> = Result<T, Failure>;
 
-pub(super) enum Stop {
-    /// The cutover fails, and the copy continues.
-    Failed(Error),
+/// The reason why a step of a cutover has no result.
+pub(super) enum Failure {
+    /// Only the cutover has failed, and the copy continues.
+    Step(Error),
     Halted(Halt),
 }
 
@@ -84,40 +86,59 @@ pub(super) struct Verified {
     pass: Option<Pass>,
 }
 
-impl From<Error> for Stop {
+impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Failed(error)
+        Self::Step(error)
     }
 }
 
-impl From<Halt> for Stop {
+impl From<Halt> for Failure {
     fn from(halt: Halt) -> Self {
         Self::Halted(halt)
     }
 }
 
+impl From<Failure> for Halt {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Step(error) => Self::Failed(error),
+            Failure::Halted(halt) => halt,
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Step(error) | Self::Halted(Halt::Failed(error)) => write!(out, "{error}"),
+            Self::Halted(Halt::Lost(reason)) => write!(out, "The copy must begin again, because {reason}."),
+            Self::Halted(Halt::Changed) => write!(out, "The record of the destination has changed."),
+        }
+    }
+}
+
 impl Verification {
-    /// It compares nothing before [`Self::set_sides`].
-    pub fn new(choice: &Choice) -> Self {
-        Self {
-            sides: None,
+    pub fn new(mut sides: [Side; 2], choice: &Choice) -> Outcome<Self> {
+        let mut is_mixed = false;
+        for side in &mut sides {
+            for shard in side.serving() {
+                is_mixed |= !side.at(&shard, |link| Ok(link.is_shoal))?;
+            }
+        }
+        Ok(Self {
+            sides: Some(sides),
             choice: choice.clone(),
             found: None,
             unsettled: BTreeSet::new(),
             has_unknown: false,
-            is_mixed: false,
+            is_mixed,
             has_module_commands: false,
-        }
+        })
     }
 
-    pub fn set_sides(&mut self, mut sides: [Side; 2]) -> Outcome {
-        for side in &mut sides {
-            for shard in side.serving() {
-                self.is_mixed |= !side.at(&shard, |link| Ok(link.is_shoal))?;
-            }
-        }
-        self.sides = Some(sides);
-        Ok(())
+    /// The source and the destination, for a short question.
+    pub fn sides(&mut self) -> Outcome<&mut [Side; 2]> {
+        self.sides.as_mut().ok_or_else(ended)
     }
 
     /// Compares all keys under writes, and then those that have changed meanwhile.
@@ -212,18 +233,18 @@ impl Verification {
         }
     }
 
-    /// The steps that give these keys the values of the source. In Shoal, an equal series keeps its value
-    /// when its aggregates are replaced, because its open buckets may be more exact than new ones.
+    /// The steps that give these keys the values of the source. With `is_exact`, an equal series keeps its
+    /// value when its aggregates are replaced, because its open buckets may be more exact than new ones.
     pub fn repairs(
         &mut self,
         copy: &mut dyn Following,
         keys: Vec<Key>,
-        is_to_shoal: bool,
+        is_exact: bool,
     ) -> StepResult<Fetched> {
         let choice = self.choice.clone();
         self.beside(copy, move |sides| {
             let mut fetched = fetch(&mut sides[0], &choice, &keys)?;
-            if is_to_shoal {
+            if is_exact {
                 let different = BTreeSet::from_iter(differing(sides, &fetched.added_sources)?);
                 let equal = fetched.added_sources.iter().filter(|key| !different.contains(*key));
                 let equal = equal.cloned().collect();

@@ -140,6 +140,12 @@ impl Writer {
         self.write(&[], CopyState::Copying, None)
     }
 
+    /// Call it only after the source was reopened.
+    pub fn forget_cutover_intent(&mut self) -> Flow {
+        self.position.has_cutover_intent = false;
+        self.write_position()
+    }
+
     /// Lets clients write when the search indexes are complete.
     pub fn open_after_indexing(&mut self) -> Flow {
         while self.persist(Destination::await_indexing)? {}

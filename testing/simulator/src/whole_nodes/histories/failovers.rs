@@ -115,7 +115,7 @@ pub(super) fn expire_across_failover(source: &mut Source, slot: u16, nodes: &[us
     source.rest_after(EXPIRY_MARGIN_US)
 }
 
-/// A snapshot from before the move of a slot has its keys, but no proof that the target has got them.
+/// A snapshot from before the move of a slot has its keys, but no proof that the receiving node has got them.
 /// A primary that loads it therefore sets these keys aside.
 fn save_moves(source: &mut Source, primary: usize) {
     let Source { cluster, operator, .. } = source;

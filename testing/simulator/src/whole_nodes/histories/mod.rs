@@ -10,6 +10,7 @@
 //! 4. After ordinary events, no tool or node stops, sets anything aside or lists a loss, and the newest backup has all
 //!    writes.
 //! 5. At most one side of a cutover takes writes. After a cutover that has failed, that is the source.
+//!    A cutover loses no write, and only `--force` lets it accept a difference.
 
 mod advice;
 mod backup;

@@ -1,7 +1,9 @@
 //! A few seeds of each kind, and the proof that the checks can fail.
 
 use crate::runner::{Options, Simulation, Waiver};
+use shoal_copy_control::cutover::Refusal;
 use shoal_replication::ProofRule;
+use std::collections::BTreeSet;
 
 #[test]
 fn the_tools_delete_no_write_that_the_source_has_lost() {
@@ -42,6 +44,20 @@ fn ordinary_events_need_no_person_and_no_disk() {
     for name in ["quick restarts", "twice missed IDs", "expired keys", "sources like Redis"] {
         assert!(report[name] > 0, "{name}");
     }
+}
+
+/// A new refusal needs an obstacle in `cutover.rs` that leads to it.
+#[test]
+fn each_refusal_of_a_cutover_is_reached() {
+    let mut missing = BTreeSet::from_iter(Refusal::SITUATIONS.iter().copied());
+    for seed in 0..200 {
+        let result = Simulation::OrdinaryHistories.run(seed, Options::default());
+        missing = &missing - &result.unwrap_or_else(|failure| panic!("{failure}")).situations;
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed reaches {missing:?}");
 }
 
 #[test]
