@@ -1,4 +1,4 @@
-//! The objects of a storage, by their numbers.
+//! The objects of a storage location, by their numbers.
 
 use crate::audit::Audit;
 use crate::catalog::{Batch, Catalog, Snapshot, TimelineId};
@@ -16,7 +16,7 @@ pub(crate) const BATCHES: Folder = Folder("changes");
 pub(crate) const PACKS: Folder = Folder("merged");
 pub(crate) const SNAPSHOTS: Folder = Folder("snapshots");
 
-/// The present state of a storage.
+/// The present state of a storage location.
 #[derive(Default)]
 pub(crate) struct Archive {
     /// The newest readable catalog, with the batches that follow it, and the harmed timelines that are whole
@@ -110,7 +110,7 @@ impl Archive {
         Ok(archive)
     }
 
-    /// As [`Archive::open`], for a storage that must have a backup.
+    /// As [`Archive::open`], for a storage location that must have a backup.
     pub fn open_existing(storage: &Storage) -> Outcome<Self> {
         let archive = Self::open(storage)?;
         if archive.next_catalog == 0 {

@@ -212,7 +212,7 @@ fn read_pack(
 mod tests {
     use super::*;
 
-    /// A storage with the batches 0 to 19. The data of each is its number.
+    /// A storage location with the batches 0 to 19. The data of each is its number.
     fn storage() -> (tempfile::TempDir, Storage) {
         let directory = tempfile::tempdir().unwrap();
         let storage = Storage::at(directory.path());

@@ -15,7 +15,7 @@
 //! | `flushes`, `losses` | the mistakes that have removed keys within these times |
 //! | `succession`, `forks` | whether later timelines contain an earlier one, or have replaced it |
 //! | `shortfalls`, `lost_keys` | the data that later timelines may lack, and the number of affected keys |
-//! | `archive`, `batches`, `audit` | the objects of a storage, and a check that none is missing |
+//! | `archive`, `batches`, `audit` | the objects of a storage location, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |
 //! | `storage`, `source` | directories and S3; the source that each timeline belongs to |
 //!

@@ -1,4 +1,4 @@
-//! Notices that a storage has got the history of another writer.
+//! Notices that a storage location has got the history of another writer.
 //! No lock prevents that: a volume can be mounted over the directory.
 
 use crate::Storage;

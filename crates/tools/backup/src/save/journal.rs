@@ -211,7 +211,7 @@ impl Journal {
             next_unmerged,
             merge_due_ms: Some(now_ms),
         };
-        // A full storage needs the room first.
+        // A full storage location needs the room first.
         if findings.harms.is_empty() {
             journal.forget_old_harms();
             journal.carry_out(journal.plan());

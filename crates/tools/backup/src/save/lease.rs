@@ -1,4 +1,5 @@
-//! Keeps a storage without locks to one writer. It needs no conditional writes, and no agreement of clocks.
+//! Keeps a storage location without locks to one writer. It needs no conditional writes, and no agreement of
+//! clocks.
 //!
 //! Each writer first writes a *bid* under a name of its own, and then lists all bids. So of two writers,
 //! at least one sees the other. A writer holds the lease once it sees no other living bid. It then changes

@@ -1,10 +1,25 @@
-//! Decides which timelines `--keep` removes. It reads no clock: ages count back from the newest time that can
-//! be restored.
+//! Decides which timelines `--keep` removes.
 //!
-//! [`decide`] gives each timeline one [`Decision`], and a deletion needs a [`Permit`]. An old timeline gets
-//! one if a later timeline provably contains its data. Otherwise its last state is *set aside*: it stays
-//! beyond the kept time, until larger losses of its kind displace it. There are two kinds: the later data
-//! certainly lack something of the state, or that is unknown.
+//! A *timeline* is one snapshot of a shard, and the changes that follow it. A *state* is the data of all
+//! shards at one time, so it needs one timeline of each. The *kept time* is the duration of `--keep` before
+//! the newest time that can be restored. No clock is read, so nothing ages while the backup does not run.
+//!
+//! ```text
+//!  timelines of   ├── A ──┤├── B ──┤   ├── C ──┤├────── D ──────┤
+//!  one shard                        ▲                 ├─ kept ──┤
+//!                                   the shard restarts without its keys
+//! ```
+//!
+//! Age alone never permits a deletion. A is removed, because the lineage of B proves that B contains it. At
+//! the end of B is a *break*: no later timeline provably contains its data. So the last state before the
+//! break is *set aside*, and B stays beyond the kept time. C stays with it, because a recovery needs the
+//! first state after a loss too.
+//!
+//! `--set-aside` bounds the number of such states, and the smallest losses are *given up* first. Certain
+//! losses and possible ones have a bound each, so that they do not displace each other.
+//!
+//! [`plan`] collects the [`Facts`], and [`decide`] gives each timeline one [`Decision`]. The caller then
+//! checks that the [`vital`] timelines are readable, and only then calls [`remove`].
 
 use crate::catalog::{Catalog, SetAside, Timeline, TimelineId};
 use crate::periods::{self, Period};
@@ -15,8 +30,8 @@ use shoal_protocol::SlotRanges;
 use shoal_replication::{Basis, Permit, Stake, surplus};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A gap counts for at most this part of the kept time.
-/// So neither an outage nor a wrong clock at a start removes all before it.
+/// A gap between the times that can be restored counts for at most a quarter of the kept time. So neither an
+/// outage nor a wrong clock at a start causes all older timelines to be removed.
 const GAP_DIVISOR: u64 = 4;
 
 /// The options `--keep` and `--set-aside`.
@@ -51,7 +66,7 @@ pub(crate) struct Plan {
     pub obsolete: BTreeMap<TimelineId, Permit>,
     /// The states that stay although they are older than the kept time, the oldest first.
     pub set_aside: Vec<SetAside>,
-    /// The older states that exceed the bound, each with the first timeline that has its lost data.
+    /// The older states that exceed the bound, each with its [`LastState::holder`].
     pub given_up: Vec<(TimelineId, SetAside)>,
 }
 
@@ -60,22 +75,22 @@ struct Facts<'a> {
     /// The beginning of the kept time.
     oldest_ms: u64,
     succession: Succession<'a>,
-    /// The timelines of the states that stay.
+    /// The timelines of all last states that are not given up, even of those within the kept time.
     set_aside: BTreeSet<TimelineId>,
     /// The old timelines that await their proof, and the other shards of their last times.
     awaiting: BTreeSet<TimelineId>,
 }
 
-/// The last state before a break or an open loss. At a *break*, no later timeline provably contains the data.
-/// A loss is *open* while its shard has not regained half of its former keys. Such a loss keeps its state
-/// even if a lineage proves that a later timeline contains it.
-struct State {
+/// The last state before a break, or before an *open* fall in the number of keys. A fall is open until its
+/// shard has regained half of its former keys. It counts as a certain loss even if a lineage proves that a
+/// later timeline contains the state, as after an accidental FLUSHALL.
+struct LastState {
     record: SetAside,
-    /// The first timeline that has lost data.
-    loser: TimelineId,
+    /// The first timeline with data that the later ones may lack.
+    holder: TimelineId,
     /// It has a break that the user has not resolved.
     is_last_copy: bool,
-    /// The affected keys of all its shards are counted.
+    /// The number of keys that the loss affects is known for all its shards. `lost_keys` counts them later.
     is_counted: bool,
     /// All timelines that it needs.
     timelines: BTreeSet<TimelineId>,
@@ -102,16 +117,16 @@ pub(crate) fn plan(catalog: &Catalog, keep: Keep, is_in_use: impl Fn(TimelineId)
     Plan {
         obsolete: obsolete.collect(),
         set_aside: kept.into_iter().map(|state| state.record).filter(|one| one.time_ms < oldest_ms).collect(),
-        given_up: given_up.into_iter().map(|state| (state.loser, state.record)).collect(),
+        given_up: given_up.into_iter().map(|state| (state.holder, state.record)).collect(),
     }
 }
 
-/// The timelines that must be readable before others are deleted: those of the newest state, and of certain
-/// losses that are set aside.
+/// The timelines that an audit must have read before others are deleted: those of the newest state, and of
+/// the states that are set aside for certain losses.
 pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<TimelineId> {
     let catalog = &of_present_source(catalog);
-    let after_losses = catalog.set_aside.iter().filter(|state| state.is_certain).map(|state| state.time_ms);
-    let times = periods::newest_ms(catalog).into_iter().chain(after_losses);
+    let before_losses = catalog.set_aside.iter().filter(|state| state.is_certain).map(|state| state.time_ms);
+    let times = periods::newest_ms(catalog).into_iter().chain(before_losses);
     times.flat_map(|time_ms| periods::timelines_at(catalog, time_ms)).map(|(id, _)| id).collect()
 }
 
@@ -124,15 +139,17 @@ pub(crate) fn remove(catalog: &mut Catalog, obsolete: BTreeMap<TimelineId, Permi
     );
     let is_own = |id| catalog.timelines.get(id).is_some_and(|timeline| timeline.source == catalog.source);
     assert!(ids.iter().all(is_own), "the timelines of other sources stay");
-    let contained = obsolete.iter().filter(|(_, permit)| permit.basis() != Basis::GivenUp);
-    let contained = contained.map(|(id, _)| *id).collect();
+    let proven = obsolete.iter().filter(|(_, permit)| permit.basis() != Basis::GivenUp);
+    let contained = proven.map(|(id, _)| *id).collect();
     keep_verdicts(catalog, &ids, &contained);
-    // The loss of a state that is given up remains, so its entry at the source must not be withdrawn.
+    // The backup withdraws each reported loss that it no longer finds. The loss of a state that is given up
+    // is still true, so the catalog forgets the report, and the source keeps listing it.
     catalog.reported.retain(|loss| !ids.contains(&loss.timeline) || contained.contains(&loss.timeline));
     catalog.drop_timelines(obsolete);
 }
 
-/// Gives up the timelines that have lacked a part for `keep_ms`. Returns whether there was one.
+/// Gives up the timelines that have been harmed for `keep_ms`. Returns whether there was one.
+/// A timeline is *harmed* while the storage lacks one of its objects, which can still return.
 pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
     let count = catalog.harmed.len();
     if count > 0
@@ -161,9 +178,9 @@ fn decide(id: TimelineId, timeline: &Timeline, is_in_use: bool, facts: &Facts<'_
         Fate::AwaitsProof => Decision::Keep(KeepReason::AwaitsProof),
         _ if facts.awaiting.contains(&id) => Decision::Keep(KeepReason::AwaitsProof),
         Fate::Contained(proof) => Decision::Delete(Permit::contained(proof)),
-        // A snapshot with a proof has saved the data, and was itself removed only with a permit.
+        // `keep_verdicts` has stored the proof. The timeline that gave it was removed only with a permit.
         Fate::Settled => Decision::Delete(Permit::saved()),
-        // Each break has a state, so this one exceeds the bound.
+        // Each break has a last state. That is not among those that stay, so it was given up.
         Fate::Broken(_) => Decision::Delete(Permit::given_up("--set-aside")),
     }
 }
@@ -181,7 +198,8 @@ fn awaiting(
     times_ms.flat_map(|time_ms| periods::timelines_at(catalog, time_ms)).map(|(id, _)| id).collect()
 }
 
-/// A state needs all its timelines if a missing one returns.
+/// The timelines that would be set aside if the missing objects of all harmed timelines returned. They stay
+/// too, because that state could not be restored without the other shards.
 fn timelines_if_harmed_ones_return(
     catalog: &Catalog,
     oldest_ms: u64,
@@ -216,18 +234,18 @@ fn keep_verdicts(catalog: &mut Catalog, removed: &BTreeSet<TimelineId>, containe
 
 /// Returns the states that stay, and those that are given up, each with the oldest first.
 /// Of the states before `oldest_ms`, the largest losses of each kind stay.
-fn choose_states(catalog: &Catalog, oldest_ms: u64, states_max: usize) -> (Vec<State>, Vec<State>) {
-    let states = states(catalog);
+fn choose_states(catalog: &Catalog, oldest_ms: u64, states_max: usize) -> (Vec<LastState>, Vec<LastState>) {
+    let states = last_states(catalog);
     let mut given_up_ms = BTreeSet::new();
     for is_certain in [true, false] {
         let is_rival =
-            |state: &&State| state.record.is_certain == is_certain && state.record.time_ms < oldest_ms;
+            |state: &&LastState| state.record.is_certain == is_certain && state.record.time_ms < oldest_ms;
         let rivals = Vec::from_iter(states.iter().filter(is_rival));
         // A small loss that is not counted yet would displace a large one that is.
         if states_max > 0 && rivals.iter().any(|state| !state.is_counted) {
             continue;
         }
-        let stake = |state: &&State| Stake {
+        let stake = |state: &&LastState| Stake {
             is_last_copy: state.is_last_copy,
             lost_keys: state.record.affected_keys(),
         };
@@ -237,10 +255,10 @@ fn choose_states(catalog: &Catalog, oldest_ms: u64, states_max: usize) -> (Vec<S
     states.into_iter().partition(|state| !given_up_ms.contains(&state.record.time_ms))
 }
 
-/// Shards that break at the same time share one state. The oldest comes first.
-fn states(catalog: &Catalog) -> Vec<State> {
+/// Returns the last state before each loss, the oldest first. Shards that break at the same time share one.
+fn last_states(catalog: &Catalog) -> Vec<LastState> {
     let periods = periods::of(catalog);
-    let mut states = BTreeMap::<u64, State>::new();
+    let mut states = BTreeMap::<u64, LastState>::new();
     for shortfall in shortfalls::of(catalog) {
         let Some(timeline) = catalog.timelines.get(&shortfall.timeline) else { continue };
         let is_open = losses::of_shortfall(catalog, &periods, &shortfall).is_some_and(|loss| loss.is_open);
@@ -249,7 +267,7 @@ fn states(catalog: &Catalog) -> Vec<State> {
         }
         // Without the other shards, `--partial` restores the timeline.
         let time_ms = shortfall.whole_ms(catalog, &periods).unwrap_or(shortfall.time_ms);
-        let state = states.entry(time_ms).or_insert_with(|| State {
+        let state = states.entry(time_ms).or_insert_with(|| LastState {
             record: SetAside {
                 time_ms,
                 address: timeline.address.clone(),
@@ -259,7 +277,7 @@ fn states(catalog: &Catalog) -> Vec<State> {
                 lost_keys: Some(0),
                 is_discarded_branch: true,
             },
-            loser: shortfall.timeline,
+            holder: shortfall.timeline,
             is_last_copy: false,
             is_counted: true,
             timelines: periods::timelines_at(catalog, time_ms).into_iter().map(|(id, _)| id).collect(),
@@ -282,7 +300,8 @@ fn states(catalog: &Catalog) -> Vec<State> {
     states.into_values().collect()
 }
 
-/// The oldest time that must stay, or `None` if all must.
+/// The beginning of the kept time, or `None` if the backup is shorter than that. It counts `keep_ms` back
+/// through the periods that can be restored, and through the gaps between them. See [`GAP_DIVISOR`].
 fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
     let mut left_ms = keep_ms;
     let mut next_ms = periods.last()?.1;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The time between two attempts to win the lease.
 const RETRY_TIME: Duration = Duration::from_millis(500);
-/// The time for which a start waits for a throttled storage.
+/// The time for which a start waits for a throttled storage location.
 const BUSY_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Tenure {

@@ -1,4 +1,4 @@
-//! The work on a storage that can take long, and needs no order among the batches and catalogs.
+//! The work on a storage location that can take long, and needs no order among the batches and catalogs.
 
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};

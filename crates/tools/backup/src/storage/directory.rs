@@ -1,4 +1,5 @@
-//! A storage in the file system. Only its owner can read it, because a backup has all data and the settings.
+//! A storage location in the file system. Only its owner can read it, because a backup has all data and the
+//! settings.
 
 use super::{Backend, Sink};
 use crate::archive::CATALOGS;

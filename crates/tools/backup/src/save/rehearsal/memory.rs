@@ -1,4 +1,4 @@
-//! A storage in memory, and the shipped restore from it.
+//! A storage location in memory, and the shipped restore from it.
 
 use crate::archive::Archive;
 use crate::catalog::Catalog;

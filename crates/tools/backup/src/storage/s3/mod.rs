@@ -1,4 +1,4 @@
-//! A storage in S3, through the crate `object_store`. It reads the variables that begin with `AWS_`.
+//! A storage location in S3, through the crate `object_store`. It reads the variables that begin with `AWS_`.
 //!
 //! This module has its own retries and time limits. Those of the library count from the start of a request,
 //! so they end a transfer that is only slow, and they repeat a request that the server does not implement.
