@@ -58,16 +58,16 @@ pub(super) struct Driver<'a> {
     has_begun: bool,
     /// The settings that `--settings` has not copied yet.
     open_settings: Option<Differences>,
-    product: Product,
+    results: Results,
     inbox: Inbox,
     troubles: Troubles,
 }
 
 /// The results that one action keeps for a later action. Each admission drops them.
 #[derive(Default)]
-struct Product {
+struct Results {
     /// The offsets and lineages of the primaries of the source, from [`Action::ReadSourceState`].
-    source_state: SourceState,
+    source_state: Option<SourceState>,
     snapshots: Option<Snapshots>,
     /// The producer of the batches that [`Action::Follow`] applies.
     supply: Option<Box<dyn Supply>>,
@@ -92,7 +92,7 @@ impl<'a> Driver<'a> {
             control: Control::new(settings),
             has_begun: false,
             open_settings: None,
-            product: Product::default(),
+            results: Results::default(),
             inbox: Inbox::default(),
             troubles: Troubles::new(operator),
         })
@@ -125,19 +125,19 @@ impl<'a> Driver<'a> {
                     return Err(Halt::Changed);
                 };
                 let streaming = Streaming::resume(&self.filter, self.directory, streams, is_whole)?;
-                self.product.supply = Some(Box::new(streaming));
+                self.results.supply = Some(Box::new(streaming));
             }
             Action::ReadSourceState => {
                 if self.options.scans || !self.writer.destination.abilities().takes_snapshots {
                     source_state::begin_streams(&mut self.source)?;
                 }
-                self.product.source_state = SourceState::with_lineages(&mut self.source)?;
+                let state = self.results.source_state.insert(SourceState::with_lineages(&mut self.source)?);
                 self.source.require_chosen_primaries()?;
-                return Ok(Continue(Observation::Primaries(self.product.source_state.primaries.clone())));
+                return Ok(Continue(Observation::Primaries(state.primaries.clone())));
             }
             Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),
             Action::AwaitSnapshots => {
-                let snapshots = self.product.snapshots.as_ref().ok_or(Halt::Changed)?;
+                let snapshots = self.results.snapshots.as_ref().ok_or(Halt::Changed)?;
                 return Ok(Continue(Observation::Primaries(first::receive(&mut self.writer, snapshots)?)));
             }
             Action::SetAside { reason } => {
@@ -157,10 +157,9 @@ impl<'a> Driver<'a> {
     fn stop(&mut self, loss: String) -> Flow<Error> {
         self.source.survey()?;
         self.source.require_chosen_primaries()?;
-        let runs = |source_state: &SourceState| {
-            Vec::from_iter(source_state.primaries.iter().map(|primary| primary.run))
-        };
-        if runs(&SourceState::at(&mut self.source)?) != runs(&self.product.source_state) {
+        let judged = self.results.source_state.take().ok_or(Halt::Changed)?;
+        let runs = |state: &SourceState| Vec::from_iter(state.primaries.iter().map(|primary| primary.run));
+        if runs(&SourceState::at(&mut self.source)?) != runs(&judged) {
             return Err(Halt::Changed);
         }
         let name = self.writer.name();
@@ -169,7 +168,7 @@ impl<'a> Driver<'a> {
             "Or add --continue-after-loss, which sets the data aside and follows the source. Then {recovery}"
         );
         let error = ErrorKind::Refused.error(loss_text(name, &loss, &remedy));
-        self.writer.position.record_loss(loss, &self.product.source_state.points);
+        self.writer.position.record_loss(loss, &judged.points);
         self.writer.write_position()?;
         Ok(error)
     }
@@ -202,7 +201,7 @@ impl<'a> Driver<'a> {
     }
 
     fn admit(&mut self) -> Flow<ControlFlow<End, Observation>> {
-        self.product = Product::default();
+        self.results = Results::default();
         let writer = &mut self.writer;
         writer.destination.witnesses.clear();
         writer.read()?;
@@ -216,7 +215,7 @@ impl<'a> Driver<'a> {
             writer.persist(|destination| destination.claim(Claim::IfFree))?;
         }
         self.require_separate_sides()?;
-        let keys = self.writer.persist(|destination| plan::key_count(&mut destination.side))?;
+        let keys = self.writer.key_count()?;
         let Some(start) = self.become_writer(keys)? else { return Ok(Break(End::Done)) };
         let is_empty = keys == 0 && !self.has_copied_libraries()?;
         let position = &self.writer.position;
@@ -290,11 +289,9 @@ impl<'a> Driver<'a> {
                 writer.operator.print("Nothing was changed, because of --dry-run.");
                 return Ok(None);
             }
+            writer.destination.has_redis_source = rollback::redis_version(source)?.is_some();
         } else if start == Start::Replace && !writer.stored.is_agreed {
             warn(&writer.operator, "A shard of the destination has lost a part of the copy.");
-        }
-        if !self.has_begun {
-            writer.destination.has_redis_source = rollback::redis_version(source)?.is_some();
         }
         self.has_begun = true;
         writer.persist(|destination| destination.claim(Claim::IfFree))?;
@@ -325,7 +322,7 @@ impl<'a> Driver<'a> {
         match Snapshots::begin(&self.filter, &self.source, self.directory, is_checked) {
             Ok(snapshots) => {
                 tell(&self.writer.operator, "Taking snapshots.");
-                self.product.snapshots = Some(snapshots);
+                self.results.snapshots = Some(snapshots);
                 Ok(Observation::Done)
             }
             Err(Obstacle { error, is_of_handshake }) => {
@@ -341,30 +338,31 @@ impl<'a> Driver<'a> {
     }
 
     fn replace(&mut self, permit: JudgedPermit) -> Flow {
-        let snapshots = self.product.snapshots.take().ok_or(Halt::Changed)?;
+        let snapshots = self.results.snapshots.take().ok_or(Halt::Changed)?;
         let streaming = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
         if matches!(&streaming, Err(Halt::Failed(error)) if can_pass(error)) {
             warn(&self.writer.operator, "The snapshots have not arrived whole, so they are taken again.");
         }
-        self.product.supply = Some(Box::new(streaming?));
+        self.results.supply = Some(Box::new(streaming?));
         Ok(())
     }
 
     fn scan(&mut self, permit: JudgedPermit) -> Flow {
-        let Self { source, writer, filter, product, .. } = self;
+        let Self { source, writer, filter, results, .. } = self;
+        let source_state = results.source_state.take().ok_or(Halt::Changed)?;
         warn(&writer.operator, WEAKER);
         hidden_expiry(source)?.iter().for_each(|text| warn(&writer.operator, text));
         scanning::ask_for_events(source)?.iter().for_each(|text| warn(&writer.operator, text));
         let is_whole = writer.stored.is_agreed && writer.record().state == CopyState::Following;
         let state = if is_whole { CopyState::Following } else { CopyState::Copying };
-        first::close(writer, source, filter, state, std::mem::take(&mut product.source_state), permit)?;
+        first::close(writer, source, filter, state, source_state, permit)?;
         let topologies = [&source.topology, &writer.destination.side.topology];
-        product.supply = Some(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator)));
+        results.supply = Some(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator)));
         Ok(())
     }
 
     fn follow(&mut self) -> Flow<End> {
-        let supply = self.product.supply.take().ok_or(Halt::Changed)?;
+        let supply = self.results.supply.take().ok_or(Halt::Changed)?;
         self.troubles.end();
         let reporter = Reporter::start(&mut self.source, &self.writer);
         let mut follower = Follower::new(&mut self.writer, supply);

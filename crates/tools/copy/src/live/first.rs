@@ -5,7 +5,6 @@ use super::batch::{DestinationCommand, Filter, Flow, Halt};
 use super::definitions;
 use super::libraries;
 use super::notices::{seconds_text, tell, warn};
-use super::plan::key_count;
 use super::position::{Position, Progress};
 use super::source_state::SourceState;
 use super::streaming::{Snapshots, Streaming};
@@ -87,7 +86,7 @@ pub(super) fn close(
         writer.position.own_definitions = definitions::names(&mut writer.destination.side)?;
     }
     writer.write(&[], state, None)?;
-    if was_open && writer.persist(|destination| key_count(&mut destination.side))? > 0 {
+    if was_open && writer.key_count()? > 0 {
         writer.position = Position::default();
         writer.open_for_clients(&[])?;
         return Err(ErrorKind::Refused
@@ -131,7 +130,7 @@ pub(super) fn replace(
     };
     close(writer, source, filter, CopyState::Copying, source_state, permit)?;
     writer.destination.witnesses = writer.persist(|destination| destination.side.processes())?;
-    if writer.persist(|destination| key_count(&mut destination.side))? > 0 {
+    if writer.key_count()? > 0 {
         writer.write(
             &[DestinationCommand::of(CommandId::Flushall, 0, &[b"FLUSHALL", b"ASYNC"])],
             CopyState::Copying,

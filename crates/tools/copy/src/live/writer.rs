@@ -3,6 +3,7 @@
 use super::batch::{DestinationCommand, Flow, Halt};
 use super::destination::{Change, Committed, Destination, Stored};
 use super::notices::{Troubles, warn};
+use super::plan::key_count;
 use super::position::{Defect, Position, Progress};
 use crate::side::Side;
 use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS};
@@ -72,6 +73,10 @@ impl Writer {
         Duration::from_millis(self.stored.status.clock_ms(uptime_ms()).saturating_sub(self.record().time_ms))
     }
 
+    pub fn key_count(&mut self) -> Outcome<u64> {
+        self.persist(|destination| key_count(&mut destination.side))
+    }
+
     pub fn read(&mut self) -> Outcome {
         self.stored = self.persist(Destination::read)?;
         self.position = Position::of(self.record())?;
@@ -101,10 +106,8 @@ impl Writer {
             .refused_library
             .take()
             .map(|text| format!("A library of functions was not copied: {text}"));
-        self.refused_library.iter().for_each(|text| warn(&self.operator, text));
-        std::mem::take(&mut self.destination.lost_definitions)
-            .iter()
-            .for_each(|text| warn(&self.operator, text));
+        let lost_definitions = std::mem::take(&mut self.destination.lost_definitions);
+        self.refused_library.iter().chain(&lost_definitions).for_each(|text| warn(&self.operator, text));
         match committed {
             Ok(Committed::Done { before, failed_change }) => {
                 self.stored = before;

@@ -1,5 +1,6 @@
 //! The directives that matter to the clients of a source, and their differences at the destination.
 
+use super::read_servers;
 use crate::links::Link;
 use crate::side::Side;
 use shoal_client::Address;
@@ -105,17 +106,9 @@ enum Test {
 /// # Errors
 /// A primary cannot be reached, or refuses CONFIG GET.
 pub(super) fn read(side: &mut Side, includes_replicas: bool) -> Outcome<Vec<Values>> {
-    let mut all = Vec::new();
-    for shard in side.serving() {
-        all.push(Values { by_name: side.at(&shard, read_one)?, address: shard.address });
-    }
-    let replicas = if includes_replicas { side.reserves().to_vec() } else { Vec::new() };
-    for shard in replicas {
-        if let Ok(by_name) = side.at(&shard, read_one) {
-            all.push(Values { address: shard.address, by_name });
-        }
-    }
-    Ok(all)
+    read_servers(side, includes_replicas, |link, address| {
+        Ok(Values { by_name: read_one(link)?, address: address.clone() })
+    })
 }
 
 /// Returns one difference for each directive. A server that does not show a directive is left out.

@@ -11,6 +11,7 @@ use super::position::{Position, Progress};
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use directives::Preparations;
+use shoal_client::Address;
 use shoal_manager::Operator;
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::quoting::quote;
@@ -173,4 +174,21 @@ fn save(link: &mut Link) -> Outcome {
         run(link, &["ACL", "SAVE"])?;
     }
     run(link, &["CONFIG", "REWRITE"]).map(drop)
+}
+
+/// Reads the primaries of a side, and with `includes_replicas` its other known servers that answer.
+fn read_servers<T>(
+    side: &mut Side,
+    includes_replicas: bool,
+    read: impl Fn(&mut Link, &Address) -> Outcome<T>,
+) -> Outcome<Vec<T>> {
+    let mut all = Vec::new();
+    for shard in side.serving() {
+        all.push(side.at(&shard, |link| read(link, &shard.address))?);
+    }
+    let replicas = if includes_replicas { side.reserves().to_vec() } else { Vec::new() };
+    for shard in replicas {
+        all.extend(side.at(&shard, |link| read(link, &shard.address)));
+    }
+    Ok(all)
 }

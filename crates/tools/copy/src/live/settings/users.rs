@@ -1,5 +1,6 @@
 //! The users of a source, and their differences at the destination.
 
+use super::read_servers;
 use crate::links::{Link, version_in};
 use crate::side::Side;
 use shoal_acl::Users;
@@ -41,15 +42,7 @@ pub(super) type Rules = Vec<Vec<u8>>;
 /// # Errors
 /// A primary cannot be reached, or refuses ACL LIST.
 pub(super) fn read(side: &mut Side, includes_replicas: bool) -> Outcome<Vec<Accounts>> {
-    let mut all = Vec::new();
-    for shard in side.serving() {
-        all.push(side.at(&shard, read_one)?);
-    }
-    let replicas = if includes_replicas { side.reserves().to_vec() } else { Vec::new() };
-    for shard in replicas {
-        all.extend(side.at(&shard, read_one));
-    }
-    Ok(all)
+    read_servers(side, includes_replicas, |link, _| read_one(link))
 }
 
 /// Returns one difference for each user of the source.
