@@ -1,7 +1,7 @@
 //! Gives the destination the source's search definitions. Those that it had before the copy stay.
 
 use super::batch::DestinationCommand;
-use super::destination::run;
+use super::destination::{Abilities, run};
 use super::libraries::Names;
 use crate::choice::Choice;
 use crate::compare::read_definitions;
@@ -60,7 +60,11 @@ pub(super) fn corrections(
 
 /// Applies the definitions in a batch, except those that it flushes later. A repetition is harmless.
 /// Returns warnings.
-pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: bool) -> Outcome<Vec<String>> {
+pub(super) fn apply(
+    side: &mut Side,
+    steps: &[DestinationCommand],
+    abilities: Abilities,
+) -> Outcome<Vec<String>> {
     let mut changes = BTreeMap::<u64, Vec<&DestinationCommand>>::new();
     for step in steps {
         let database = step.call.database as u64;
@@ -73,10 +77,11 @@ pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: b
     }
     let mut warnings = Vec::new();
     for (database, steps) in changes {
-        let present = match (!is_foreign).then(|| equalise(side, database)).transpose() {
-            Err(error) if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access) => None,
-            present => present?,
-        };
+        let present =
+            match abilities.takes_definitions_while_closed.then(|| equalise(side, database)).transpose() {
+                Err(error) if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access) => None,
+                present => present?,
+            };
         let mut wanted = present.clone().unwrap_or_default();
         steps.iter().for_each(|step| wanted.apply(&Vec::from_iter(step.call.words.iter())));
         warnings.extend(wanted.take_unknown(database));
@@ -98,14 +103,14 @@ pub(super) fn apply(side: &mut Side, steps: &[DestinationCommand], is_foreign: b
     Ok(warnings)
 }
 
-/// Whether an index still scans the keys.
+/// Whether an index is in its initial indexing.
 ///
 /// # Errors
 /// An index does not fit. An open destination would evict keys for it, or refuse its queries.
-pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
-    let mut is_scanning = false;
+pub(super) fn is_indexing(side: &mut Side) -> Outcome<bool> {
+    let mut is_indexing = false;
     for shard in side.serving() {
-        is_scanning |= side.at(&shard, |link| {
+        is_indexing |= side.at(&shard, |link| {
             let info = link.client.text(&["INFO", "memory", "search"])?;
             let facts = Facts::read(&info, "");
             let has = |name| info_count(&info, name) > 0;
@@ -118,7 +123,7 @@ pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
             Ok(has("search_number_of_active_indexes_indexing"))
         })?;
     }
-    Ok(is_scanning)
+    Ok(is_indexing)
 }
 
 /// Gives each primary the newest records of all, and returns them. Closed nodes do not exchange them.

@@ -11,22 +11,22 @@
 //! - *Follow* applies the changes of the source in batches, until the copy ends or fails.
 //!
 //! After a temporary failure, the copy begins again with the admission. The destination is *closed* during
-//! the copy, so it refuses the writes of clients. A *foreign* destination does not run Shoal.
+//! the copy, so it refuses the writes of clients.
 
 use super::admission::{Facts, Start, admit, loss_text, recovery_text};
 use super::batch::{Filter, Flow, Halt, Supply};
-use super::destination::record_of;
-use super::feed::{Feed, Obstacle, Snapshots};
+use super::destination::{Claim, record_of};
 use super::follower::Follower;
-use super::look::{self, SourceState};
-use super::mail::Inbox;
+use super::notes::Inbox;
 use super::notices::{Troubles, tell, warn};
-use super::position::Position;
+use super::position::{Defect, Position, Progress, SourceData};
 use super::reports::{Reporter, State};
 use super::scanning::{self, Scanning};
 use super::settings::Differences;
+use super::source_state::{self, SourceState};
+use super::streaming::{Obstacle, Snapshots, Streaming};
 use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
-use super::{ADDRESSES_MAX, CopyOptions, End, first, libraries, plan, returning, switch, way_back};
+use super::{ADDRESSES_MAX, CopyOptions, End, cutover, first, libraries, plan, returning, rollback};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
 use shoal_copy_control::{Action, Admission, Control, Fault, Held, JudgedPermit, Observation, Settings};
@@ -40,7 +40,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The time between two updates of the source's addresses, checks of its proxy file, and reports to it.
-const LOOK_MS: u64 = 1000;
+const UPKEEP_MS: u64 = 1000;
 const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
     changes without an event are missed. The cutover must therefore compare all keys, and pauses the writes for that long.";
 const UNSEEN: &str = "The source has taken writes without an event during the copy, so these can be missing. Stop the \
@@ -58,16 +58,16 @@ pub(super) struct Driver<'a> {
     has_begun: bool,
     /// The settings that `--settings` has not copied yet.
     open_settings: Option<Differences>,
-    product: Product,
+    results: Results,
     inbox: Inbox,
     troubles: Troubles,
 }
 
 /// The results that one action keeps for a later action. Each admission drops them.
 #[derive(Default)]
-struct Product {
-    /// The offsets and lineages of the primaries of the source, from [`Action::Look`].
-    look: SourceState,
+struct Results {
+    /// The offsets and lineages of the primaries of the source, from [`Action::ReadSourceState`].
+    source_state: Option<SourceState>,
     snapshots: Option<Snapshots>,
     /// The producer of the batches that [`Action::Follow`] applies.
     supply: Option<Box<dyn Supply>>,
@@ -92,7 +92,7 @@ impl<'a> Driver<'a> {
             control: Control::new(settings),
             has_begun: false,
             open_settings: None,
-            product: Product::default(),
+            results: Results::default(),
             inbox: Inbox::default(),
             troubles: Troubles::new(operator),
         })
@@ -121,21 +121,23 @@ impl<'a> Driver<'a> {
             Action::Wait { duration_ms } => std::thread::sleep(Duration::from_millis(duration_ms)),
             Action::Resume => {
                 let is_whole = self.writer.record().state == CopyState::Following;
-                let feed =
-                    Feed::resume(&self.filter, self.directory, &self.writer.position.streams, is_whole)?;
-                self.product.supply = Some(Box::new(feed));
+                let Progress::Streams(streams) = &self.writer.position.progress else {
+                    return Err(Halt::Changed);
+                };
+                let streaming = Streaming::resume(&self.filter, self.directory, streams, is_whole)?;
+                self.results.supply = Some(Box::new(streaming));
             }
-            Action::Look => {
-                if self.options.scans || self.writer.destination.is_foreign() {
-                    look::begin_streams(&mut self.source)?;
+            Action::ReadSourceState => {
+                if self.options.scans || !self.writer.destination.abilities().takes_snapshots {
+                    source_state::begin_streams(&mut self.source)?;
                 }
-                self.product.look = SourceState::with_lineages(&mut self.source)?;
+                let state = self.results.source_state.insert(SourceState::with_lineages(&mut self.source)?);
                 self.source.require_chosen_primaries()?;
-                return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
+                return Ok(Continue(Observation::Primaries(state.primaries.clone())));
             }
             Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),
             Action::AwaitSnapshots => {
-                let snapshots = self.product.snapshots.as_ref().ok_or(Halt::Changed)?;
+                let snapshots = self.results.snapshots.as_ref().ok_or(Halt::Changed)?;
                 return Ok(Continue(Observation::Primaries(first::receive(&mut self.writer, snapshots)?)));
             }
             Action::SetAside { reason } => {
@@ -150,12 +152,14 @@ impl<'a> Driver<'a> {
     }
 
     /// Stores the loss, and returns the error that ends the copy. A verdict counts only against primaries
-    /// that are still the chosen ones, so a restart or a failover since the look leads to a new one.
+    /// that are still the chosen ones, so a restart or a failover since their state was read leads to a new
+    /// verdict.
     fn stop(&mut self, loss: String) -> Flow<Error> {
         self.source.survey()?;
         self.source.require_chosen_primaries()?;
-        let runs = |look: &SourceState| Vec::from_iter(look.primaries.iter().map(|primary| primary.run));
-        if runs(&SourceState::at(&mut self.source)?) != runs(&self.product.look) {
+        let judged = self.results.source_state.take().ok_or(Halt::Changed)?;
+        let runs = |state: &SourceState| Vec::from_iter(state.primaries.iter().map(|primary| primary.run));
+        if runs(&SourceState::at(&mut self.source)?) != runs(&judged) {
             return Err(Halt::Changed);
         }
         let name = self.writer.name();
@@ -164,7 +168,7 @@ impl<'a> Driver<'a> {
             "Or add --continue-after-loss, which sets the data aside and follows the source. Then {recovery}"
         );
         let error = ErrorKind::Refused.error(loss_text(name, &loss, &remedy));
-        self.writer.position.record_loss(loss, &self.product.look.points);
+        self.writer.position.record_loss(loss, &judged.points);
         self.writer.write_position()?;
         Ok(error)
     }
@@ -197,7 +201,7 @@ impl<'a> Driver<'a> {
     }
 
     fn admit(&mut self) -> Flow<ControlFlow<End, Observation>> {
-        self.product = Product::default();
+        self.results = Results::default();
         let writer = &mut self.writer;
         writer.destination.witnesses.clear();
         writer.read()?;
@@ -208,10 +212,10 @@ impl<'a> Driver<'a> {
             }
             // Another process may have taken the destination in order to open it. The claim shows that at
             // once, so it precedes the survey of the source, which is slow if the source is unreachable.
-            writer.persist(|destination| destination.claim(false))?;
+            writer.persist(|destination| destination.claim(Claim::IfFree))?;
         }
         self.require_separate_sides()?;
-        let keys = self.writer.persist(|destination| plan::key_count(&mut destination.side))?;
+        let keys = self.writer.key_count()?;
         let Some(start) = self.become_writer(keys)? else { return Ok(Break(End::Done)) };
         let is_empty = keys == 0 && !self.has_copied_libraries()?;
         let position = &self.writer.position;
@@ -219,12 +223,12 @@ impl<'a> Driver<'a> {
             Held::Nothing
         } else if position.source.is_empty() {
             Held::GivenUp
-        } else if let Some(loss) = position.loss.clone() {
-            Held::LastCopy { origins: position.origins(), loss }
+        } else if let SourceData::Lost { description } = &position.source_data {
+            Held::LastCopy { origins: position.origins(), loss: description.clone() }
         } else {
             Held::Data(position.origins())
         };
-        let takes_snapshots = !self.writer.destination.is_foreign();
+        let takes_snapshots = self.writer.destination.abilities().takes_snapshots;
         Ok(Continue(Observation::Admitted(Admission {
             held,
             can_resume: start == Start::Resume,
@@ -255,7 +259,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Decides how the copy starts, shows the plan, and claims the destination, which has `keys` keys. Also
-    /// recovers from a switch that an earlier process has not finished. Returns `None` after a dry run.
+    /// recovers from a cutover that an earlier process has not finished. Returns `None` after a dry run.
     fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
         let Self { source, writer, options, .. } = self;
         let source_record = record_of(source).unwrap_or_default();
@@ -268,7 +272,7 @@ impl<'a> Driver<'a> {
             name: writer.name(),
             stored: &writer.stored,
             position: &writer.position,
-            is_foreign: writer.destination.is_foreign(),
+            is_closed_by_record: writer.destination.abilities().is_closed_by_record,
             keys,
             source: source.fingerprints(),
             source_record: &source_record,
@@ -285,20 +289,18 @@ impl<'a> Driver<'a> {
                 writer.operator.print("Nothing was changed, because of --dry-run.");
                 return Ok(None);
             }
+            writer.destination.has_redis_source = rollback::redis_version(source)?.is_some();
         } else if start == Start::Replace && !writer.stored.is_agreed {
             warn(&writer.operator, "A shard of the destination has lost a part of the copy.");
         }
-        if !self.has_begun {
-            writer.destination.has_redis_source = way_back::redis_version(source)?.is_some();
-        }
         self.has_begun = true;
-        writer.persist(|destination| destination.claim(false))?;
+        writer.persist(|destination| destination.claim(Claim::IfFree))?;
         if let Some(settings) = &self.open_settings {
             settings.copy(&mut writer.destination.side, &writer.operator)?;
             self.open_settings = None;
         }
-        if writer.position.is_switching {
-            switch::recover(writer, &source.topology)?;
+        if writer.position.has_cutover_intent {
+            cutover::recover(writer, &source.topology)?;
         }
         match (&options.save_to, start) {
             (Some(directory), Start::SaveFirst) => {
@@ -320,7 +322,7 @@ impl<'a> Driver<'a> {
         match Snapshots::begin(&self.filter, &self.source, self.directory, is_checked) {
             Ok(snapshots) => {
                 tell(&self.writer.operator, "Taking snapshots.");
-                self.product.snapshots = Some(snapshots);
+                self.results.snapshots = Some(snapshots);
                 Ok(Observation::Done)
             }
             Err(Obstacle { error, is_of_handshake }) => {
@@ -336,30 +338,31 @@ impl<'a> Driver<'a> {
     }
 
     fn replace(&mut self, permit: JudgedPermit) -> Flow {
-        let snapshots = self.product.snapshots.take().ok_or(Halt::Changed)?;
-        let feed = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
-        if matches!(&feed, Err(Halt::Failed(error)) if can_pass(error)) {
+        let snapshots = self.results.snapshots.take().ok_or(Halt::Changed)?;
+        let streaming = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
+        if matches!(&streaming, Err(Halt::Failed(error)) if can_pass(error)) {
             warn(&self.writer.operator, "The snapshots have not arrived whole, so they are taken again.");
         }
-        self.product.supply = Some(Box::new(feed?));
+        self.results.supply = Some(Box::new(streaming?));
         Ok(())
     }
 
     fn scan(&mut self, permit: JudgedPermit) -> Flow {
-        let Self { source, writer, filter, product, .. } = self;
+        let Self { source, writer, filter, results, .. } = self;
+        let source_state = results.source_state.take().ok_or(Halt::Changed)?;
         warn(&writer.operator, WEAKER);
         hidden_expiry(source)?.iter().for_each(|text| warn(&writer.operator, text));
         scanning::ask_for_events(source)?.iter().for_each(|text| warn(&writer.operator, text));
         let is_whole = writer.stored.is_agreed && writer.record().state == CopyState::Following;
         let state = if is_whole { CopyState::Following } else { CopyState::Copying };
-        first::close(writer, source, filter, state, std::mem::take(&mut product.look), permit)?;
+        first::close(writer, source, filter, state, source_state, permit)?;
         let topologies = [&source.topology, &writer.destination.side.topology];
-        product.supply = Some(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator)));
+        results.supply = Some(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator)));
         Ok(())
     }
 
     fn follow(&mut self) -> Flow<End> {
-        let supply = self.product.supply.take().ok_or(Halt::Changed)?;
+        let supply = self.results.supply.take().ok_or(Halt::Changed)?;
         self.troubles.end();
         let reporter = Reporter::start(&mut self.source, &self.writer);
         let mut follower = Follower::new(&mut self.writer, supply);
@@ -374,14 +377,14 @@ impl<'a> Driver<'a> {
             warn(&follower.writer.operator, &format!("{text} Writes during the copy can be missing."));
         }
         drop(follower);
-        if let Some(text) = self.writer.position.lost_samples() {
+        if let Some(text) = self.writer.position.defects.lost_samples() {
             let name = self.writer.name();
             let text = format!(
                 "{text}\n{name} has all other data, and stays closed. `shoal copy open {name} --force` accepts this loss."
             );
             return Err(ErrorKind::Refused.error(text).into());
         }
-        self.writer.open_after_scans()?;
+        self.writer.open_after_indexing()?;
         let name = self.writer.name();
         let time = time::show(self.writer.record().time_ms);
         tell(
@@ -402,12 +405,12 @@ fn apply_batches(
 ) -> Flow<Option<End>> {
     let topology = &filter.topology;
     let began_ms = uptime_ms();
-    let mut look_ms = 0;
+    let mut upkeep_ms = 0;
     while is_endless || !follower.has_reached(began_ms) {
-        if uptime_ms() >= look_ms {
-            look_ms = uptime_ms() + LOOK_MS;
+        if uptime_ms() >= upkeep_ms {
+            upkeep_ms = uptime_ms() + UPKEEP_MS;
             if let Some(reporter) = &reporter {
-                let is_incomplete = follower.writer.position.fault.is_some();
+                let is_incomplete = follower.writer.position.defects.has(Defect::FailedChange);
                 reporter.update(State { reached_ms: follower.reached_ms(), is_incomplete });
             }
             let peers = topology.parts.iter().take(1).flat_map(Servers::peers).take(ADDRESSES_MAX);
@@ -421,7 +424,7 @@ fn apply_batches(
         let request = inbox.take(&follower.writer.stored.status.request);
         if is_endless
             && let Some(request) = request
-            && let Some(end) = switch::run(follower, filter, request)?
+            && let Some(end) = cutover::run(follower, filter, request)?
         {
             return Ok(Some(end));
         }

@@ -1,4 +1,4 @@
-//! The comparisons of a switch. Each runs in another thread, while the copy follows.
+//! The comparisons of a cutover. Each runs in another thread, while the copy follows.
 
 use super::batch::Halt;
 use super::fetching::{Fetched, fetch};
@@ -10,6 +10,7 @@ use crate::side::Side;
 use shoal_manager::Operator;
 use shoal_source::{Error, ErrorKind, Outcome, spawn};
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
@@ -27,18 +28,19 @@ const ROUNDS_MAX: usize = 5;
 const PAUSED_TIME: Duration = Duration::from_millis(200);
 const READ_TOGETHER: usize = 128;
 
-pub(super) type Switching<T = ()> = Result<T, Stop>;
+pub(super) type StepResult<T = ()> = Result<T, Failure>;
 
-pub(super) enum Stop {
-    /// The switch fails, and the copy continues.
-    Failed(Error),
+/// The reason why a step of a cutover has no result.
+pub(super) enum Failure {
+    /// Only the cutover has failed, and the copy continues.
+    Step(Error),
     Halted(Halt),
 }
 
 /// The copy, as a comparison sees it.
 pub(super) trait Following {
     /// Applies one batch, or waits a moment.
-    fn pulse(&mut self) -> Switching;
+    fn pulse(&mut self) -> StepResult;
 
     /// The keys that batches have changed since the last call.
     fn take_changed(&mut self) -> Changed;
@@ -84,44 +86,63 @@ pub(super) struct Verified {
     pass: Option<Pass>,
 }
 
-impl From<Error> for Stop {
+impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Failed(error)
+        Self::Step(error)
     }
 }
 
-impl From<Halt> for Stop {
+impl From<Halt> for Failure {
     fn from(halt: Halt) -> Self {
         Self::Halted(halt)
     }
 }
 
+impl From<Failure> for Halt {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Step(error) => Self::Failed(error),
+            Failure::Halted(halt) => halt,
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Step(error) | Self::Halted(Halt::Failed(error)) => write!(out, "{error}"),
+            Self::Halted(Halt::Lost(reason)) => write!(out, "The copy must begin again, because {reason}."),
+            Self::Halted(Halt::Changed) => write!(out, "The record of the destination has changed."),
+        }
+    }
+}
+
 impl Verification {
-    /// It compares nothing before [`Self::set_sides`].
-    pub fn new(choice: &Choice) -> Self {
-        Self {
-            sides: None,
+    pub fn new(mut sides: [Side; 2], choice: &Choice) -> Outcome<Self> {
+        let mut is_mixed = false;
+        for side in &mut sides {
+            for shard in side.serving() {
+                is_mixed |= !side.at(&shard, |link| Ok(link.is_shoal))?;
+            }
+        }
+        Ok(Self {
+            sides: Some(sides),
             choice: choice.clone(),
             found: None,
             unsettled: BTreeSet::new(),
             has_unknown: false,
-            is_mixed: false,
+            is_mixed,
             has_module_commands: false,
-        }
+        })
     }
 
-    pub fn set_sides(&mut self, mut sides: [Side; 2]) -> Outcome {
-        for side in &mut sides {
-            for shard in side.serving() {
-                self.is_mixed |= !side.at(&shard, |link| Ok(link.is_shoal))?;
-            }
-        }
-        self.sides = Some(sides);
-        Ok(())
+    /// The source and the destination, for a short question.
+    pub fn sides(&mut self) -> Outcome<&mut [Side; 2]> {
+        self.sides.as_mut().ok_or_else(ended)
     }
 
     /// Compares all keys under writes, and then those that have changed meanwhile.
-    pub fn prepare(&mut self, copy: &mut dyn Following) -> Switching<Prepared> {
+    pub fn prepare(&mut self, copy: &mut dyn Following) -> StepResult<Prepared> {
         copy.take_changed();
         let choice = self.choice.clone();
         let (prepared, found) = self.beside(copy, move |sides| compare_all(sides, choice))?;
@@ -147,7 +168,7 @@ impl Verification {
 
     /// The source must be paused, and the destination must have all its writes.
     /// Without `is_exact`, any changed key can differ.
-    pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
+    pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> StepResult<Verified> {
         self.take_changed(copy);
         if self.has_unknown && (!is_exact || self.doubts_modules()) {
             self.found = None;
@@ -189,7 +210,7 @@ impl Verification {
         &mut self,
         copy: &mut dyn Following,
         verified: &mut Verified,
-    ) -> Switching<Vec<Key>> {
+    ) -> StepResult<Vec<Key>> {
         let Some(mut pass) = verified.pass.take() else {
             let count = verified.different.len().min(REPAIRED_TOGETHER);
             return Ok(verified.different.drain(..count).collect());
@@ -204,7 +225,7 @@ impl Verification {
     }
 
     /// See [`suspects::cause`].
-    pub fn cause(&mut self, copy: &mut dyn Following, key: Key) -> Switching<&'static str> {
+    pub fn cause(&mut self, copy: &mut dyn Following, key: Key) -> StepResult<&'static str> {
         if self.is_mixed {
             self.beside(copy, move |sides| suspects::cause(&mut sides[0], &key))
         } else {
@@ -212,18 +233,18 @@ impl Verification {
         }
     }
 
-    /// The steps that give these keys the values of the source. In Shoal, an equal series keeps its value
-    /// when its aggregates are replaced, because its open buckets may be more exact than new ones.
+    /// The steps that give these keys the values of the source. With `is_exact`, an equal series keeps its
+    /// value when its aggregates are replaced, because its open buckets may be more exact than new ones.
     pub fn repairs(
         &mut self,
         copy: &mut dyn Following,
         keys: Vec<Key>,
-        is_to_shoal: bool,
-    ) -> Switching<Fetched> {
+        is_exact: bool,
+    ) -> StepResult<Fetched> {
         let choice = self.choice.clone();
         self.beside(copy, move |sides| {
             let mut fetched = fetch(&mut sides[0], &choice, &keys)?;
-            if is_to_shoal {
+            if is_exact {
                 let different = BTreeSet::from_iter(differing(sides, &fetched.added_sources)?);
                 let equal = fetched.added_sources.iter().filter(|key| !different.contains(*key));
                 let equal = equal.cloned().collect();
@@ -237,7 +258,7 @@ impl Verification {
         &mut self,
         copy: &mut dyn Following,
         keys: Vec<Key>,
-    ) -> Switching<Vec<(Key, Difference)>> {
+    ) -> StepResult<Vec<(Key, Difference)>> {
         self.beside(copy, move |sides| differences(sides, &keys))
     }
 
@@ -246,7 +267,7 @@ impl Verification {
     }
 
     /// The keys that changes of these keys can have made different, although each change has arrived.
-    fn doubtful(&mut self, copy: &mut dyn Following, changed: &BTreeSet<Key>) -> Switching<BTreeSet<Key>> {
+    fn doubtful(&mut self, copy: &mut dyn Following, changed: &BTreeSet<Key>) -> StepResult<BTreeSet<Key>> {
         if !self.doubts_modules() {
             return Ok(BTreeSet::new());
         }
@@ -268,7 +289,7 @@ impl Verification {
         &mut self,
         copy: &mut dyn Following,
         work: impl FnOnce(&mut [Side; 2]) -> Outcome<T> + Send + 'static,
-    ) -> Switching<T> {
+    ) -> StepResult<T> {
         let mut sides = self.sides.take().ok_or_else(ended)?;
         let (sender, receiver) = mpsc::sync_channel(1);
         spawn("compare", move || {
@@ -289,7 +310,7 @@ impl Verification {
     }
 }
 
-/// Compares all keys. Differences of libraries are ignored, because the switch corrects them in any case.
+/// Compares all keys. Differences of libraries are ignored, because the cutover corrects them in any case.
 fn compare_all(sides: &mut [Side; 2], choice: Choice) -> Outcome<(Prepared, Found)> {
     let options = CompareOptions { choice, wait: CATCH_UP_TIME, expiry_tolerance: Duration::ZERO };
     let mut found = Found::default();

@@ -2,9 +2,9 @@
 
 use super::batch::{DestinationCommand, Flow, Halt};
 use super::destination::{Change, Committed, Destination, Stored};
-use super::fence::Fence;
 use super::notices::{Troubles, warn};
-use super::position::Position;
+use super::plan::key_count;
+use super::position::{Defect, Position, Progress};
 use crate::side::Side;
 use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS};
 use shoal_formats::destination::{CopyRecord, CopyState};
@@ -73,6 +73,10 @@ impl Writer {
         Duration::from_millis(self.stored.status.clock_ms(uptime_ms()).saturating_sub(self.record().time_ms))
     }
 
+    pub fn key_count(&mut self) -> Outcome<u64> {
+        self.persist(|destination| key_count(&mut destination.side))
+    }
+
     pub fn read(&mut self) -> Outcome {
         self.stored = self.persist(Destination::read)?;
         self.position = Position::of(self.record())?;
@@ -102,24 +106,24 @@ impl Writer {
             .refused_library
             .take()
             .map(|text| format!("A library of functions was not copied: {text}"));
-        self.refused_library.iter().for_each(|text| warn(&self.operator, text));
-        std::mem::take(&mut self.destination.lost_definitions)
-            .iter()
-            .for_each(|text| warn(&self.operator, text));
+        let lost_definitions = std::mem::take(&mut self.destination.lost_definitions);
+        self.refused_library.iter().chain(&lost_definitions).for_each(|text| warn(&self.operator, text));
         match committed {
-            Ok(Committed::Done { before, fault }) => {
+            Ok(Committed::Done { before, failed_change }) => {
                 self.stored = before;
                 self.stored.status.record = record;
                 self.stored.is_agreed = true;
-                fault.map_or(Ok(()), |fault| self.see_fault(&fault))
+                failed_change.map_or(Ok(()), |failed_change| self.see_failed_change(&failed_change))
             }
             Ok(Committed::Other(found)) if found.has(&record) => {
                 self.stored = found;
                 Ok(())
             }
-            Ok(Committed::TooLarge) if self.position.streams.is_empty() => Err(ErrorKind::Refused
-                .error("A value is too large for SCAN. --match can leave its key out.")
-                .into()),
+            Ok(Committed::TooLarge) if matches!(self.position.progress, Progress::Points(_)) => {
+                Err(ErrorKind::Refused
+                    .error("A value is too large for SCAN. --match can leave its key out.")
+                    .into())
+            }
             Ok(Committed::TooLarge) => {
                 Err(Halt::Lost("a transaction is too large for the destination".to_owned()))
             }
@@ -135,27 +139,28 @@ impl Writer {
         if self.stored.is_agreed {
             return self.write(&[], self.record().state, None);
         }
-        self.position.give_up_streams();
+        self.position.progress.give_up_streams();
         self.write(&[], CopyState::Copying, None)
     }
 
+    /// Call it only after the source was reopened.
+    pub fn forget_cutover_intent(&mut self) -> Flow {
+        self.position.has_cutover_intent = false;
+        self.write_position()
+    }
+
     /// Lets clients write when the search indexes are complete.
-    pub fn open_after_scans(&mut self) -> Flow {
-        while self.persist(Destination::await_scans)? {}
+    pub fn open_after_indexing(&mut self) -> Flow {
+        while self.persist(Destination::await_indexing)? {}
         self.open_for_clients(&[])
     }
 
     /// Lets clients write, after these last steps.
     pub fn open_for_clients(&mut self, steps: &[DestinationCommand]) -> Flow {
-        self.position.is_switching = false;
+        self.position.has_cutover_intent = false;
         self.write(steps, CopyState::Open, None)?;
-        if self.destination.is_foreign() {
-            let mut fence = Fence::survey(&self.destination.side.topology)?;
-            fence.reopen(&self.position.own_min_replicas)?;
-            let warnings =
-                fence.save("this server takes writes now, but could not save its min-replicas-to-write");
-            warnings.iter().for_each(|text| warn(&self.operator, text));
-        }
+        let warnings = self.destination.finish_opening(&self.position.own_min_replicas)?;
+        warnings.iter().for_each(|text| warn(&self.operator, text));
         Ok(())
     }
 
@@ -181,18 +186,27 @@ impl Writer {
     }
 
     /// A change of the source has failed here, so a key differs.
-    fn see_fault(&mut self, fault: &str) -> Flow {
-        if self.destination.is_foreign() {
-            let remedy =
-                if names_dump_version(fault) { " Set rdb-version-compat at the source first." } else { "" };
-            warn(&self.operator, &format!("{fault}. The next cutover copies that key again.{remedy}"));
-            let is_first = self.position.fault.replace(fault.to_owned()).is_none();
+    fn see_failed_change(&mut self, failed_change: &str) -> Flow {
+        if !self.destination.abilities().takes_snapshots {
+            let remedy = if names_dump_version(failed_change) {
+                " Set rdb-version-compat at the source first."
+            } else {
+                ""
+            };
+            warn(
+                &self.operator,
+                &format!("{failed_change}. The next cutover copies that key again.{remedy}"),
+            );
+            let is_first = !self.position.defects.has(Defect::FailedChange);
+            self.position.defects.insert(Defect::FailedChange, failed_change.to_owned());
             return if is_first { self.write(&[], self.record().state, None) } else { Ok(()) };
         }
-        if !self.position.give_up_streams() {
-            return Err(ErrorKind::Refused.error(format!("{fault}. --match can leave that key out.")).into());
+        if !self.position.progress.give_up_streams() {
+            return Err(ErrorKind::Refused
+                .error(format!("{failed_change}. --match can leave that key out."))
+                .into());
         }
         self.write(&[], self.record().state, None)?;
-        Err(Halt::Lost(fault.to_owned()))
+        Err(Halt::Lost(failed_change.to_owned()))
     }
 }

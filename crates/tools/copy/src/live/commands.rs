@@ -1,15 +1,17 @@
 //! The commands that know only the destination: `shoal copy switch`, `open` and `reset`.
 
 use super::batch::{Flow, Halt};
-use super::destination::{Destination, Note, new_token};
-use super::mail::{self, Answer, Request, SwitchOptions};
+use super::destination::{Claim, Destination, Note, new_token};
+use super::notes::{self, Answer, Request};
 use super::notices::seconds_text;
 use super::plan::key_count;
-use super::position::address_in;
+use super::position::{Defect, Progress, SourceData, address_in};
 use super::writer::{RETRY_TIME, Writer};
 use super::{ADDRESSES_MAX, reach};
 use crate::topology::Topology;
 use shoal_client::{Address, Client, Timeouts};
+use shoal_copy_control::cutover::CutoverOptions;
+use shoal_copy_control::{Promotion, SourceSigns};
 use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
 use shoal_protocol::ErrorCode;
@@ -17,9 +19,9 @@ use shoal_source::time::{self, uptime_ms};
 use shoal_source::{Error, ErrorKind, Outcome, count_text};
 use std::time::{Duration, Instant};
 
-/// The time between two looks at the destination.
-const LOOK_TIME: Duration = Duration::from_millis(50);
-/// A copy that writes no batch for this time does not run, or is too slow for a switch.
+/// The time between two polls of the destination.
+const POLL_TIME: Duration = Duration::from_millis(50);
+/// A copy that writes no batch for this time does not run, or is too slow for a cutover.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The wait for the last answer after the destination has opened.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -33,14 +35,17 @@ const EXISTS: &[u8] = b"EXISTS key\r\n";
 const EMPTY_TLS_HELLO: &[u8] = &[0x16, 3, 1, 0, 4, 1, 0, 0, 0];
 /// This much of a reply contains the code of an error.
 const CODE_BYTES: usize = 16;
+const FORCE_ADVICE: &str = " --force promotes it in any case.";
 
-/// Lets the running copy move the clients' writes to its destination, and shows its progress.
+/// Asks the running copy for a cutover, and shows its progress. That process does the work, in `cutover`.
 ///
 /// # Errors
 /// The destination has stayed closed.
-pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator) -> Outcome {
+pub fn cut_over(destination: Topology, options: CutoverOptions, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
-    require_following(writer, "")?;
+    if let Some(reason) = reason_not_following(writer) {
+        return Err(refusal(reason));
+    }
     let mut request = Request { id: new_token(), beat: 0, options };
     let mut shown = 0;
     let mut last = (writer.record().sequence, Instant::now());
@@ -48,11 +53,12 @@ pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator
     loop {
         request.beat += 1;
         let status = writer.persist(|destination| {
-            destination.leave_note(Note::Request, &mail::text(&request))?;
+            destination.leave_note(Note::Request, &notes::text(&request))?;
             destination.glance()
         })?;
-        let answer =
-            mail::read::<Answer>(&status.answer).filter(|answer| answer.id == request.id).unwrap_or_default();
+        let answer = notes::read::<Answer>(&status.answer)
+            .filter(|answer| answer.id == request.id)
+            .unwrap_or_default();
         answer.lines.iter().skip(shown).for_each(|line| operator.print(line));
         shown = if answer.id == request.id { answer.lines.len() } else { shown };
         if status.record.sequence != last.0 {
@@ -81,18 +87,18 @@ pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator
             }
             None => {}
         }
-        std::thread::sleep(LOOK_TIME);
+        std::thread::sleep(POLL_TIME);
     }
 }
 
-/// Ends the switch of a silent copy, so that it cannot finish later.
+/// Ends the cutover of a silent copy, so that it cannot finish later.
 /// Returns `Ok` only if it has just opened the destination.
 fn withdraw(writer: &mut Writer) -> Outcome {
     writer.persist(|destination| {
-        destination.leave_note(Note::Request, "").and_then(|()| destination.claim(true))
+        destination.leave_note(Note::Request, "").and_then(|()| destination.claim(Claim::TakeOver))
     })?;
     writer.read()?;
-    let state = match writer.position.is_switching {
+    let state = match writer.position.has_cutover_intent {
         _ if !writer.record().is_closed() => return Ok(()),
         true => "The source may be closed. The copy reopens it as soon as it can.",
         false => "Nothing was changed.",
@@ -104,41 +110,27 @@ fn withdraw(writer: &mut Writer) -> Outcome {
     )))
 }
 
-/// Opens a destination without its source.
+/// Promotes a standby: opens the destination without its source.
 ///
 /// # Errors
-/// Without `is_forced`, the source must be silent and the data complete.
-pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outcome {
+/// The promotion does not accept the data of the standby, or a source that still works.
+pub fn promote(destination: Topology, promotion: Promotion, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     if !writer.record().is_closed() && writer.stored.is_agreed {
         operator.print(&format!("{} is open already.", writer.name()));
         return Ok(());
     }
-    let advice = " --force promotes it in any case.";
-    if !is_forced {
-        require_whole(writer, advice)?;
-        // The source is lost, so the clients must not wait for a scan.
-        if writer
-            .persist(Destination::is_scanning)
-            .map_err(|error| error.reworded(|text| text.to_owned() + advice))?
-        {
-            operator.print("The search indexes are still being built. Their queries wait until then.");
-        }
-        if !await_standstill(writer)? || writer.position.loss.is_none() && source_answers(writer) {
-            let source = &writer.peer;
-            let name = writer.name();
-            return Err(refusal(format!(
-                "The source {source} still works, at least in part. If all of it does, `shoal copy switch {name}` loses no write. \
-                 Otherwise keep the clients away from it, and add --force."
-            )));
-        }
+    check_data(writer, promotion)?;
+    if !promotion.accepts_source(|| observe_source(writer))? {
+        let source = &writer.peer;
+        let name = writer.name();
+        return Err(refusal(format!(
+            "The source {source} still works, at least in part. If all of it does, `shoal copy switch {name}` loses no write. \
+             Otherwise keep the clients away from it, and add --force."
+        )));
     }
     let is_complete = change(writer, |writer| {
-        let is_complete = if is_forced {
-            require_whole(writer, "").is_ok()
-        } else {
-            require_whole(writer, advice).map(|()| true)?
-        };
+        let is_complete = check_data(writer, promotion)?;
         writer.open_for_clients(&[]).map(|()| is_complete)
     })?;
     writer.destination.forget_notes()?;
@@ -152,11 +144,11 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
             record.peer,
             time::show(record.time_ms)
         ));
-        if writer.position.streams.is_empty() {
+        if matches!(writer.position.progress, Progress::Points(_)) {
             operator.print("The source was read with SCAN, so changes without an event can be missing.");
         }
-        writer.position.lost_samples().iter().for_each(|text| operator.warn(text));
-        if writer.destination.is_foreign() {
+        writer.position.defects.lost_samples().iter().for_each(|text| operator.warn(text));
+        if !writer.destination.abilities().is_exact {
             operator.print(
                 "It has expired keys by itself. So a key that was renewed at its last moment can differ.",
             );
@@ -174,7 +166,7 @@ pub fn reset(destination: Topology, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     let check =
         |writer: &mut Writer| match (writer.record().is_closed(), key_count(&mut writer.destination.side)?) {
-            (false, _) if writer.destination.is_foreign() => {
+            (false, _) if !writer.destination.abilities().is_closed_by_record => {
                 Err(super::destination::not_shoal(writer.name()))
             }
             (false, keys @ 1..) => Err(refusal(format!(
@@ -204,7 +196,7 @@ fn open_writer(destination: Topology, operator: &Operator) -> Outcome<Writer> {
 fn change<T>(writer: &mut Writer, mut work: impl FnMut(&mut Writer) -> Flow<T>) -> Outcome<T> {
     let began_at = Instant::now();
     loop {
-        writer.persist(|destination| destination.claim(true))?;
+        writer.persist(|destination| destination.claim(Claim::TakeOver))?;
         writer.read()?;
         match work(writer) {
             Ok(result) => return Ok(result),
@@ -215,12 +207,13 @@ fn change<T>(writer: &mut Writer, mut work: impl FnMut(&mut Writer) -> Flow<T>) 
     }
 }
 
-fn require_following(writer: &Writer, advice: &str) -> Outcome {
+/// Says why the destination does not follow a source, or returns `None` if it does.
+fn reason_not_following(writer: &Writer) -> Option<String> {
     let name = writer.name();
     let record = writer.record();
     let text = match record.state {
         _ if !writer.stored.is_agreed => format!("A shard of {name} has lost a part of the copy."),
-        CopyState::Following => return Ok(()),
+        CopyState::Following => return None,
         CopyState::Open => {
             format!("{name} is open, so no copy writes to it. Name the destination of the copy.")
         }
@@ -229,13 +222,38 @@ fn require_following(writer: &Writer, advice: &str) -> Outcome {
             format!("The data of {name} have moved to {}, so it lacks the later writes.", record.peer)
         }
     };
-    Err(refusal(text + advice))
+    Some(text)
 }
 
-fn require_whole(writer: &Writer, advice: &str) -> Outcome {
-    require_following(writer, advice)?;
-    let lack = |fault| refusal(format!("{} lacks a change: {fault}.{advice}", writer.name()));
-    writer.position.fault.as_ref().map(lack).map_or(Ok(()), Err)
+/// Returns whether a standby is complete.
+///
+/// # Errors
+/// It is incomplete, and the promotion does not accept that.
+fn check_data(writer: &Writer, promotion: Promotion) -> Outcome<bool> {
+    let failed_change = writer.position.defects.description(Defect::FailedChange);
+    let lack = reason_not_following(writer)
+        .or(failed_change.map(|change| format!("{} lacks a change: {change}.", writer.name())));
+    if promotion.accepts_data(lack.is_none()) {
+        return Ok(lack.is_none());
+    }
+    Err(refusal(lack.unwrap_or_default() + FORCE_ADVICE))
+}
+
+fn observe_source(writer: &mut Writer) -> Outcome<SourceSigns> {
+    // The source is probably lost, so the clients must not wait for the indexes.
+    let is_indexing = writer.persist(Destination::is_indexing);
+    if is_indexing.map_err(|error| error.reworded(|text| text.to_owned() + FORCE_ADVICE))? {
+        writer.operator.print("The search indexes are still being built. Their queries wait until then.");
+    }
+    Ok(if !await_standstill(writer)? {
+        SourceSigns::Followed
+    } else if writer.position.source_data != SourceData::Trusted {
+        SourceSigns::LostData
+    } else if source_answers(writer) {
+        SourceSigns::Answers
+    } else {
+        SourceSigns::Silent
+    })
 }
 
 /// Whether a server of the source replies, also with an error, unless its cluster is down.
@@ -263,7 +281,7 @@ fn await_standstill(writer: &mut Writer) -> Outcome<bool> {
     let began_at = Instant::now();
     let mut last = (writer.record().time_ms, Instant::now());
     while last.1.elapsed() < STANDSTILL_TIME && began_at.elapsed() < RETRY_TIME {
-        std::thread::sleep(LOOK_TIME);
+        std::thread::sleep(POLL_TIME);
         let time_ms = writer.persist(|destination| destination.glance())?.record.time_ms;
         if time_ms > began_ms && time_ms != last.0 {
             return Ok(false);
