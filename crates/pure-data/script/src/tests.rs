@@ -79,6 +79,7 @@ impl Server for SmallServer {
                 self.log.push(command.drops_reply.to_string());
                 writer.ok();
             }
+            b"panic" => std::panic::resume_unwind(Box::new(())),
             b"reply" => reply_of_type(&mut writer, words.argument(1)),
             _ => writer.error(&"ERR Unknown Redis command called from script".into()),
         }
@@ -136,6 +137,15 @@ fn check(cases: &[(&str, &str)]) {
     for (source, expected) in cases {
         assert_eq!(fixture.run(source), *expected, "{source}");
     }
+}
+
+/// The simulator ends a node with a panic, for example if a script reads a damaged cold value.
+#[test]
+fn an_interpreter_can_be_dropped_after_a_panic_of_its_server() {
+    let mut fixture = Fixture::new();
+    let run = std::panic::AssertUnwindSafe(|| fixture.run("redis.call('panic')"));
+    assert!(std::panic::catch_unwind(run).is_err());
+    drop(fixture);
 }
 
 #[test]

@@ -378,8 +378,10 @@ impl Interpreter {
 impl Drop for Interpreter {
     /// Ends the running script first, because its stack has frames that only Lua can unwind.
     fn drop(&mut self) {
-        if self.is_running() && !self.cancel() {
-            // The script does not end. Its memory and the Lua state are leaked.
+        let has_panicked = self.running.as_ref().is_some_and(Coroutine::done);
+        if has_panicked || self.is_running() && !self.cancel() {
+            // The script does not end, or a panic has passed its frames. Its memory and the Lua state are
+            // leaked.
             std::mem::forget(self.running.take());
             return;
         }
