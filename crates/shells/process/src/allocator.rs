@@ -13,7 +13,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
-use std::ffi::{c_int, c_void};
+use std::ffi::{CStr, c_int, c_void};
 use std::sync::atomic::{AtomicI64, Ordering};
 use tikv_jemalloc_sys as jemalloc;
 
@@ -159,6 +159,26 @@ unsafe impl GlobalAlloc for Jemalloc {
         let block = unsafe { jemalloc::rallocx(block.cast::<c_void>(), new_size, flags(layout)) };
         counted(block, class_bytes(new_size) - class_bytes(layout.size()))
     }
+}
+
+/// Returns all unused pages to the system.
+pub fn purge() {
+    control(c"arena.4096.purge");
+}
+
+/// Returns the pages to the system that have been unused for some time.
+/// The allocator does this itself, but only while the process allocates memory.
+pub fn purge_old() {
+    control(c"arena.4096.decay");
+}
+
+/// Calls a control of the allocator that has no input and no output. In the names, 4096 means all arenas
+/// (`MALLCTL_ARENAS_ALL`).
+fn control(name: &CStr) {
+    let none = std::ptr::null_mut();
+    let length = std::ptr::null_mut();
+    // SAFETY: the name ends with a zero byte, and the control has no input and no output.
+    unsafe { jemalloc::mallctl(name.as_ptr(), none, length, none, 0) };
 }
 
 #[cfg(test)]

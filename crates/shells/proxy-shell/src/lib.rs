@@ -168,7 +168,7 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     };
     let clock = Clock::new();
     let every_second = || {
-        shoal_transport::purge_old();
+        shoal_process::allocator::purge_old();
         pools.borrow_mut().check_certificates(clock.now());
         if let Err(error) = rotate() {
             log_line!(Warning, "Can't begin a new log file: {}", error_text(&error));

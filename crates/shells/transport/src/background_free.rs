@@ -6,6 +6,7 @@ use shoal_state_machine::Monotonic;
 use shoal_store::Garbage;
 use shoal_system::give_way;
 use shoal_system::processors::{Work, run_as};
+use shoal_process::allocator;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
@@ -57,8 +58,8 @@ impl BackgroundFree {
             give_way();
             for task in receiver {
                 match task {
-                    Task::ReturnPages => process_stats::purge_old(),
-                    Task::Purge(_ticket) => process_stats::purge(),
+                    Task::ReturnPages => allocator::purge_old(),
+                    Task::Purge(_ticket) => allocator::purge(),
                     Task::Free(garbage) => garbage.into_iter().for_each(|part| {
                         let objects = part.objects();
                         drop(part);
@@ -100,7 +101,7 @@ impl BackgroundFree {
     /// Returns all unused pages to the system, now or soon. They have this size.
     pub fn purge(&self, empty_bytes: u64) {
         if empty_bytes <= DIRECT_PURGE_MAX_BYTES {
-            return process_stats::purge();
+            return allocator::purge();
         }
         if let Some(sender) = &self.sender
             && Arc::strong_count(&self.purge_ticket) == 1

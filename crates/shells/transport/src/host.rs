@@ -14,6 +14,7 @@ use crate::snapshot_thread::SnapshotThread;
 use crate::spool_thread::SpoolThread;
 use crate::tier_disk::TierDisk;
 use mio::Registry;
+use shoal_process::allocator;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
@@ -478,7 +479,7 @@ impl Process for ShellHost {
     }
 
     fn purge_memory(&mut self) {
-        process_stats::purge();
+        allocator::purge();
         self.recent_stats.forget();
     }
 

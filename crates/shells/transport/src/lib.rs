@@ -36,7 +36,7 @@ mod tier_disk;
 
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};
-pub use process_stats::{allocator_name, purge_old, read as process_stats};
+pub use process_stats::{allocator_name, read as process_stats};
 pub use reading_threads::ThreadMemory;
 pub use server::{LoadFailure, Server, ServerSettings};
 pub use shoal_system::disk;

@@ -101,11 +101,6 @@ pub fn use_arena(arena: u32) {
     let _ = unsafe { tikv_jemalloc_ctl::raw::write(THREAD_ARENA.to_bytes_with_nul(), arena) };
 }
 
-/// Returns all unused pages to the system.
-pub fn purge() {
-    control(c"arena.4096.purge");
-}
-
 /// Lets the C library's allocator return large blocks to the system when they are freed. zstd uses that
 /// allocator. By default, glibc raises its threshold after the first such block, and then keeps about 7 MB
 /// of a training permanently.
@@ -117,22 +112,6 @@ pub fn return_large_c_blocks() {
         // SAFETY: the function has no preconditions, and only sets parameters of the allocator.
         unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES) };
     }
-}
-
-/// Returns the pages to the system that have been unused for some time.
-/// The allocator does this itself, but only while the process allocates memory.
-pub fn purge_old() {
-    control(c"arena.4096.decay");
-}
-
-/// Calls a control of the allocator that has no input and no output. In the names, 4096 means all arenas
-/// (`MALLCTL_ARENAS_ALL`).
-#[allow(unsafe_code, reason = "facts of the system that only libc tells")]
-fn control(name: &CStr) {
-    let none = std::ptr::null_mut();
-    let length = std::ptr::null_mut();
-    // SAFETY: the name ends with a zero byte, and the control has no input and no output.
-    unsafe { tikv_jemalloc_sys::mallctl(name.as_ptr(), none, length, none, 0) };
 }
 
 /// The allocator and its version, as `INFO` shows it.
