@@ -31,12 +31,10 @@ mod process;
 mod promises;
 mod proxy;
 mod queue;
-mod replication;
 mod report;
 mod runner;
 mod scale;
 mod scenario;
-mod sentinel;
 mod soak;
 mod steps;
 #[cfg(test)]
@@ -47,11 +45,10 @@ mod world;
 
 pub use faults::{Fault, Loss, Relocation, TimedFault};
 pub use play::run;
-pub use replication::fuzz_link;
 pub use report::{Failure, Report};
 pub use runner::{Options, Simulation, Summary, Waiver};
 pub use scale::{KillReport, ScaleOptions, ScaleProgress, ScaleReport, run_scale};
 pub use scenario::{FaultRates, Formation, Sabotage, Scenario};
 pub use soak::{Case, Soak};
 pub use steps::{Step, StepFault, StepFaultKind, Victim};
-pub use whole_nodes::{CountingAllocator, Promise, draws_disk_tier};
+pub use whole_nodes::{CountingAllocator, Promise, draws_disk_tier, fuzz_link};

@@ -3,7 +3,7 @@
 use crate::report::{Failure, Report};
 use crate::scenario::Scenario;
 use crate::whole_nodes::{self, Promise, Topology};
-use crate::{play, proxy, replication, sentinel};
+use crate::{play, proxy};
 use shoal_replication::ProofRule;
 use shoal_replication::quorum::Rule;
 use shoal_state_machine::take_situations;
@@ -137,8 +137,8 @@ impl Simulation {
             Self::Healing => whole_nodes::healing::run(seed, options.promise, options.log),
             Self::Histories => whole_nodes::histories::run(seed, false, options.log),
             Self::OrdinaryHistories => whole_nodes::histories::run(seed, true, options.log),
-            Self::Replication => replication::run(seed),
-            Self::Sentinels => sentinel::run(seed),
+            Self::Replication => whole_nodes::replication::run(seed),
+            Self::Sentinels => whole_nodes::sentinels::run(seed),
             Self::Proxy => proxy::run(seed),
         }?;
         report.situations.extend(take_situations());

@@ -83,10 +83,12 @@ mod ordering;
 mod outages;
 mod pipelines;
 mod plan;
+pub(crate) mod replication;
 #[cfg(test)]
 mod rule_tests;
 mod sabotage;
 mod search;
+pub(crate) mod sentinels;
 #[cfg(test)]
 mod situation_tests;
 mod sockets;
@@ -110,6 +112,7 @@ pub use history::Promise;
 use plan::Plan;
 pub(crate) use plan::Topology;
 pub use plan::draws_disk_tier;
+pub use replication::fuzz_link;
 use world::World;
 
 /// Runs one seed of a cluster whose nodes forward.

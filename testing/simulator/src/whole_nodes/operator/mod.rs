@@ -13,7 +13,7 @@ use super::plan::{Durability, Topology, Who};
 use super::watcher::GROUP;
 
 use crate::checkers::check_views;
-use crate::replication::member::Facts;
+use crate::whole_nodes::replication::member::Facts;
 use moves::KeyMove;
 use shoal_cluster::NodeId;
 use shoal_cluster::view::RestartStage;

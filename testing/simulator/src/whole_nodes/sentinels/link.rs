@@ -2,7 +2,7 @@
 
 use super::process::Process;
 use crate::link::Flow;
-use crate::replication::member::Member;
+use crate::whole_nodes::replication::member::Member;
 use shoal_node::testing::Fixture;
 use shoal_node::{ClientService, Handle, RequestStatus};
 use shoal_protocol::OwnedRequest;

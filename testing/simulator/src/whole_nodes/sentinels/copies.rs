@@ -2,7 +2,7 @@
 //!
 //! Each dataset has a key that names its group. A running node must keep this key, so the last copy is safe too.
 
-use crate::replication::member::Member;
+use crate::whole_nodes::replication::member::Member;
 use std::collections::BTreeMap;
 
 pub(super) const OWN: &str = "own-data";

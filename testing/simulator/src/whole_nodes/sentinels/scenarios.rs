@@ -2,7 +2,7 @@
 
 use super::process::GROUP;
 use super::world::World;
-use crate::replication::world::{Changes, FIRST_PORT, STEP_MS};
+use crate::whole_nodes::replication::world::{Changes, FIRST_PORT, STEP_MS};
 use shoal_sentinel::{Input, Request};
 
 /// A server that stops for this time does not return during a test.
