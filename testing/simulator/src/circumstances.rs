@@ -39,6 +39,8 @@ pub(crate) enum Circumstance {
     LostMachine,
     DamagedFiles,
     FullDisk,
+    SlowDisk,
+    ChangedAddress,
     TooManyClients,
     Partition,
     BadNetwork,
@@ -79,7 +81,7 @@ pub(crate) fn missing_pairs(met: &Pairs) -> Pairs {
 }
 
 impl Circumstance {
-    const ALL: [Self; 31] = [
+    const ALL: [Self; 33] = [
         Self::CopiedNode,
         Self::WrongClock,
         Self::Sentinels,
@@ -108,6 +110,8 @@ impl Circumstance {
         Self::LostMachine,
         Self::DamagedFiles,
         Self::FullDisk,
+        Self::SlowDisk,
+        Self::ChangedAddress,
         Self::TooManyClients,
         Self::Partition,
         Self::BadNetwork,

@@ -1,6 +1,6 @@
 //! Simulates clusters in virtual time. Many nodes run the real cluster machine, and a seed decides the faults. A model
-//! replaces their executors, so that clusters can be large. The folder `whole_nodes/` simulates small clusters of complete nodes
-//! with keys and clients, `replication/` and `sentinel/` complete nodes without a cluster, and `proxy/` a proxy between clients
+//! replaces their executors, so that clusters can be large. The folder `whole_nodes/` simulates complete nodes
+//! with keys and clients, in a cluster, under Sentinels or alone. `proxy/` simulates a proxy between clients
 //! and a cluster. [`Simulation`] runs the seeds of all of them.
 //!
 //! ```text

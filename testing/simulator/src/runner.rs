@@ -33,7 +33,9 @@ pub enum Simulation {
     Histories,
     /// The same, with events that lose no data.
     OrdinaryHistories,
+    /// Whole nodes without a cluster, whose roles an operator changes at random.
     Replication,
+    /// Sentinels whose nodes lose their files and change their addresses.
     Sentinels,
     Proxy,
 }
@@ -137,8 +139,8 @@ impl Simulation {
             Self::Healing => whole_nodes::healing::run(seed, options.promise, options.log),
             Self::Histories => whole_nodes::histories::run(seed, false, options.log),
             Self::OrdinaryHistories => whole_nodes::histories::run(seed, true, options.log),
-            Self::Replication => whole_nodes::replication::run(seed),
-            Self::Sentinels => whole_nodes::sentinels::run(seed),
+            Self::Replication => whole_nodes::replication::run(seed, options.log),
+            Self::Sentinels => whole_nodes::sentinels::run(seed, options.log),
             Self::Proxy => proxy::run(seed),
         }?;
         report.situations.extend(take_situations());

@@ -40,9 +40,7 @@ impl ClockJump {
             return;
         }
         cluster.record(|| format!("{self:?}"));
-        let nodes = (self.first_node..NODES_MAX).step_by(STRIDE);
-        cluster.network.clock_offsets_us.extend(nodes.map(|node| (node, self.offset_us)));
-        cluster.journal.count("wrong clocks", 1);
+        cluster.set_clocks((self.first_node..NODES_MAX).step_by(STRIDE), self.offset_us);
         // The clocks meet the faults of all later episodes too.
         cluster.journal.record_feature(Circumstance::WrongClock);
     }

@@ -15,8 +15,10 @@ use shoal_node::{
     Action, ClientService, FileRefusal, Handle, Host, Node, NodeLink, NodeSettings, ShutdownRequest,
     SnapshotReport, SnapshotTarget,
 };
+use shoal_protocol::OwnedRequest;
+use shoal_protocol::value::{Decoder, Value};
 use shoal_sentinel::SentinelHost;
-use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
+use shoal_server_core::{Committed, Identity, Io, ServerIdentity, run_turn};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::Keyspace;
 use shoal_store::testing::GivenUp;
@@ -30,6 +32,8 @@ const PIECE_BYTES: usize = 1024;
 const PIECES_MAX: usize = 32;
 /// The longest time for one such step.
 const PIECE_MAX_US: u64 = 10_000;
+/// The factor by which the writes of a slow disk take longer.
+const SLOW_DISK_FACTOR: u64 = 25;
 /// The time between two turns if the node has more work.
 pub(super) const TURN_US: u64 = 20;
 
@@ -40,6 +44,8 @@ pub(super) trait NodeHost: Host + SentinelHost + 'static {
     fn network(&mut self) -> &mut Network;
     fn files(&mut self) -> &mut Files;
     fn sabotage(&self) -> Sabotage;
+    /// Adds 1 to a number of the report.
+    fn count(&mut self, name: &str);
     /// Whether idle clients take all places that `maxclients` allows.
     fn is_crowded(&self) -> bool;
     fn accept(&mut self) -> Option<Socket>;
@@ -156,6 +162,27 @@ impl Executor {
     pub fn sample(&mut self, now: Now, host: &mut TestHost, keys: &[String]) -> Option<Sample> {
         let answers = matches!(self.stage, Stage::Loading(_) | Stage::Serving);
         answers.then(|| Sample::of(&mut self.node, now, host, keys))
+    }
+
+    /// Runs a command that only reads, between two turns. `None` while the node loads its files.
+    pub fn peek(&mut self, now: Now, host: &mut TestHost, words: &[&str]) -> Option<Value> {
+        self.keyspace()?;
+        host.clock = now;
+        let client = self.node.core_mut().connect(now, Identity::default()).ok()?;
+        self.node.execute(now, host, client, OwnedRequest::new(words).as_request());
+        let mut decoder = Decoder::new();
+        self.node.output_slices(client, 64).iter().for_each(|slice| decoder.feed(slice));
+        self.node.disconnected(now, host, client);
+        decoder.next_value().ok()?
+    }
+
+    /// The number of keys that have expired since the start of the process.
+    pub fn expired_keys(&self) -> u64 {
+        self.node.stats().expired_keys
+    }
+
+    pub fn is_primary(&self) -> bool {
+        !self.node.is_replica()
     }
 
     /// Handles SIGTERM.
@@ -326,10 +353,18 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
     }
 
     fn transfer(&mut self, node: &mut Node) {
-        for (handle, file) in std::mem::take(&mut self.shell.file_receivers) {
-            if node.output_waiting_bytes(handle).is_some() {
-                node.file_chunk(handle, &file);
+        let now_us = self.host.network().now_us();
+        let piece_bytes = if self.host.files().is_slow(now_us) { 2 * PIECE_BYTES } else { usize::MAX };
+        for (handle, mut file) in std::mem::take(&mut self.shell.file_receivers) {
+            if node.output_waiting_bytes(handle).is_none() {
+                continue;
+            }
+            let rest = file.split_off(piece_bytes.min(file.len()));
+            node.file_chunk(handle, &file);
+            if rest.is_empty() {
                 node.file_sent(self.host.now(), self.host, handle, Ok(()));
+            } else {
+                self.shell.file_receivers.push((handle, rest));
             }
         }
         self.run_child(node);
@@ -361,12 +396,16 @@ impl<H: NodeHost> Turn<'_, H> {
     fn run_child(&mut self, node: &mut Node) {
         let now = self.host.now();
         if let Some((target, image)) = self.host.files().take_snapshot() {
-            let next_us = wake_for_piece(self.host);
+            let next_us = wake_after_write(self.host, PIECE_MAX_US);
             self.shell.child = Some(Child { target, image, written: 0, next_us });
         }
-        if std::mem::take(&mut self.host.files().host.cancelled_snapshots) > 0
-            && self.shell.child.take().is_some()
-        {
+        let has_written = self.shell.child.as_ref().is_some_and(|child| child.written > 0);
+        let is_killed = has_written && std::mem::take(&mut self.host.files().kills_snapshot);
+        if is_killed {
+            self.host.count("killed snapshots");
+        }
+        let is_cancelled = std::mem::take(&mut self.host.files().host.cancelled_snapshots) > 0;
+        if (is_killed || is_cancelled) && self.shell.child.take().is_some() {
             self.host.files().encoder_bytes = 0;
             node.snapshot_ended(now, self.host, Err("terminated by signal 10".to_owned()));
         }
@@ -374,7 +413,7 @@ impl<H: NodeHost> Turn<'_, H> {
             return;
         };
         if child.written < child.image.len() {
-            child.next_us = wake_for_piece(self.host);
+            child.next_us = wake_after_write(self.host, PIECE_MAX_US);
             let end = (child.written + piece_bytes(child.image.len())).min(child.image.len());
             if matches!(child.target, SnapshotTarget::Stream | SnapshotTarget::Slots) {
                 if !node.wants_snapshot_bytes() {
@@ -402,10 +441,13 @@ fn piece_bytes(file_bytes: usize) -> usize {
     PIECE_BYTES.max(file_bytes / PIECES_MAX)
 }
 
-/// Returns the time at which the next piece of a snapshot is ready.
-fn wake_for_piece(host: &mut impl NodeHost) -> u64 {
-    let (actor, network) = (Actor::Executor(host.node()), host.network());
-    let at_us = network.now_us() + network.rng.below(PIECE_MAX_US);
+/// Returns the time at which a write in the background ends. On a healthy disk, it takes at most `max_us`.
+pub(super) fn wake_after_write(host: &mut impl NodeHost, max_us: u64) -> u64 {
+    let actor = Actor::Executor(host.node());
+    let now_us = host.network().now_us();
+    let max_us = if host.files().is_slow(now_us) { SLOW_DISK_FACTOR * max_us } else { max_us };
+    let network = host.network();
+    let at_us = now_us + network.rng.below(max_us);
     network.wake(actor, at_us);
     at_us
 }

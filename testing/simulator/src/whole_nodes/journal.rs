@@ -47,6 +47,24 @@ const NUMBERS: &[&str] = &[
     "deputies",
     "restarts",
     "full syncs",
+    // Full synchronisations on two connections.
+    "dual syncs",
+    "partial syncs",
+    // A fault has interrupted them.
+    "broken syncs",
+    // Connections that were established after the node had given up the attempt.
+    "given up attempts",
+    // Replicas that were disconnected because they were slow, and those of them that were still synchronising.
+    "output limit cuts",
+    "cuts during syncs",
+    "killed snapshots",
+    "promotions by REPLICAOF",
+    // Failovers with FAILOVER.
+    "handovers",
+    // Sentinels have won and lost these.
+    "elections",
+    "lost elections",
+    "tilts",
     "atomic migrations",
     "failed migrations",
     "migrations by key",
@@ -105,8 +123,22 @@ const NUMBERS_OF_HISTORIES: &[&str] = &[
     "backups that set data aside",
 ];
 
-/// Beginnings of log lines of a node, and the numbers that count them.
-const COUNTED_LINES: [(&str, &str); 8] = [
+const NUMBERS_OF_SERVERS: &[&str] = &[
+    // Blocking commands that have waited, and then received a value.
+    "served",
+    // Positions at which the data of a replica were compared with those of its primary.
+    "comparisons",
+    // Positions of replicas without known data, because several changes happened at once.
+    "unknown positions",
+    "node crashes",
+    "sentinel crashes",
+    "lost files",
+    // Exchanged addresses, and visits of the unrelated server.
+    "moves",
+];
+
+/// Parts of log lines of a node, and the numbers that count them.
+const COUNTED_LINES: [(&str, &str); 16] = [
     ("All nodes have pledged", "foundings"),
     ("Ordering a step", "steps"),
     ("This node has been replaced", "handed slots"),
@@ -115,6 +147,14 @@ const COUNTED_LINES: [(&str, &str); 8] = [
     ("The members have elected this deputy", "deputies"),
     ("+promoted-slave", "promotions"),
     ("Full resync from master", "full syncs"),
+    ("Successful partial resynchronization", "partial syncs"),
+    ("overcoming of output buffer limits", "output limit cuts"),
+    ("has not finished its full synchronisation", "cuts during syncs"),
+    ("MASTER MODE enabled (user request", "promotions by REPLICAOF"),
+    (", failing over.", "handovers"),
+    ("+elected-leader", "elections"),
+    ("-failover-abort-not-elected", "lost elections"),
+    ("+tilt", "tilts"),
 ];
 
 pub(super) struct Journal {
@@ -140,6 +180,10 @@ impl Journal {
         }
     }
 
+    pub fn of_servers(keeps_log: bool) -> Self {
+        Self { report: Report::new(&[NUMBERS, NUMBERS_OF_SERVERS].concat()), ..Self::new(keeps_log) }
+    }
+
     pub fn number(&self, name: &str) -> u64 {
         self.report[name]
     }
@@ -153,7 +197,7 @@ impl Journal {
 
     /// Records a line of the log of a node.
     pub fn record_line(&mut self, now_us: u64, node: usize, text: &str) {
-        if let Some((_, name)) = COUNTED_LINES.iter().find(|(start, _)| text.starts_with(start)) {
+        if let Some((_, name)) = COUNTED_LINES.iter().find(|(part, _)| text.contains(part)) {
             self.count(name, 1);
         }
         self.record(now_us, || format!("n{node} # {text}"));

@@ -10,6 +10,9 @@
 //!                                          └── Executor: the real Node, or Watcher: the real SentinelServer
 //! ```
 //!
+//! The plans of [`replication`] and [`sentinels`] run in [`servers`], and have rules of their own. The rest of
+//! this page describes the other plans.
+//!
 //! A run consists of episodes. In each of them, a few faults and orders of the operator overlap. Then the cluster must
 //! *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica has reached its primary.
 //!
@@ -68,8 +71,10 @@ mod clients;
 mod clocks;
 mod cluster;
 mod contents;
+mod corruption;
 mod executor;
 mod expiry;
+mod facts;
 mod files;
 pub(crate) mod healing;
 mod heap;
@@ -89,6 +94,7 @@ mod rule_tests;
 mod sabotage;
 mod search;
 pub(crate) mod sentinels;
+mod servers;
 #[cfg(test)]
 mod situation_tests;
 mod sockets;

@@ -2,12 +2,8 @@
 //!
 //! While the Sentinels are paused, the operator chooses the roles. That reaches orders of events that are rare at random.
 
-use super::clients::TIMEOUT_US;
 use super::history::Promise;
-use super::plan::{
-    Contents, Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who,
-};
-use super::sabotage::Sabotage;
+use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
 use super::world::World;
 use shoal_replication::quorum::Rule;
 
@@ -38,22 +34,8 @@ fn without_sentinels(for_ms: u64) -> Timed {
 }
 
 fn plan(topology: Topology, steps: &[Timed]) -> Plan {
-    let settings = Settings {
-        topology,
-        durability: Durability::Replicated,
-        shards: if topology == Topology::Cluster { 3 } else { 1 },
-        replicas: 2,
-        storage: Storage::Snapshots,
-        has_automatic_failover: true,
-        values: Values::Small,
-        has_slow_replicas: false,
-        has_banks: false,
-        contents: Contents::default(),
-        visitors: None,
-        directives: Vec::new(),
-        timeout_us: TIMEOUT_US,
-        sabotage: Sabotage::None,
-    };
+    let shards = if topology == Topology::Cluster { 3 } else { 1 };
+    let settings = Settings { durability: Durability::Replicated, ..Settings::plain(topology, shards, 2) };
     Plan {
         settings,
         episodes: vec![Episode { shard: 0, steps: steps.to_vec() }],

@@ -138,11 +138,6 @@ fn a_target_that_returns_with_an_old_directory_loses_no_write() {
 }
 
 #[test]
-fn sentinels_wait_for_the_data_of_the_group_while_replicas_hold_those_of_a_stranger() {
-    check_seed("a replica restarts with the data of a stranger", 10_003_524);
-}
-
-#[test]
 fn a_replaced_primary_leaves_its_last_slot_to_its_successor() {
     check_seed("a replaced primary has an unconfirmed claim", 15_000_027);
 }
@@ -157,9 +152,4 @@ fn a_primary_that_has_handed_over_replaces_its_failed_successor() {
         plan.promise = Promise::Asynchronous;
         plan
     });
-}
-
-#[test]
-fn a_sentinel_that_has_met_a_stranger_first_demotes_neither_dataset() {
-    check_seed("a Sentinel knows the IDs of two datasets", 18_001_572);
 }

@@ -47,6 +47,8 @@ struct Connection<L> {
     /// The system reports that the client has closed its end. It does so again after the first write to that client.
     has_hang_up: bool,
     has_written_in_vain: bool,
+    /// The network has not taken all output.
+    is_stalled: bool,
     /// The connection is closed at the end of the turn.
     is_ended: bool,
 }
@@ -99,6 +101,8 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
         }
         let mut pending = Vec::new();
         ClientService::take_pending(program, &mut pending);
+        let stalled = self.sockets.connections.iter().filter(|(_, connection)| connection.is_stalled);
+        pending.extend(stalled.map(|(&handle, _)| handle));
         pending.retain(|&handle| self.write(program, handle));
         let ended = self.sockets.connections.iter().filter(|(_, connection)| connection.is_ended);
         pending.extend(ended.map(|(&handle, _)| handle));
@@ -114,10 +118,16 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
     }
 
     /// Closes links that the program has already forgotten, so it is not told.
+    ///
+    /// A real attempt can succeed in the turn in which the node gives it up. So on a slow route, a node still
+    /// gets the result of its attempt.
     pub fn drop_links(&mut self, is_dropped: impl Fn(S::Link) -> bool) {
+        let node = self.host.node();
+        let has_route = self.host.network().routes.contains_key(&node);
+        let is_cancelled = |link| is_dropped(link) && !(has_route && S::node_link(link).is_some());
         let Sockets { connections, opening, .. } = &mut *self.sockets;
         let open = connections.extract_if(.., |_, connection| connection.link.is_some_and(&is_dropped));
-        let opening = opening.extract_if(.., |(_, link)| is_dropped(*link)).map(|(socket, _)| socket);
+        let opening = opening.extract_if(.., |(_, link)| is_cancelled(*link)).map(|(socket, _)| socket);
         for socket in open.map(|(_, connection)| connection.socket).chain(opening) {
             self.host.network().close(socket);
         }
@@ -171,6 +181,7 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             input: Input::Open,
             has_hang_up: false,
             has_written_in_vain: false,
+            is_stalled: false,
             is_ended: false,
         };
         if let Some(forgotten) = self.sockets.connections.insert(handle, connection) {
@@ -196,8 +207,12 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             Some(_) => {
                 let identity = self.identity(socket);
                 if let Some(handle) = program.link_opened(now, S::host_of(self.host), link, identity) {
+                    if let Some(NodeLink::SnapshotChannel(_)) = S::node_link(link) {
+                        self.host.count("dual syncs");
+                    }
                     return self.add(handle, socket, Some(link));
                 }
+                self.host.count("given up attempts");
             }
         }
         self.host.network().close(socket);
@@ -302,9 +317,11 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
         }
         loop {
             let mut bytes = Vec::new();
-            ClientService::output_slices(program, handle, 64)
-                .iter()
-                .for_each(|slice| bytes.extend_from_slice(slice));
+            let room = self.host.network().room(connection.socket);
+            connection.is_stalled = room == 0;
+            for slice in ClientService::output_slices(program, handle, 64) {
+                bytes.extend_from_slice(&slice[..slice.len().min(room - bytes.len())]);
+            }
             if bytes.is_empty() {
                 break;
             }

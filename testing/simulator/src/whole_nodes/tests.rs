@@ -1,11 +1,8 @@
 //! Seeds that must pass, the known loss of writes, and deliberate bugs that the checks must find.
 
-use super::clients::TIMEOUT_US;
 use super::history::{Outcome, Promise};
 use super::operator::OUTAGE_MAX_US;
-use super::plan::{
-    Contents, Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who,
-};
+use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
 use super::sabotage::Sabotage;
 use super::world::World;
 use crate::{Options, Simulation};
@@ -15,22 +12,7 @@ const REPLICA: Who = Who { shard: 0, rank: 1 };
 
 /// A plan with one step in the first shard, which must not lose anything although the nodes are not durable.
 pub(super) fn plan_with(step: Step) -> Plan {
-    let settings = Settings {
-        topology: Topology::Cluster,
-        durability: Durability::Async,
-        shards: 3,
-        replicas: 1,
-        storage: Storage::Always,
-        has_automatic_failover: true,
-        values: Values::Small,
-        has_slow_replicas: false,
-        has_banks: false,
-        contents: Contents::default(),
-        visitors: None,
-        directives: Vec::new(),
-        timeout_us: TIMEOUT_US,
-        sabotage: Sabotage::None,
-    };
+    let settings = Settings { storage: Storage::Always, ..Settings::plain(Topology::Cluster, 3, 1) };
     Plan {
         settings,
         episodes: vec![Episode { shard: 0, steps: vec![(200_000, step)] }],

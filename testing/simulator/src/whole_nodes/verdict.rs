@@ -1,4 +1,4 @@
-//! Applies the [rule for verdicts](crate::verdicts) to a cluster, or to a group with Sentinels.
+//! Applies the [rule for verdicts](crate::verdicts) to a cluster, to a group with Sentinels, or to single servers.
 
 use super::cluster::Cluster;
 use super::keys::Key;
@@ -9,7 +9,7 @@ use crate::verdicts::{BAD, Samples};
 use crate::world::PORT;
 use shoal_planner::facts::Form;
 use shoal_planner::{Layout, replies};
-use shoal_sentinel::Address;
+use shoal_sentinel::{Address, Sentinel};
 
 /// Fails if `shoal status` would say that all is well, although a write is refused or a replica has no link.
 ///
@@ -21,24 +21,32 @@ pub(super) fn check(cluster: &mut Cluster) -> Result<(), String> {
     let nodes = Vec::from_iter(cluster.nodes());
     let sample = |node: usize| (format!("{}:{PORT}", address(node)), cluster.sample(node, &keys));
     let samples = Samples(nodes.into_iter().map(sample).collect());
-    let name = match layout(cluster, &samples) {
-        Some(layout) => samples.check(&layout, &keys)?,
-        None => BAD,
-    };
-    cluster.journal.count(name, 1);
+    let layouts = layouts(cluster, &samples);
+    cluster.journal.count(BAD, layouts.is_empty().into());
+    for layout in layouts {
+        cluster.journal.count(samples.check(&layout, &keys)?, 1);
+    }
     Ok(())
 }
 
-/// The layout in the view of the best informed node or Sentinel. `None` if none of them answers.
-fn layout(cluster: &Cluster, samples: &Samples) -> Option<Layout> {
+/// The layout in the view of the best informed node of a cluster, of each Sentinel, or else of each primary.
+fn layouts(cluster: &Cluster, samples: &Samples) -> Vec<Layout> {
     let ask = &mut |address: &str| samples.ask(address);
     if cluster.settings.topology == Topology::Cluster {
-        return replies::cluster(&Vec::from_iter(samples.0.keys().cloned()), ask);
+        return Vec::from_iter(replies::cluster(&Vec::from_iter(samples.0.keys().cloned()), ask));
     }
-    let sentinels = cluster.settings.sentinels().filter_map(|node| cluster.sentinel(node));
-    let group =
-        sentinels.max_by_key(|sentinel| sentinel.config_epoch(GROUP))?.state().groups.remove(GROUP)?;
+    if cluster.settings.sentinels().is_empty() {
+        let primaries = cluster.nodes().filter(|&node| cluster.is_primary(node));
+        let layout = |node| replies::group(Form::Server, &format!("{}:{PORT}", address(node)), &[], ask);
+        return primaries.map(layout).collect();
+    }
     let text = |Address { host, port }: &Address| format!("{host}:{port}");
-    let replicas = Vec::from_iter(group.replicas.iter().map(text));
-    Some(replies::group(Form::Sentinel, &text(&group.master), &replicas, ask))
+    let addresses = |sentinel: &Sentinel| {
+        let group = sentinel.state().groups.remove(GROUP)?;
+        Some((text(&group.master), Vec::from_iter(group.replicas.iter().map(text))))
+    };
+    let sentinels = cluster.settings.sentinels().filter_map(|node| cluster.sentinel(node));
+    let mut groups = Vec::from_iter(sentinels.filter_map(addresses));
+    groups.dedup();
+    groups.iter().map(|(primary, replicas)| replies::group(Form::Sentinel, primary, replicas, ask)).collect()
 }

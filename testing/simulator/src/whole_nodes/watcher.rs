@@ -1,7 +1,6 @@
 //! A Sentinel: the real [`SentinelServer`] on the simulated network. It listens on the same port as the nodes.
 
-use super::executor::{NodeHost, TURN_US};
-use super::network::Actor;
+use super::executor::{NodeHost, TURN_US, wake_after_write};
 use super::plan::Settings;
 use super::sockets::{Sockets, Wired, Wiring};
 use crate::addresses::address;
@@ -32,7 +31,8 @@ struct Shell {
     sockets: Sockets<ConnectionId>,
     /// The version and the state that are being saved, and the time at which they are on the disk.
     save: Option<(u64, Arc<State>, u64)>,
-    has_begun: bool,
+    /// Whether the next turn must begin with [`SHORT_INTERVALS`].
+    shortens_intervals: bool,
     has_stopped: bool,
 }
 
@@ -68,10 +68,10 @@ pub(super) fn ready_states(settings: &Settings, rng: &mut Rng) -> Vec<State> {
 }
 
 impl Watcher {
-    pub fn new(state: State, now: Now, rng: &mut Rng) -> Result<Self, String> {
+    pub fn new(state: State, shortens_intervals: bool, now: Now, rng: &mut Rng) -> Result<Self, String> {
         let config = Config { protected_mode: false, ..Config::default() };
         let identity = ServerIdentity { run_id: state.settings.id.clone(), ..ServerIdentity::default() };
-        let shell = Shell { sockets: Sockets::new(), save: None, has_begun: false, has_stopped: false };
+        let shell = Shell { sockets: Sockets::new(), save: None, shortens_intervals, has_stopped: false };
         Ok(Self { server: SentinelServer::new(now, config, identity, state, rng.next_u64())?, shell })
     }
 
@@ -91,7 +91,7 @@ impl Watcher {
     /// Runs one turn. Returns the time at which the next one must begin, even without input.
     pub fn turn(&mut self, host: &mut impl NodeHost) -> Option<u64> {
         let (now, server) = (host.now(), &mut self.server);
-        if !std::mem::replace(&mut self.shell.has_begun, true)
+        if std::mem::take(&mut self.shell.shortens_intervals)
             && let Ok(handle) = server.core_mut().connect(now, Identity::default())
         {
             let request = OwnedRequest::new(&SHORT_INTERVALS.split(' ').collect::<Vec<_>>());
@@ -133,9 +133,7 @@ impl<H: NodeHost> Io<SentinelServer> for Turn<'_, H> {
             Action::Connect { connection, address } => self.wiring().open(connection, &address.host),
             Action::Disconnect(connection) => self.wiring().drop_links(|link| link == connection),
             Action::Save { version, state, .. } => {
-                let (actor, network) = (Actor::Executor(self.host.node()), self.host.network());
-                let ends_us = network.now_us() + network.rng.below(SAVE_MAX_US);
-                network.wake(actor, ends_us);
+                let ends_us = wake_after_write(self.host, SAVE_MAX_US);
                 self.shell.save = Some((version, state, ends_us));
             }
             Action::Shutdown | Action::Crash => self.shell.has_stopped = true,

@@ -5,13 +5,15 @@ use crate::circumstances::Circumstance;
 use crate::whole_nodes::bus::Bus;
 use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::network::Actor;
-use crate::whole_nodes::plan::{Durability, Fault};
+use crate::whole_nodes::plan::{Durability, Fault, SLOW_RATE};
 use shoal_cluster::view::ViewRole;
 
 /// The time after which a process that has ended by itself starts again.
 pub(super) const RESTART_US: u64 = 500_000;
 /// The longest time for which a node runs with a damaged disk tier.
 const DAMAGED_MAX_US: u64 = 30_000;
+/// The longest time after which an unrelated server starts at the address of a stopped node.
+const DISPLACEMENT_MAX_US: u64 = 3_000_000;
 /// No run lasts this long.
 const FOR_GOOD_US: u64 = 24 * 3600 * 1_000_000;
 
@@ -61,15 +63,7 @@ impl Cluster {
             Fault::Terminate | Fault::Pause | Fault::Hang => {
                 nodes.iter().for_each(|&node| self.signal(node, fault, for_us));
             }
-            Fault::CutOff { clients } => {
-                let clients_in =
-                    |range: std::ops::Range<usize>| range.map(|client| Actor::Client(client).place());
-                let inside: Vec<usize> = nodes.iter().copied().chain(clients_in(0..clients)).collect();
-                let others = (0..self.members.len()).filter(|node| !nodes.contains(node));
-                for outside in others.chain(clients_in(clients..Clients::COUNT)) {
-                    inside.iter().for_each(|&one| self.network.partitions.separate(one, outside, until_us));
-                }
-            }
+            Fault::CutOff { clients } => self.cut_off(nodes, clients, until_us),
             Fault::Silence => {
                 let Some((&from, others)) = nodes.split_first() else { return };
                 others.iter().for_each(|&to| self.network.partitions.block(from, to, until_us));
@@ -91,12 +85,34 @@ impl Cluster {
                 self.network.quality.max_delay_us = 80_000;
                 self.schedule(until_us, Event::NetworkRecovers);
             }
+            Fault::BreakLink => _ = self.break_link(nodes),
+            Fault::BreakSynchronisation => self.break_synchronisation(nodes),
+            Fault::SlowLink => {
+                if let Some(link) = self.network.choose_link(nodes) {
+                    self.network.limit_rate(link, SLOW_RATE);
+                }
+            }
+            Fault::SlowDisk => {
+                nodes.iter().for_each(|&node| self.members[node].files.slow_until_us = until_us);
+            }
+            Fault::KillSnapshot => {
+                nodes.iter().for_each(|&node| self.members[node].files.kills_snapshot = true);
+            }
+            Fault::WrongClock { offset_us } => self.set_clocks(nodes.iter().copied(), offset_us),
+            Fault::ExchangeAddresses => self.exchange_addresses(nodes[0], nodes[1], for_us),
+            Fault::UnrelatedServer => self.displace(nodes[0], for_us),
         }
         // Input may wait for the end of the fault.
         for node in 0..self.members.len() {
             self.network.wake(Actor::Bus(node), until_us);
             self.network.wake(Actor::Executor(node), until_us);
         }
+    }
+
+    /// Gives the wall clocks of these nodes a permanent error.
+    pub fn set_clocks(&mut self, nodes: impl Iterator<Item = usize>, offset_us: i64) {
+        self.network.clock_offsets_us.extend(nodes.map(|node| (node, offset_us)));
+        self.journal.count("wrong clocks", 1);
     }
 
     /// Cuts the power of a node, which later starts with an empty directory.
@@ -181,6 +197,48 @@ impl Cluster {
         executor.damage_tier();
         process.damaged_until_us.get_or_insert(now_us + down_us);
         self.schedule(now_us + down_us.min(DAMAGED_MAX_US), Event::EndDamaged(node));
+    }
+
+    fn cut_off(&mut self, nodes: &[usize], clients: usize, until_us: u64) {
+        let clients_in = |range: std::ops::Range<usize>| range.map(|client| Actor::Client(client).place());
+        let inside: Vec<usize> = nodes.iter().copied().chain(clients_in(0..clients)).collect();
+        let others = (0..self.members.len()).filter(|node| !nodes.contains(node));
+        for outside in others.chain(clients_in(clients..Clients::COUNT)) {
+            inside.iter().for_each(|&one| self.network.partitions.separate(one, outside, until_us));
+        }
+    }
+
+    /// Returns false if these nodes have no link.
+    fn break_link(&mut self, nodes: &[usize]) -> bool {
+        let Some(link) = self.network.choose_link(nodes) else { return false };
+        self.network.break_connection(link);
+        true
+    }
+
+    fn break_synchronisation(&mut self, nodes: &[usize]) {
+        let mut nodes = nodes.to_vec();
+        nodes.retain(|&node| self.facts(node).is_some_and(|facts| facts.is_synchronising));
+        if self.break_link(&nodes) {
+            self.journal.count("broken syncs", 1);
+        }
+    }
+
+    /// The index of a node is its address. So the files move instead.
+    fn exchange_addresses(&mut self, one: usize, other: usize, down_us: u64) {
+        self.crash(one, Fault::Kill, down_us);
+        self.crash(other, Fault::Kill, down_us);
+        if let Ok([one, other]) = self.members.get_disjoint_mut([one, other]) {
+            std::mem::swap(&mut one.files, &mut other.files);
+        }
+    }
+
+    /// No process starts at the address of the unrelated server, so the files of the node wait there.
+    fn displace(&mut self, node: usize, for_us: u64) {
+        let unrelated = self.settings.unrelated_server();
+        let down_us = self.network.rng.below(for_us.min(DISPLACEMENT_MAX_US));
+        self.exchange_addresses(node, unrelated, down_us);
+        let end_us = self.network.now_us() + for_us;
+        self.schedule_fault(end_us, Fault::ExchangeAddresses, vec![node, unrelated], 0);
     }
 
     fn signal(&mut self, node: usize, fault: Fault, for_us: u64) {

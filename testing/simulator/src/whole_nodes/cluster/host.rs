@@ -79,6 +79,10 @@ impl NodeHost for Cluster {
         self.settings.sabotage
     }
 
+    fn count(&mut self, name: &str) {
+        self.journal.count(name, 1);
+    }
+
     fn is_crowded(&self) -> bool {
         self.members[self.node()].crowded_until_us > self.network.now_us()
     }

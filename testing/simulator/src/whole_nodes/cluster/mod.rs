@@ -58,6 +58,8 @@ pub(super) struct Cluster {
     takeovers: BTreeSet<usize>,
     /// The node whose executor runs, and its life.
     running: (usize, u64),
+    /// The node whose turn has ended last, until a check takes it.
+    last_turn: Option<usize>,
     /// The files of an executor whose process has ended during its turn.
     discarded_files: Files,
     next_verdict_us: u64,
@@ -129,6 +131,7 @@ impl Cluster {
             schedule: Queue::new(),
             takeovers: BTreeSet::new(),
             running: (0, 0),
+            last_turn: None,
             discarded_files: Files::default(),
             next_verdict_us: 0,
         }
@@ -191,6 +194,20 @@ impl Cluster {
     /// Replaces the configuration file of a node.
     pub fn configure(&mut self, node: usize, text: String) {
         self.members[node].files.host.files.insert(CONFIGURATION_FILE.to_owned(), text.into_bytes());
+    }
+
+    pub fn files_of(&mut self, node: usize) -> &mut Files {
+        &mut self.members[node].files
+    }
+
+    /// The number of processes that have ended at the address of a node.
+    pub fn life(&self, node: usize) -> u64 {
+        self.members[node].life
+    }
+
+    /// Returns the node that has just had a turn. A check calls it from the `poll` of [`Cluster::run_until`].
+    pub fn take_last_turn(&mut self) -> Option<usize> {
+        self.last_turn.take()
     }
 
     /// The number of addresses that have been used.
@@ -292,6 +309,10 @@ impl Cluster {
         self.members[node].files.host.kept_files
     }
 
+    pub fn is_primary(&self, node: usize) -> bool {
+        self.executor(node).is_some_and(Executor::is_primary)
+    }
+
     pub fn is_synchronized(&self, node: usize) -> bool {
         self.executor(node).is_some_and(Executor::is_synchronized)
     }
@@ -311,7 +332,7 @@ impl Cluster {
         std::mem::take(&mut self.takeovers)
     }
 
-    fn executor(&self, node: usize) -> Option<&Executor> {
+    pub fn executor(&self, node: usize) -> Option<&Executor> {
         let Program::Node(executor) = self.staying(node)?.executor.as_ref()? else { return None };
         Some(executor)
     }
@@ -374,6 +395,7 @@ impl Cluster {
         };
         drop(charging);
         self.running = outer;
+        self.last_turn = Some(node);
         if let Program::Node(executor) = &executor
             && let Some(reason) = executor.given_up()
         {
@@ -420,7 +442,9 @@ impl Cluster {
         let (now, rng) = (self.network.now(node), &mut self.network.rng);
         let member = &mut self.members[node];
         let (program, bus) = if let Some(state) = &member.files.sentinel {
-            (Program::Sentinel(Box::new(Watcher::new(State::clone(state), now, rng)?)), None)
+            let shortens_intervals = self.settings.topology == Topology::Sentinels;
+            let watcher = Watcher::new(State::clone(state), shortens_intervals, now, rng)?;
+            (Program::Sentinel(Box::new(watcher)), None)
         } else {
             let executor = Executor::new(&member.files.host.files, now, rng)?;
             let saved = member.files.read_nodes_conf()?;

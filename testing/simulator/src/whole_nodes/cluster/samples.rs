@@ -2,6 +2,10 @@
 
 use super::{Cluster, Member, Program};
 use crate::verdicts::{REFUSED, Sample};
+use crate::whole_nodes::facts::Facts;
+use shoal_protocol::value::Value;
+use shoal_store::data_digest::keyspace_digest;
+use shoal_store::digest::Digest;
 
 const TIMEOUT: &str = "Timeout";
 
@@ -21,5 +25,20 @@ impl Cluster {
             }
             _ => Err(TIMEOUT.to_owned()),
         }
+    }
+
+    /// The reply that a node would give to a command that only reads. `None` unless the node serves.
+    pub fn peek(&mut self, node: usize, words: &[&str]) -> Option<Value> {
+        let Member { files, process, .. } = &mut self.members[node];
+        let Program::Node(executor) = process.as_mut()?.executor.as_mut()? else { return None };
+        executor.peek(self.network.now(node), &mut files.host, words)
+    }
+
+    pub fn facts(&mut self, node: usize) -> Option<Facts> {
+        Facts::read(&self.peek(node, &["INFO", "replication"])?)
+    }
+
+    pub fn digest(&self, node: usize) -> Option<Digest> {
+        self.executor(node)?.keyspace().map(keyspace_digest)
     }
 }

@@ -31,6 +31,12 @@ pub(super) struct Files {
     pub is_lying: bool,
     /// The number of faults that fill the disk now.
     pub fillers: usize,
+    /// The time until which writes in the background and reads of the snapshot file are slow.
+    pub slow_until_us: u64,
+    /// The next snapshot in the background fails after its first piece.
+    pub kills_snapshot: bool,
+    /// The files are those of a server that does not belong to the group.
+    pub is_unrelated: bool,
     /// Files have other bytes than the node has written.
     pub is_damaged: bool,
     /// The data files were deleted, but not the record of confirmed writes.
@@ -99,6 +105,10 @@ impl Files {
 
     pub fn check_space(&self) -> Result<(), String> {
         if self.fillers == 0 { Ok(()) } else { Err("No space left on device".to_owned()) }
+    }
+
+    pub fn is_slow(&self, now_us: u64) -> bool {
+        self.slow_until_us > now_us
     }
 
     /// Whether a file names other members of a durable shard, from which the node could copy its data.

@@ -41,7 +41,7 @@ impl Operator {
         self.joining.retain(|&node| {
             let (has_joined, line) = match cluster.settings.topology {
                 Topology::Cluster => order_to_join_cluster(cluster, node),
-                Topology::Sentinels => order_to_join_group(cluster, node),
+                Topology::Sentinels | Topology::Servers { .. } => order_to_join_group(cluster, node),
             };
             orders.extend(line.map(|line| (node, line)));
             !has_joined

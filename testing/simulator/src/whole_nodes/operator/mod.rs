@@ -6,6 +6,7 @@ mod moves;
 
 use super::caller::Caller;
 use super::cluster::Cluster;
+use super::facts::Facts;
 use super::keys::Key;
 use super::network::{Actor, node_at};
 use super::pipelines::PIPELINES;
@@ -13,7 +14,6 @@ use super::plan::{Durability, Topology, Who};
 use super::watcher::GROUP;
 
 use crate::checkers::check_views;
-use crate::whole_nodes::replication::member::Facts;
 use moves::KeyMove;
 use shoal_cluster::NodeId;
 use shoal_cluster::view::RestartStage;
@@ -327,8 +327,8 @@ impl Operator {
     }
 
     fn facts(&mut self, cluster: &mut Cluster, node: usize) -> Result<Facts, String> {
-        let text = show(&self.ask(cluster, node, "INFO replication")?);
-        Facts::read(&text).ok_or_else(|| format!("n{node} INFO replication: {text}"))
+        let reply = self.ask(cluster, node, "INFO replication")?;
+        Facts::read(&reply).ok_or_else(|| format!("n{node} INFO replication: {}", show(&reply)))
     }
 }
 

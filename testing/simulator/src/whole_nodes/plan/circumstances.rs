@@ -6,7 +6,7 @@ use crate::circumstances::Circumstance;
 impl Settings {
     pub fn circumstances(&self) -> impl Iterator<Item = Circumstance> {
         let features = [
-            (self.topology == Topology::Sentinels, Circumstance::Sentinels),
+            (!self.sentinels().is_empty(), Circumstance::Sentinels),
             (self.durability != Durability::Async, Circumstance::Durability),
             (self.storage == Storage::Always, Circumstance::SyncedFile),
             (self.storage == Storage::EverySecond, Circumstance::FileSyncedEverySecond),
@@ -43,7 +43,7 @@ impl Step {
 impl Fault {
     pub fn circumstance(self) -> Circumstance {
         match self {
-            Self::Kill => Circumstance::Kill,
+            Self::Kill | Self::KillSnapshot => Circumstance::Kill,
             Self::PowerCut => Circumstance::PowerCut,
             Self::LoseKeys | Self::LoseDisk | Self::FlipBit | Self::ShortFile | Self::OldDirectory => {
                 Circumstance::DamagedFiles
@@ -53,7 +53,14 @@ impl Fault {
             Self::Terminate => Circumstance::Shutdown,
             Self::Pause | Self::Hang => Circumstance::Pause,
             Self::CutOff { .. } | Self::Silence | Self::Separate => Circumstance::Partition,
-            Self::BreakConnections | Self::Slow => Circumstance::BadNetwork,
+            Self::BreakConnections
+            | Self::Slow
+            | Self::BreakLink
+            | Self::BreakSynchronisation
+            | Self::SlowLink => Circumstance::BadNetwork,
+            Self::SlowDisk => Circumstance::SlowDisk,
+            Self::WrongClock { .. } => Circumstance::WrongClock,
+            Self::ExchangeAddresses | Self::UnrelatedServer => Circumstance::ChangedAddress,
         }
     }
 }

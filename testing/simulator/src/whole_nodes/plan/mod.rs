@@ -3,6 +3,7 @@
 mod circumstances;
 mod forwarding;
 mod outages;
+mod servers;
 mod spanning;
 mod varied;
 
@@ -13,6 +14,7 @@ use super::ordering::Pace;
 use super::pipelines::USER;
 use super::sabotage::Sabotage;
 use super::spans::Ambush;
+pub(super) use servers::{ALLOWANCES, EPISODE_US, FOLLOW, OTHER_SERVER, PROMOTE, SLOW_RATE, USUAL_RATE};
 use shoal_state_machine::Rng;
 use std::ops::Range;
 
@@ -98,6 +100,11 @@ pub(crate) enum Topology {
     Cluster,
     /// One shard without cluster mode, and three Sentinels.
     Sentinels,
+    /// Servers without cluster mode, of which any number can be primaries. They may have Sentinels, which
+    /// begin without knowing each other and keep their default intervals.
+    Servers {
+        sentinels: usize,
+    },
 }
 
 /// The values beside those of the clients.
@@ -216,6 +223,24 @@ pub(super) enum Fault {
     BreakConnections,
     /// All packets of the network are slow.
     Slow,
+    /// One of the connections that the nodes have opened breaks.
+    BreakLink,
+    /// The same, among the nodes in a full synchronisation.
+    BreakSynchronisation,
+    /// One such connection stays slow until it ends.
+    SlowLink,
+    /// Snapshots and the file of a Sentinel take long to write.
+    SlowDisk,
+    /// The process that writes the present or the next snapshot is killed.
+    KillSnapshot,
+    /// The wall clock jumps, and keeps this error.
+    WrongClock {
+        offset_us: i64,
+    },
+    /// SIGKILL for two nodes. Each returns at the address of the other one.
+    ExchangeAddresses,
+    /// SIGKILL. [`Settings::unrelated_server`] has the address of the node until that returns.
+    UnrelatedServer,
 }
 
 impl Plan {
@@ -231,20 +256,14 @@ impl Plan {
         let storage =
             pick(rng, &[Storage::Always, Storage::Always, Storage::EverySecond, Storage::Snapshots]);
         let mut settings = Settings {
-            topology,
-            durability: Durability::Async,
-            shards: 3,
             replicas: pick(rng, &[1, 1, 2]),
             storage,
             has_automatic_failover: storage != Storage::Always || rng.chance(1, 2),
             values: pick(rng, &[Values::Small, Values::Uneven, Values::NearLimit]),
             has_slow_replicas: rng.chance(1, 5),
-            has_banks: false,
             contents: Contents::random(seed),
-            visitors: None,
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
-            timeout_us: TIMEOUT_US,
-            sabotage: Sabotage::None,
+            ..Settings::plain(topology, 3, 0)
         };
         // Small slices make the reads of lists long.
         settings.directives.push(("reply-slice-size", pick(&mut Rng::new(seed), &["1", "100", "128kb"])));
@@ -295,14 +314,44 @@ impl Contents {
 }
 
 impl Settings {
+    /// Small values on snapshots, without any special feature.
+    pub fn plain(topology: Topology, shards: usize, replicas: usize) -> Self {
+        Self {
+            topology,
+            durability: Durability::Async,
+            shards,
+            replicas,
+            storage: Storage::Snapshots,
+            has_automatic_failover: true,
+            values: Values::Small,
+            has_slow_replicas: false,
+            has_banks: false,
+            contents: Contents::default(),
+            visitors: None,
+            directives: Vec::new(),
+            timeout_us: TIMEOUT_US,
+            sabotage: Sabotage::None,
+        }
+    }
+
     pub fn nodes(&self) -> usize {
         self.shards * (self.replicas + 1)
     }
 
-    /// The indexes of the Sentinels. They follow one spare node for each shard and episode.
+    /// The indexes of the Sentinels. They follow one spare node for each shard and episode, or the unrelated
+    /// server.
     pub fn sentinels(&self) -> Range<usize> {
         let first = self.nodes() + EPISODES * self.shards;
-        first..first + if self.topology == Topology::Sentinels { SENTINELS } else { 0 }
+        match self.topology {
+            Topology::Cluster => first..first,
+            Topology::Sentinels => first..first + SENTINELS,
+            Topology::Servers { sentinels } => self.nodes() + 1..self.nodes() + 1 + sentinels,
+        }
+    }
+
+    /// The index of the primary of another group, in [`Topology::Servers`] with Sentinels.
+    pub fn unrelated_server(&self) -> usize {
+        self.nodes()
     }
 
     /// The number of databases with keys.

@@ -5,11 +5,17 @@
 //! a command, cut the link, or change the next bytes. At the end, both nodes must still serve, and it must be possible to
 //! save and load their data.
 
-use super::member::Member;
-use super::wire::{Direction, Wire};
-use super::world::{FIRST_PORT, STEP_MS, World};
-use shoal_state_machine::Rng;
+use crate::whole_nodes::corruption::{Corruption, Direction};
+use crate::whole_nodes::network::Route;
+use crate::whole_nodes::plan::{Fault, Settings};
+use crate::whole_nodes::servers::{Role, STEP_US, Servers};
+use shoal_node::testing::show;
 
+/// The rates of the link, in bytes per second.
+const RATES: [u64; 4] = [140, 6000, 100_000, 2_000_000];
+/// The time in which a node that is left alone must do what it is asked.
+const CHECK_US: u64 = 5_000_000;
+const FOLLOW: &str = "REPLICAOF 10.0.0.1 6379";
 /// The number of steps after the program, without changes.
 const QUIET_STEPS: usize = 30;
 
@@ -34,10 +40,10 @@ const WRITES: [&str; 16] = [
 ];
 
 /// The commands of operators to either node.
-const ORDERS: [&str; 12] = [
+const COMMANDS: [&str; 12] = [
     "BGSAVE",
     "REPLICAOF NO ONE",
-    "REPLICAOF 127.0.0.1 7000",
+    FOLLOW,
     "CONFIG SET dual-channel-replication-enabled no",
     "CONFIG SET dual-channel-replication-enabled yes",
     "CONFIG SET repl-diskless-sync no",
@@ -93,127 +99,95 @@ pub fn fuzz_link(data: &[u8]) {
     let mut program = Program(data);
     let head = program.byte();
     let directives = program.byte();
-    let pace = [7, 300, 5000, 100_000][usize::from(program.byte() % 4)];
-    let mut world = World::of(1, Rng::new(1), members(directives));
-    start(&mut world);
-    world.members[0].ask("SET first 1");
-    world.members[0].ask("RPUSH numbers 1 2 3 4 5 6 7 8 9 10");
+    let servers = &mut start(directives, program.choice(&RATES));
+    servers.call(Role::Writer, 0, "SET first 1\nRPUSH numbers 1 2 3 4 5 6 7 8 9 10");
     if head & 4 != 0 {
-        world.members[1].ask("SET own 1");
+        servers.call(Role::Writer, 1, "SET own 1");
     }
-    world.members[1].ask("REPLICAOF 127.0.0.1 7000");
-    let mut changes: Vec<(Direction, Change)> = Vec::new();
+    servers.command(1, FOLLOW);
     while !program.0.is_empty() {
         match program.byte() % 32 {
             0..=14 => {}
-            15 | 16 => drop(world.members[0].ask(program.choice(&WRITES))),
+            15 | 16 => _ = servers.call(Role::Writer, 0, program.choice(&WRITES)),
             17 => {
-                let index = usize::from(program.byte() % 2);
-                world.members[index].ask(program.choice(&ORDERS));
+                let node = usize::from(program.byte() % 2);
+                servers.command(node, program.choice(&COMMANDS));
             }
-            18 => cut(&mut world, usize::from(program.byte())),
-            19 => (0..program.byte() % 32).for_each(|_| step(&mut world, pace, &mut Vec::new())),
+            18 => {
+                // The network chooses the link. The byte is skipped, so that stored inputs keep their meaning.
+                program.byte();
+                servers.cause(Fault::BreakLink, &[0, 1], 0);
+            }
+            19 => pass_unchanged(servers, usize::from(program.byte() % 32)),
             _ => {
                 let direction = match (head % 4, program.byte() % 2) {
-                    (1, _) | (3, 0) => Direction::ToReplica,
-                    (2, _) | (3, _) => Direction::ToPrimary,
+                    (2, _) | (3, 1) => Direction::ToPrimary,
                     _ => Direction::ToReplica,
                 };
-                changes.push((direction, Change::read(&mut program)));
+                servers.cluster.network.corruptions.push(program.corruption(direction));
             }
         }
-        step(&mut world, pace, &mut changes);
+        servers.step();
     }
-    for _ in 0..QUIET_STEPS {
-        step(&mut world, pace, &mut Vec::new());
-    }
+    pass_unchanged(servers, QUIET_STEPS);
     // Without its connection, a snapshot stops loading.
-    world.partitions.separate(0, 1, u64::MAX);
-    while !world.wires.is_empty() {
-        cut(&mut world, 0);
-    }
-    world.members.iter_mut().for_each(check);
+    let network = &mut servers.cluster.network;
+    network.corruptions.clear();
+    network.routes.clear();
+    network.closed_ports.extend([0, 1]);
+    network.links_of(&[0, 1]).into_iter().for_each(|link| network.break_connection(link));
+    (0..2).for_each(|node| check(servers, node));
+    assert_eq!(servers.cluster.journal.check(), Ok(()));
 }
 
-/// Starts the nodes with different seeds. Otherwise the replica would take the primary for itself.
-fn start(world: &mut World) {
-    for (member, seed) in world.members.iter_mut().zip(1..) {
-        member.start(world_now(), seed);
-    }
-}
-
-fn world_now() -> shoal_state_machine::Now {
-    World::of(1, Rng::new(1), Vec::new()).now()
-}
-
-fn members(choice: u8) -> Vec<Member> {
-    let pick = |shift: u8, words: &[&str]| words[usize::from(choice >> shift) % words.len()].to_owned();
-    let directives = |index: u8| {
-        vec![
+fn start(choice: u8, rate: u64) -> Servers {
+    let mut servers = Servers::without_checks(Settings::of_servers(2, 0));
+    let pick = |shift: usize, words: &[&'static str]| words[usize::from(choice >> shift) % words.len()];
+    for node in 0..2 {
+        let directives = [
             ("repl-diskless-sync", pick(0, &["yes", "no"])),
             ("dual-channel-replication-enabled", pick(1, &["yes", "no"])),
-            ("repl-diskless-load", pick(2 + index, &["disabled", "on-empty-db", "swapdb"])),
+            ("repl-diskless-load", pick(2 + node, &["disabled", "on-empty-db", "swapdb"])),
             ("client-output-buffer-limit", pick(5, &["replica 0 0 0", "replica 20kb 10kb 1"])),
             ("repl-backlog-size", pick(6, &["16kb", "1mb"])),
             ("sanitize-dump-payload", pick(7, &["no", "yes"])),
-            ("repl-diskless-sync-delay", "0".to_owned()),
-            ("save", "\"\"".to_owned()),
-        ]
-    };
-    (0..2).map(|index| Member::new(FIRST_PORT + u16::from(index), directives(index))).collect()
+        ];
+        let mut settings = servers.cluster.settings.clone();
+        settings.directives.extend(directives);
+        servers.cluster.configure(node, settings.configuration());
+        // A round trip takes one step, so that a program can aim at each message of the handshake.
+        let route = Route { delays_us: STEP_US / 2 - 2000..STEP_US / 2, rates: vec![rate] };
+        servers.cluster.network.routes.insert(node, route);
+    }
+    servers.step();
+    servers
 }
 
-/// Advances the time by one step. All nodes and connections make some progress.
-fn step(world: &mut World, pace: usize, changes: &mut Vec<(Direction, Change)>) {
-    world.now_ms += STEP_MS;
-    for member in &mut world.members {
-        if let Some(fixture) = &mut member.fixture {
-            fixture.advance_ms(STEP_MS);
-            fixture.host.log.clear();
-        }
-        member.step(&mut world.rng);
-    }
-    world.carry_out_actions();
-    world.wires.iter_mut().for_each(|wire| wire.hurry(pace));
-    world.carry(&mut |direction, bytes| {
-        if let Some(at) = changes.iter().position(|(wanted, _)| *wanted == direction) {
-            changes.remove(at).1.apply(bytes);
-        }
-    });
-    world.report.log.clear();
-}
-
-fn cut(world: &mut World, which: usize) {
-    if world.wires.is_empty() {
-        return;
-    }
-    let wire: Wire = world.wires.remove(which % world.wires.len());
-    wire.end(&mut world.members);
-    world.carry_out_actions();
+/// Runs steps in which the waiting changes do not happen.
+fn pass_unchanged(servers: &mut Servers, steps: usize) {
+    let corruptions = std::mem::take(&mut servers.cluster.network.corruptions);
+    (0..steps).for_each(|_| servers.step());
+    servers.cluster.network.corruptions = corruptions;
 }
 
 /// Checks that a node serves, and that its data can be saved and loaded.
-fn check(member: &mut Member) {
+fn check(servers: &mut Servers, node: usize) {
+    (0..2).for_each(|_| servers.step());
     for line in
         ["FAILOVER ABORT", "REPLICAOF NO ONE", "INFO everything", "CLIENT LIST", "ROLE", "DEBUG DIGEST"]
     {
-        assert!(!member.ask(line).is_empty(), "no answer to {line}");
+        assert!(servers.command(node, line).is_some(), "no answer to {line}");
     }
-    for (line, expected) in
-        [("SELECT 0", "+OK"), ("CONFIG SET stop-writes-on-bgsave-error no", "+OK"), ("SET probe 1", "+OK")]
-    {
-        assert_eq!(member.ask(line), expected, "{line}");
+    for line in ["CONFIG SET stop-writes-on-bgsave-error no", "SET probe 1"] {
+        assert_eq!(servers.command(node, line).as_ref().map(show).as_deref(), Some("+OK"), "{line}");
     }
     // A running background snapshot must end first.
-    let is_saved = (0..1000).any(|_| {
-        member.step(&mut Rng::new(3));
-        member.ask("SAVE") == "+OK"
-    });
-    assert!(is_saved, "{}", member.ask("INFO persistence"));
-    member.shut_down(0);
-    // The start panics if the file cannot be loaded.
-    member.start(world_now(), 2);
-    assert_eq!(member.ask("GET probe"), "\"1\"");
+    assert!(servers.wait_until(CHECK_US, |servers| servers.save(node)), "n{node} cannot save");
+    servers.cause(Fault::Kill, &[node], 0);
+    let has_probe = |servers: &mut Servers| {
+        servers.cluster.peek(node, &["GET", "probe"]).is_some_and(|reply| show(&reply) == "\"1\"")
+    };
+    assert!(servers.wait_until(CHECK_US, has_probe), "{:?}", servers.cluster.journal.check());
 }
 
 /// The remaining bytes of the input. After its end, all bytes are zero.
@@ -235,97 +209,47 @@ impl Program<'_> {
         self.0 = rest;
         first.to_vec()
     }
-}
 
-/// A change of the bytes on the link.
-struct Change {
-    kind: u8,
-    at: usize,
-    length: usize,
-    value: u8,
-    added: Vec<u8>,
-}
-
-impl Change {
-    fn read(program: &mut Program<'_>) -> Self {
-        let kind = program.byte();
-        let at = usize::from(program.byte()) << 8 | usize::from(program.byte());
-        let length = usize::from(program.byte());
-        let value = program.byte();
+    fn corruption(&mut self, direction: Direction) -> Corruption {
+        let kind = self.byte();
+        let at = usize::from(self.byte()) << 8 | usize::from(self.byte());
+        let length = usize::from(self.byte());
+        let value = self.byte();
         let added = match kind % 10 {
-            3 | 4 => program.choice(&WORDS).to_vec(),
-            5 => program.bytes(length),
+            3 | 4 => self.choice(&WORDS).to_vec(),
+            5 => self.bytes(length),
             _ => Vec::new(),
         };
-        Self { kind, at, length, value, added }
+        Corruption { direction, kind, at, length, value, added }
     }
-
-    fn apply(self, bytes: &mut Vec<u8>) {
-        let at = self.at % (bytes.len() + 1);
-        let end = (at + self.length).min(bytes.len());
-        match self.kind % 10 {
-            0 => {
-                if let Some(byte) = bytes.get_mut(at) {
-                    *byte ^= 1 << (self.value % 8);
-                }
-            }
-            1 => {
-                if let Some(byte) = bytes.get_mut(at) {
-                    *byte = self.value;
-                }
-            }
-            2 => drop(bytes.drain(at..end)),
-            // 3 and 5 insert bytes, and 4 replaces bytes.
-            3 | 5 => drop(bytes.splice(at..at, self.added)),
-            4 => {
-                let end = (at + self.added.len()).min(bytes.len());
-                bytes.splice(at..end, self.added);
-            }
-            6 => {
-                let copy = bytes[at..end].to_vec();
-                bytes.splice(at..at, copy);
-            }
-            7 => bytes.truncate(at),
-            8 => bytes.rotate_left(at),
-            _ => change_number(bytes, at, self.value),
-        }
-    }
-}
-
-/// Replaces the next number with an extreme one.
-fn change_number(bytes: &mut Vec<u8>, from: usize, choice: u8) {
-    const NUMBERS: [&[u8]; 8] = [
-        b"0",
-        b"-1",
-        b"1",
-        b"4294967296",
-        b"9223372036854775807",
-        b"-9223372036854775808",
-        b"99999999999999999999",
-        b"",
-    ];
-    let Some(start) = bytes[from..].iter().position(u8::is_ascii_digit).map(|at| from + at) else { return };
-    let length = bytes[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let number = NUMBERS[usize::from(choice) % NUMBERS.len()];
-    bytes.splice(start..start + length, number.iter().copied());
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_state_machine::Rng;
+
+    /// Whether the replica gets the data of its primary.
+    fn follows(servers: &mut Servers) -> bool {
+        servers.call(Role::Writer, 0, "RPUSH numbers 1 2 3");
+        servers.command(1, FOLLOW);
+        servers.wait_until(60 * STEP_US, |servers| servers.cluster.digest(0) == servers.cluster.digest(1))
+    }
 
     #[test]
     fn without_changes_the_replica_follows() {
         for directives in 0..=255 {
-            let mut world = World::of(1, Rng::new(1), members(directives));
-            start(&mut world);
-            world.members[0].ask("RPUSH numbers 1 2 3");
-            world.members[1].ask("REPLICAOF 127.0.0.1 7000");
-            for _ in 0..60 {
-                step(&mut world, 5000, &mut Vec::new());
-            }
-            let digests: Vec<_> = world.members.iter_mut().map(Member::digest).collect();
-            assert_eq!(digests[0], digests[1], "directives {directives}");
+            assert!(follows(&mut start(directives, RATES[2])), "directives {directives}");
+        }
+    }
+
+    #[test]
+    fn changes_reach_the_link_in_both_directions() {
+        for direction in [Direction::ToReplica, Direction::ToPrimary] {
+            let mut servers = start(0, RATES[2]);
+            // The first message is lost, so the handshake waits for its timeout.
+            servers.cluster.network.corruptions.push(Program(&[7]).corruption(direction));
+            assert!(!follows(&mut servers), "{direction:?}");
         }
     }
 

@@ -1,90 +1,124 @@
-//! Simulates replication between complete nodes in virtual time. A seed decides the faults.
+//! Runs [`Plan::replication`]. Clients write to every primary. Replicas change their primary, are promoted, and
+//! take over with FAILOVER. The rules are:
 //!
-//! ```text
-//!  World ── Member: a node with its shell (snapshots, files)      crashes, restarts from the last snapshot
-//!       ├── Wire: a connection, or two for one replica             delay, pace, silence, cuts
-//!       └── Histories: the checker                                 at every step, for every replica whose link is up
-//! ```
-//!
-//! Clients write to every primary. Replicas change their primary, are promoted, and take over with FAILOVER. After the
-//! faults, all nodes follow one primary and must end with its data. The same seed always gives the same events.
+//! 1. After each turn, a replica whose link is up has the data that its primary had at the same offset.
+//! 2. No output limit ends a full synchronisation within its allowance.
+//! 3. After the faults, all nodes follow one primary, and must end with its data.
 
-mod faults;
-mod history;
 mod hostile;
 mod load;
-pub(crate) mod member;
-pub(crate) mod verdict;
-mod wire;
-pub(crate) mod world;
 
+use super::plan::{ALLOWANCES, PROMOTE, Plan};
+use super::servers::Servers;
 use crate::report::{Failure, Report};
 pub use hostile::fuzz_link;
-use world::World;
+use shoal_exercise::Exercise;
 
-const NUMBERS: &[&str] = &[
-    "full syncs",
-    // Full synchronisations on two connections.
-    "dual syncs",
-    "partial syncs",
-    // Synchronisations that a fault interrupted.
-    "broken syncs",
-    // Replicas that were disconnected because they were slow.
-    "output limit cuts",
-    // Connections that were established after the replica had given up the attempt.
-    "given up attempts",
-    "crashes",
-    "promotions",
-    // Failovers with FAILOVER.
-    "handovers",
-    // Keys that expired on nodes, counted since their last start.
-    "expired keys",
-    // Blocking commands that received a value.
-    "served",
-    // Positions at which the data of a replica were compared with those of its primary.
-    "comparisons",
-    // Positions of replicas without known data, because several changes happened at once.
-    "unknown places",
-    crate::verdicts::GOOD,
-    crate::verdicts::BAD,
-];
+/// The time limit until all nodes have the same data after the faults.
+const HEALING_S: usize = 240;
 
-pub(crate) fn run(seed: u64) -> Result<Report, Failure> {
-    let mut world = World::new(seed);
-    let result = world.run();
-    world.report.conclude(seed, world.now_ms * 1000, result)
+pub(crate) fn run(seed: u64, keeps_log: bool) -> Result<Report, Failure> {
+    run_plan(seed, Plan::replication(seed), keeps_log)
+}
+
+fn run_plan(seed: u64, plan: Plan, keeps_log: bool) -> Result<Report, Failure> {
+    let has_allowances = plan.settings.directives.contains(&ALLOWANCES);
+    let mut servers = Servers::new(seed, plan.settings, keeps_log);
+    let mut exercise = Exercise::of_all();
+    let work = |servers: &mut Servers| {
+        for _ in 0..servers.rng().index(4) {
+            load::write(servers, &mut exercise);
+        }
+    };
+    servers.step();
+    let result = servers.play(&plan.episodes, Servers::cause, work).and_then(|()| heal(&mut servers));
+    if has_allowances && servers.cluster.journal.number("cuts during syncs") > 0 {
+        servers.cluster.journal.fail("a primary has dropped a replica within its allowance".to_owned());
+    }
+    servers.conclude(seed, result)
+}
+
+/// Makes all nodes follow one primary, and waits until they have its data.
+fn heal(servers: &mut Servers) -> Result<(), String> {
+    let count = servers.cluster.settings.nodes();
+    let chosen = servers.rng().index(count);
+    for _ in 0..HEALING_S {
+        assign_roles(servers, chosen);
+        if servers.wait_until(1_000_000, |servers| is_healed(servers, chosen)) {
+            return Ok(());
+        }
+        servers.cluster.journal.check()?;
+    }
+    Err(format!("not all hold the data of n{chosen} after the faults: {}", servers.describe()))
+}
+
+/// Makes the chosen node a primary. Half of the other nodes follow it, and the others follow one of its replicas.
+fn assign_roles(servers: &mut Servers, chosen: usize) {
+    let count = servers.cluster.settings.nodes();
+    let relay = (chosen + 1) % count;
+    for node in 0..count {
+        let Some(facts) = servers.cluster.facts(node) else { continue };
+        let primary = if node % 2 == 0 || node == relay { chosen } else { relay };
+        if facts.is_failing_over {
+            servers.command(node, "FAILOVER ABORT");
+        } else if node == chosen && !facts.is_primary {
+            servers.command(node, PROMOTE);
+        } else if node != chosen && facts.primary != Some(primary) {
+            servers.follow(node, primary);
+        }
+    }
+}
+
+fn is_healed(servers: &mut Servers, chosen: usize) -> bool {
+    let cluster = &mut servers.cluster;
+    let Some(primary) = cluster.facts(chosen).filter(|facts| facts.is_primary) else { return false };
+    let mut nodes = 0..cluster.settings.nodes();
+    let has_arrived = |node| {
+        cluster
+            .facts(node)
+            .is_some_and(|facts| facts.is_link_up && facts.id == primary.id && facts.offset == primary.offset)
+    };
+    nodes.clone().all(has_arrived) && nodes.all(|node| cluster.digest(node) == cluster.digest(chosen))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::whole_nodes::sabotage::Sabotage;
     use crate::{Options, Simulation};
 
     #[test]
     fn replicas_hold_the_data_of_their_primaries() {
-        let total = Simulation::Replication.passes(0..20, Options::default());
-        let counts = [
-            total["full syncs"],
-            total["dual syncs"],
-            total["partial syncs"],
-            total["broken syncs"],
-            total["crashes"],
-            total["promotions"],
-            total["handovers"],
-            total["expired keys"],
-            total["served"],
-            total["good verdicts"],
-            total["bad verdicts"],
+        let total = Simulation::Replication.passes(0..16, Options::default());
+        let frequent = [
+            "full syncs",
+            "dual syncs",
+            "partial syncs",
+            "broken syncs",
+            "restarts",
+            "promotions by REPLICAOF",
+            "handovers",
+            "expired keys",
+            "served",
+            "good verdicts",
+            "bad verdicts",
         ];
-        assert!(counts.iter().all(|&count| count > 5), "the faults are too mild: {total}");
-        assert!(
-            total["output limit cuts"] > 0 && total["given up attempts"] > 0,
-            "the faults are too mild: {total}"
-        );
-        assert!(total["comparisons"] > 20 * total["unknown places"], "too little is known: {total}");
+        assert!(frequent.iter().all(|name| total[name] > 5), "the faults are too mild: {total}");
+        let rare = ["output limit cuts", "given up attempts", "killed snapshots", "damaged directories"];
+        assert!(rare.iter().all(|name| total[name] > 0), "the faults are too mild: {total}");
+        assert!(total["comparisons"] > 20 * total["unknown positions"], "too little is known: {total}");
     }
 
     #[test]
     fn the_same_seed_gives_the_same_events() {
         Simulation::Replication.repeats(7);
+    }
+
+    #[test]
+    fn a_replica_with_other_data_is_found_during_the_faults() {
+        let mut plan = Plan::replication(0);
+        plan.settings.sabotage = Sabotage::ChangedStream;
+        let failure = run_plan(0, plan, false).unwrap_err();
+        assert!(failure.text.contains("are not those that its primary had there"), "{failure}");
     }
 }

@@ -1,7 +1,7 @@
-//! Checks the data of replicas. At each offset of a history, a replica must hold the same data as its primary held there.
+//! Checks the data of replicas. At each offset of a stream, a replica must hold the same data as its primary held there.
 //!
-//! A history has a name. It contains notes with the digests of the data at its offsets, as its primary had them. A history
-//! starts without data or where another history ended, for example at a promotion or a restart. The bytes between two notes
+//! A stream has a name. It contains notes with the digests of the data at its offsets, as its primary had them. A stream
+//! starts without data or where another stream ended, for example at a promotion or a restart. The bytes between two notes
 //! do not change the data until the change of the second note is complete. So the data at an offset are those of the last
 //! note before it. If several changes happened between two notes, the data between these notes are unknown.
 
@@ -17,13 +17,13 @@ pub(super) struct Point {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Histories {
-    all: BTreeMap<String, History>,
+pub(super) struct Streams {
+    all: BTreeMap<String, Stream>,
 }
 
 #[derive(Debug, Default)]
-struct History {
-    /// The previous history, and the first offset that does not belong to it.
+struct Stream {
+    /// The previous stream, and the first offset that does not belong to it.
     before: Option<(String, u64)>,
     digests: BTreeMap<u64, Note>,
 }
@@ -35,8 +35,8 @@ struct Note {
     is_single: bool,
 }
 
-impl Histories {
-    /// Records the position of a primary. `before` is the previous history, and the offset at which it ended. `is_single` tells
+impl Streams {
+    /// Records the position of a primary. `before` is the previous stream, and the offset at which it ended. `is_single` tells
     /// whether the data have changed at most once since the last note.
     ///
     /// # Errors
@@ -47,12 +47,12 @@ impl Histories {
         before: Option<(String, u64)>,
         is_single: bool,
     ) -> Result<(), String> {
-        let history = self.all.entry(point.id.clone()).or_default();
-        if history.before.is_none() {
-            history.before = before;
+        let stream = self.all.entry(point.id.clone()).or_default();
+        if stream.before.is_none() {
+            stream.before = before;
         }
         let digest = point.digest.clone();
-        match history.digests.entry(point.offset) {
+        match stream.digests.entry(point.offset) {
             Entry::Vacant(entry) => {
                 entry.insert(Note { digest, is_single });
                 Ok(())
@@ -71,12 +71,12 @@ impl Histories {
     pub fn check(&self, point: &Point) -> Result<bool, String> {
         let (mut id, mut offset) = (&point.id, point.offset);
         let mut is_known = true;
-        // Each step leads to an older history. Cycles are impossible, because all names are new.
+        // Each step leads to an older stream. Cycles are impossible, because all names are new.
         for _ in 0..=self.all.len() {
-            let Some(history) = self.all.get(id) else { break };
-            let next = history.digests.range(offset.saturating_add(1)..).next();
+            let Some(stream) = self.all.get(id) else { break };
+            let next = stream.digests.range(offset.saturating_add(1)..).next();
             is_known &= next.is_none_or(|(_, note)| note.is_single);
-            match history.digests.range(..=offset).next_back() {
+            match stream.digests.range(..=offset).next_back() {
                 Some((_, note)) if note.digest == point.digest => return Ok(true),
                 Some((&at, _)) if is_known || at == point.offset => {
                     let next = next.map_or(0, |(&next, _)| next);
@@ -89,7 +89,7 @@ impl Histories {
                 Some(_) => return Ok(false),
                 None => {}
             }
-            let Some((older, end)) = &history.before else { break };
+            let Some((older, end)) = &stream.before else { break };
             (id, offset) = (older, offset.min(end.saturating_sub(1)));
         }
         if is_known { Err(format!("no server has written {}:{}", point.id, point.offset)) } else { Ok(false) }
@@ -106,35 +106,35 @@ mod tests {
 
     #[test]
     fn positions_and_data() {
-        let mut histories = Histories::default();
-        histories.record(&point("a", 0, "nothing"), None, true).unwrap();
-        histories.record(&point("a", 30, "x"), None, true).unwrap();
-        histories.record(&point("a", 45, "z"), None, true).unwrap();
-        histories.record(&point("b", 40, "y"), Some(("a".to_owned(), 36)), true).unwrap();
+        let mut streams = Streams::default();
+        streams.record(&point("a", 0, "nothing"), None, true).unwrap();
+        streams.record(&point("a", 30, "x"), None, true).unwrap();
+        streams.record(&point("a", 45, "z"), None, true).unwrap();
+        streams.record(&point("b", 40, "y"), Some(("a".to_owned(), 36)), true).unwrap();
         for (at, digest) in [(("a", 0), "nothing"), (("a", 29), "nothing"), (("a", 31), "x")] {
-            assert_eq!(histories.check(&point(at.0, at.1, digest)), Ok(true));
+            assert_eq!(streams.check(&point(at.0, at.1, digest)), Ok(true));
         }
-        assert_eq!(histories.check(&point("b", 35, "x")), Ok(true));
-        assert_eq!(histories.check(&point("b", 41, "y")), Ok(true));
+        assert_eq!(streams.check(&point("b", 35, "x")), Ok(true));
+        assert_eq!(streams.check(&point("b", 41, "y")), Ok(true));
         for (at, digest) in [(("b", 41), "x"), (("c", 1), "x"), (("a", 29), "x"), (("b", 37), "z")] {
-            assert!(histories.check(&point(at.0, at.1, digest)).is_err(), "{at:?}");
+            assert!(streams.check(&point(at.0, at.1, digest)).is_err(), "{at:?}");
         }
-        assert!(histories.record(&point("a", 30, "z"), None, true).is_err());
+        assert!(streams.record(&point("a", 30, "z"), None, true).is_err());
     }
 
     #[test]
     fn several_changes_at_once() {
-        let mut histories = Histories::default();
-        histories.record(&point("a", 10, "x"), None, true).unwrap();
-        histories.record(&point("a", 30, "y"), None, false).unwrap();
-        assert_eq!(histories.check(&point("a", 20, "between")), Ok(false));
-        assert_eq!(histories.check(&point("a", 20, "x")), Ok(true));
+        let mut streams = Streams::default();
+        streams.record(&point("a", 10, "x"), None, true).unwrap();
+        streams.record(&point("a", 30, "y"), None, false).unwrap();
+        assert_eq!(streams.check(&point("a", 20, "between")), Ok(false));
+        assert_eq!(streams.check(&point("a", 20, "x")), Ok(true));
         for offset in [10, 30, 31] {
-            assert!(histories.check(&point("a", offset, "between")).is_err(), "{offset}");
+            assert!(streams.check(&point("a", offset, "between")).is_err(), "{offset}");
         }
-        histories.record(&point("b", 60, "y"), Some(("a".to_owned(), 41)), false).unwrap();
-        assert_eq!(histories.check(&point("b", 50, "between")), Ok(false));
-        assert!(histories.check(&point("b", 60, "between")).is_err());
-        assert!(histories.check(&point("b", 30, "between")).is_err());
+        streams.record(&point("b", 60, "y"), Some(("a".to_owned(), 41)), false).unwrap();
+        assert_eq!(streams.check(&point("b", 50, "between")), Ok(false));
+        assert!(streams.check(&point("b", 60, "between")).is_err());
+        assert!(streams.check(&point("b", 30, "between")).is_err());
     }
 }
