@@ -76,7 +76,7 @@ pub enum Loss {
     Nothing,
     /// The node has only its nodes.conf.
     Keys,
-    /// The node starts as a stranger. When all faults end, it gets its nodes.conf back.
+    /// The node starts with a new ID. When all faults end, it gets its nodes.conf back.
     AllFiles,
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct SimulatedNode {
     pub incarnation: u32,
     pub model: Option<NodeModel>,
     pub disk: Disk,
-    /// The real disk, while the node runs as a stranger without it.
+    /// The real disk, while the node runs without it, under a new ID.
     lost_disk: Option<Disk>,
     pub config: Arc<ClusterConfig>,
     pub clock_skew_us: u64,
@@ -63,7 +63,7 @@ impl SimulatedNode {
         }
     }
 
-    pub(crate) fn is_stranger(&self) -> bool {
+    pub(crate) fn has_lost_disk(&self) -> bool {
         self.lost_disk.is_some()
     }
 

@@ -9,7 +9,7 @@ pub(crate) struct Queue<E> {
     heap: BinaryHeap<Entry>,
     /// The events. The heap has only their indexes, because it moves its entries often.
     events: Vec<Option<E>>,
-    /// Free places in `events`.
+    /// Free indexes in `events`.
     free: Vec<usize>,
     scheduled: u64,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Queue<E> {
 struct Entry {
     at_us: u64,
     number: u64,
-    place: usize,
+    index: usize,
 }
 
 impl<E> Queue<E> {
@@ -28,12 +28,12 @@ impl<E> Queue<E> {
 
     pub(crate) fn schedule(&mut self, at_us: u64, event: E) {
         self.scheduled += 1;
-        let place = self.free.pop().unwrap_or_else(|| {
+        let index = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
             self.events.len() - 1
         });
-        self.events[place] = Some(event);
-        self.heap.push(Entry { at_us, number: self.scheduled, place });
+        self.events[index] = Some(event);
+        self.heap.push(Entry { at_us, number: self.scheduled, index });
     }
 
     /// Removes the first event if its time has come.
@@ -43,9 +43,9 @@ impl<E> Queue<E> {
     }
 
     pub(crate) fn pop(&mut self) -> Option<(u64, E)> {
-        let Entry { at_us, place, .. } = self.heap.pop()?;
-        self.free.push(place);
-        Some((at_us, self.events[place].take()?))
+        let Entry { at_us, index, .. } = self.heap.pop()?;
+        self.free.push(index);
+        Some((at_us, self.events[index].take()?))
     }
 }
 

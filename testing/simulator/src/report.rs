@@ -35,8 +35,8 @@ impl Report {
 
     /// Adds to a number, or raises a maximum.
     pub(crate) fn add(&mut self, name: &str, amount: u64) {
-        let place = self.place_of(name);
-        let number = &mut self.numbers[place].1;
+        let index = self.index_of(name);
+        let number = &mut self.numbers[index].1;
         *number = if name.starts_with("longest") { amount.max(*number) } else { *number + amount };
     }
 
@@ -63,9 +63,9 @@ impl Report {
     }
 
     /// Panics for an unknown name, so that a misspelt name in a test does not count as 0.
-    fn place_of(&self, name: &str) -> usize {
-        let place = self.numbers.iter().position(|(known, _)| *known == name);
-        place.unwrap_or_else(|| panic!("the report has no number {name:?}"))
+    fn index_of(&self, name: &str) -> usize {
+        let index = self.numbers.iter().position(|(known, _)| *known == name);
+        index.unwrap_or_else(|| panic!("the report has no number {name:?}"))
     }
 }
 
@@ -79,7 +79,7 @@ impl std::ops::Index<&str> for Report {
     type Output = u64;
 
     fn index(&self, name: &str) -> &u64 {
-        &self.numbers[self.place_of(name)].1
+        &self.numbers[self.index_of(name)].1
     }
 }
 

@@ -187,7 +187,7 @@ impl World {
                 model.hung_until_us = model.hung_until_us.min(now_us);
                 model.busy_until_us = model.busy_until_us.min(now_us);
             }
-            if self.nodes[index].is_stranger() {
+            if self.nodes[index].has_lost_disk() {
                 self.crash(index, true);
                 self.nodes[index].restore_disk();
             }
@@ -442,7 +442,7 @@ impl World {
         });
         let model = self.nodes[index].model.as_ref();
         let is_held = |slot| model.is_some_and(|model| model.migrations.holds(slot));
-        if !self.nodes[index].is_stranger() {
+        if !self.nodes[index].has_lost_disk() {
             self.checkers.on_send(index, receiver, message, applied.as_deref(), &is_held)?;
         }
         for (at_us, end) in arrivals {
@@ -666,7 +666,7 @@ impl World {
                 }
             }
             // A new node cannot start with a full disk.
-            Fault::FullDisk { node, .. } if self.nodes[node].is_stranger() => {}
+            Fault::FullDisk { node, .. } if self.nodes[node].has_lost_disk() => {}
             Fault::FullDisk { node, for_ms } => {
                 self.nodes[node].disk.full_until_us = now_us + for_ms * 1000;
             }

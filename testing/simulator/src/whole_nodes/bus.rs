@@ -110,7 +110,7 @@ impl Bus {
             let link = LinkId::accepted(self.accepted);
             self.accepted += 1;
             self.add_link(link, socket, false);
-            let peer = address(outside.network.peer_of(socket).place());
+            let peer = address(outside.network.peer_of(socket).machine());
             self.give(outside, Input::Accepted { link, peer, local: address(self.node) });
         }
         for link in self.links.keys().copied().collect::<Vec<_>>() {

@@ -192,11 +192,11 @@ impl Clients {
         if TELLERS.contains(&index) {
             return self.tellers.run(index, &self.nodes, network, journal);
         }
-        if let Some(place) = index.checked_sub(PIPELINES.start) {
+        if let Some(position) = index.checked_sub(PIPELINES.start) {
             let pause_max_us = if now_us < self.hurry_until_us { PIPELINE_PAUSE_US } else { 4 * PAUSE_US };
             let load =
                 self.focus.map(|focus| Load { keys: &self.keys, focus, nodes: &self.nodes, pause_max_us });
-            if let Some(pipeline) = self.pipelines.get_mut(place) {
+            if let Some(pipeline) = self.pipelines.get_mut(position) {
                 pipeline.run(load, &mut self.history, network, journal);
             }
             return;

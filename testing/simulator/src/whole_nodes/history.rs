@@ -141,12 +141,13 @@ impl History {
 
     /// Checks that the reads of pipelines have seen the earlier writes of their clients, outside of takeovers.
     fn check_reads_after(&self, numbers: &[u64], takeovers: &[RangeInclusive<u64>]) -> Result<(), String> {
-        let places: BTreeMap<u64, usize> = numbers.iter().copied().zip(0..).collect();
+        let positions: BTreeMap<u64, usize> = numbers.iter().copied().zip(0..).collect();
         for &(write, end_us, last) in &self.reads_after {
-            let Some(place) = places.get(&write) else { continue };
+            let Some(position) = positions.get(&write) else { continue };
             let begin_us = self.writes[write as usize].begin_us;
             let is_excused = takeovers.iter().any(|span| *span.start() <= end_us && begin_us <= *span.end());
-            if !is_excused && last.is_none_or(|last| places.get(&last).is_some_and(|seen| seen < place)) {
+            if !is_excused && last.is_none_or(|last| positions.get(&last).is_some_and(|seen| seen < position))
+            {
                 return Err(format!(
                     "the read that ends at {end_us} has overtaken the write {write} of its client"
                 ));

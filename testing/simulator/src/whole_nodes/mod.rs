@@ -2,7 +2,7 @@
 //! delays.
 //!
 //! ```text
-//!  World ── Operator: failovers, moving slots, the look at the settled cluster
+//!  World ── Operator: failovers, moving slots, the check of the settled cluster
 //!       └── Cluster ── Network: time, connections, partitions
 //!                   ├── Clients ──▶ History: the checker
 //!                   └── Member ── Files: nodes.conf, snapshot, append-only file
@@ -13,7 +13,7 @@
 //! The plans of [`replication`] and [`sentinels`] run in [`servers`], and have rules of their own. The rest of
 //! this page describes the other plans.
 //!
-//! A run consists of episodes. In each of them, a few faults and orders of the operator overlap. Then the cluster must
+//! A run consists of episodes. In each of them, a few faults and commands of the operator overlap. Then the cluster must
 //! *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica has reached its primary.
 //!
 //! Replication is asynchronous, so a *takeover* may lose writes. These events are takeovers of a shard:

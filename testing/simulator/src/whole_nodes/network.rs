@@ -20,8 +20,8 @@ const WINDOW_BYTES: usize = 16 * 1024;
 const PACKETS_PER_SECOND: u64 = 20;
 /// The time at which a run begins. Nodes may take 0 for "never".
 const START_US: u64 = 1_000_000;
-/// The place of the first client in [`Partitions`]. The place of a node is its index.
-const FIRST_CLIENT_PLACE: usize = 1000;
+/// The machine of the first client in [`Partitions`]. The machine of a node is its index.
+const FIRST_CLIENT_MACHINE: usize = 1000;
 /// The name of the command that carries the messages of a span.
 const SPAN: &[u8] = b"$4\r\nSPAN\r\n";
 
@@ -40,10 +40,10 @@ pub(super) enum Actor {
 
 impl Actor {
     /// The machine on which the actor runs.
-    pub fn place(self) -> usize {
+    pub fn machine(self) -> usize {
         match self {
             Self::Bus(node) | Self::Executor(node) => node,
-            Self::Client(client) => FIRST_CLIENT_PLACE + client,
+            Self::Client(client) => FIRST_CLIENT_MACHINE + client,
             Self::Faults | Self::Operator | Self::Tool => usize::MAX,
         }
     }
@@ -198,7 +198,7 @@ impl Network {
     pub fn connect(&mut self, from: Actor, to: Actor) -> Socket {
         let _charging = Account::OUTSIDE.charge();
         let near = Socket(self.ends.len());
-        let route = self.routes.get(&from.place());
+        let route = self.routes.get(&from.machine());
         let delay_us = route.map_or(0, |Route { delays_us, .. }| {
             delays_us.start + self.rng.below(delays_us.end - delays_us.start)
         });
@@ -206,7 +206,7 @@ impl Network {
         self.ends.push(End::new(from, delay_us, rate));
         let there_us = self.arrival_us();
         let back_us = there_us + self.quality.delay_us(&mut self.rng);
-        let is_dark = self.dark_until_us.get(&to.place()).is_some_and(|&until_us| until_us > self.now_us);
+        let is_dark = self.dark_until_us.get(&to.machine()).is_some_and(|&until_us| until_us > self.now_us);
         let is_dropped = matches!((from, to), (Actor::Executor(_), Actor::Executor(node)) if self.closed_ports.contains(&node));
         let is_silent = is_dark || is_dropped || self.is_blocked(from, to) || self.is_blocked(to, from);
         if let Some(backlog) = self.backlogs.get_mut(&to).filter(|_| !is_silent) {
@@ -252,7 +252,7 @@ impl Network {
             tap.ends.extend(bytes.windows(SPAN.len()).any(|window| window == SPAN).then_some(socket.0));
             tap.packets += u64::from(tap.ends.contains(&socket.0) || tap.ends.contains(&socket.peer().0));
         }
-        let is_slow = self.slow_nodes.contains(&self.peer_of(socket).place());
+        let is_slow = self.slow_nodes.contains(&self.peer_of(socket).machine());
         let split_at = if self.rng.chance(1, 16) { self.rng.index(bytes.len().max(1)) } else { 0 };
         let (first, rest) = bytes.split_at(split_at);
         for part in first.chunks(PACKET_MAX_BYTES).chain(rest.chunks(PACKET_MAX_BYTES)) {
@@ -305,7 +305,7 @@ impl Network {
 
     /// Closes all sockets of a process that has ended.
     pub fn end_process(&mut self, node: usize) {
-        self.backlogs.retain(|actor, _| actor.place() != node);
+        self.backlogs.retain(|actor, _| actor.machine() != node);
         self.sockets_of(node).into_iter().for_each(|socket| self.close(socket));
     }
 
@@ -381,7 +381,7 @@ impl Network {
     }
 
     fn sockets_of(&self, node: usize) -> Vec<Socket> {
-        let is_open = |end: &End| end.owner.place() == node && end.incoming.is_some();
+        let is_open = |end: &End| end.owner.machine() == node && end.incoming.is_some();
         self.ends.iter().enumerate().filter(|(_, end)| is_open(end)).map(|(index, _)| Socket(index)).collect()
     }
 
@@ -397,7 +397,7 @@ impl Network {
     }
 
     fn is_blocked(&self, from: Actor, to: Actor) -> bool {
-        self.partitions.is_blocked(from.place(), to.place(), self.now_us)
+        self.partitions.is_blocked(from.machine(), to.machine(), self.now_us)
     }
 }
 

@@ -91,25 +91,25 @@ impl Tellers {
 
     pub fn run(&mut self, index: usize, nodes: &[usize], network: &mut Network, journal: &mut Journal) {
         let now_us = network.now_us();
-        let place = index - TELLERS.start;
-        let wait_us = if self.tellers[place].request.is_some() {
-            if !self.receive(place, network, journal) {
+        let position = index - TELLERS.start;
+        let wait_us = if self.tellers[position].request.is_some() {
+            if !self.receive(position, network, journal) {
                 return;
             }
             network.rng.below(if now_us < self.hurry_until_us { HURRIED_PAUSE_US } else { PAUSE_US })
-        } else if self.tellers[place].due_us <= now_us && self.begin(place, nodes, network) {
+        } else if self.tellers[position].due_us <= now_us && self.begin(position, nodes, network) {
             let waits_long = index < FIRST_ORDINARY && network.rng.chance(7, 8);
             if waits_long { LONG_TIMEOUT_US } else { 1 + network.rng.below(TIMEOUT_US) }
         } else {
             return;
         };
-        self.tellers[place].due_us = now_us + wait_us;
+        self.tellers[position].due_us = now_us + wait_us;
         network.wake(Actor::Client(index), now_us + wait_us);
     }
 
     /// Returns false if the client has nothing to do.
-    fn begin(&mut self, place: usize, nodes: &[usize], network: &mut Network) -> bool {
-        let teller = &mut self.tellers[place];
+    fn begin(&mut self, position: usize, nodes: &[usize], network: &mut Network) -> bool {
+        let teller = &mut self.tellers[position];
         let Some(bank) = self.banks.last_mut().filter(|bank| !bank.is_full()) else { return false };
         let now_us = network.now_us();
         let rng = &mut network.rng;
@@ -129,9 +129,9 @@ impl Tellers {
     }
 
     /// Takes the replies that have arrived. Returns true if the request has ended.
-    fn receive(&mut self, place: usize, network: &mut Network, journal: &mut Journal) -> bool {
+    fn receive(&mut self, position: usize, network: &mut Network, journal: &mut Journal) -> bool {
         let now_us = network.now_us();
-        let teller = &mut self.tellers[place];
+        let teller = &mut self.tellers[position];
         let (Some(node), Some(request)) = (teller.node, teller.request.take()) else { return true };
         while teller.replies.len() < request.commands.len() {
             match teller.caller.receive(network, node) {
@@ -144,7 +144,7 @@ impl Tellers {
             }
         }
         let replies = std::mem::take(&mut teller.replies);
-        journal.record(now_us, || format!("t{place} n{node} {}: {}", show(&request), describe(&replies)));
+        journal.record(now_us, || format!("t{position} n{node} {}: {}", show(&request), describe(&replies)));
         let next = match self.banks.last_mut().filter(|_| replies.len() == request.commands.len()) {
             Some(bank) => bank.end(&request, &replies, &mut network.rng, now_us),
             None => Ok(Next::Close),

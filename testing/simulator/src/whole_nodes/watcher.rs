@@ -43,8 +43,9 @@ struct Turn<'a, H> {
 
 /// Returns the first configuration of each Sentinel. The Sentinels know each other and all nodes.
 pub(super) fn ready_states(settings: &Settings, rng: &mut Rng) -> Vec<State> {
-    let place = |node| Address::new(&*address(node), PORT);
-    let ids = settings.sentinels().map(|node| (rng.hex_id().map(char::from).iter().collect(), place(node)));
+    let address_of = |node| Address::new(&*address(node), PORT);
+    let ids =
+        settings.sentinels().map(|node| (rng.hex_id().map(char::from).iter().collect(), address_of(node)));
     let ids: Vec<(String, Address)> = ids.collect();
     let group_settings = GroupSettings {
         quorum: 2,
@@ -56,8 +57,8 @@ pub(super) fn ready_states(settings: &Settings, rng: &mut Rng) -> Vec<State> {
     let state = |id: &String| {
         let group = GroupState {
             settings: group_settings.clone(),
-            master: place(0),
-            replicas: (1..settings.nodes()).map(place).collect(),
+            master: address_of(0),
+            replicas: (1..settings.nodes()).map(address_of).collect(),
             sentinels: ids.iter().filter(|(other, _)| other != id).cloned().collect(),
             ..GroupState::default()
         };

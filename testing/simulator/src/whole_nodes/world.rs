@@ -215,7 +215,7 @@ impl World {
                 end_us = end_us.max(begin_us + at_us + for_us);
             }
         }
-        let moved = self.give_orders(episode, slot, begin_us)?;
+        let moved = self.run_steps(episode, slot, begin_us)?;
         self.operator.wait_until(&mut self.cluster, end_us)?;
         if let Some(Move { step: Step::OpenSlot { .. }, .. }) = moved {
             self.operator.check_open_slot(&mut self.cluster)?;
@@ -224,7 +224,7 @@ impl World {
     }
 
     /// Runs the steps of the operator.
-    fn give_orders(&mut self, episode: &Episode, slot: u16, begin_us: u64) -> Result<Option<Move>, String> {
+    fn run_steps(&mut self, episode: &Episode, slot: u16, begin_us: u64) -> Result<Option<Move>, String> {
         let Self { cluster, operator, layout, users, search, .. } = self;
         let mut moved = None;
         for (at_us, step) in &episode.steps {

@@ -200,7 +200,7 @@ impl Cluster {
     }
 
     fn cut_off(&mut self, nodes: &[usize], clients: usize, until_us: u64) {
-        let clients_in = |range: std::ops::Range<usize>| range.map(|client| Actor::Client(client).place());
+        let clients_in = |range: std::ops::Range<usize>| range.map(|client| Actor::Client(client).machine());
         let inside: Vec<usize> = nodes.iter().copied().chain(clients_in(0..clients)).collect();
         let others = (0..self.members.len()).filter(|node| !nodes.contains(node));
         for outside in others.chain(clients_in(clients..Clients::COUNT)) {

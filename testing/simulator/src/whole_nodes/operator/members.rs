@@ -37,16 +37,16 @@ impl Operator {
 
     /// Sends the next commands of all changes.
     pub(super) fn change_members(&mut self, cluster: &mut Cluster) {
-        let mut orders = self.orders_to_forget(cluster);
+        let mut commands = self.commands_to_forget(cluster);
         self.joining.retain(|&node| {
             let (has_joined, line) = match cluster.settings.topology {
-                Topology::Cluster => order_to_join_cluster(cluster, node),
-                Topology::Sentinels | Topology::Servers { .. } => order_to_join_group(cluster, node),
+                Topology::Cluster => command_to_join_cluster(cluster, node),
+                Topology::Sentinels | Topology::Servers { .. } => command_to_join_group(cluster, node),
             };
-            orders.extend(line.map(|line| (node, line)));
+            commands.extend(line.map(|line| (node, line)));
             !has_joined
         });
-        for (node, line) in orders {
+        for (node, line) in commands {
             let _ = self.order(cluster, node, &line);
         }
     }
@@ -73,8 +73,8 @@ impl Operator {
     }
 
     /// A failover needs voters that know the old primary. So a node is forgotten only after all nodes know its successor.
-    fn orders_to_forget(&self, cluster: &Cluster) -> Vec<(usize, String)> {
-        let (views, mut orders) = (cluster.views().unwrap_or_default(), Vec::new());
+    fn commands_to_forget(&self, cluster: &Cluster) -> Vec<(usize, String)> {
+        let (views, mut commands) = (cluster.views().unwrap_or_default(), Vec::new());
         for &id in &self.removed {
             let is_needed = |view: &ClusterView| {
                 let primary = view.my_facts().and_then(|facts| view.node(facts.primary?));
@@ -83,15 +83,15 @@ impl Operator {
             };
             if !views.values().any(|view| is_needed(view)) {
                 let knowing = views.iter().filter(|(_, view)| view.nodes.iter().any(|facts| facts.id == id));
-                orders.extend(knowing.map(|(&node, _)| (node, format!("CLUSTER FORGET {id}"))));
+                commands.extend(knowing.map(|(&node, _)| (node, format!("CLUSTER FORGET {id}"))));
             }
         }
-        orders
+        commands
     }
 }
 
 /// Returns whether a spare node has joined, and its next command.
-fn order_to_join_cluster(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
+fn command_to_join_cluster(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
     let (Some(view), shards) = (cluster.view(node), cluster.settings.shards) else { return (false, None) };
     let own_id = view.my_facts().map(|facts| facts.id);
     if view.role != ViewRole::Primary {
@@ -99,21 +99,21 @@ fn order_to_join_cluster(cluster: &Cluster, node: usize) -> (bool, Option<String
         let is_known = |other| {
             cluster.view(other).is_some_and(|other| other.nodes.iter().any(|facts| Some(facts.id) == own_id))
         };
-        let stranger = cluster.nodes().find(|other| !is_known(*other));
-        return (stranger.is_none(), stranger.map(|other| format!("CLUSTER MEET {} {PORT}", address(other))));
+        let unaware = cluster.nodes().find(|other| !is_known(*other));
+        return (unaware.is_none(), unaware.map(|other| format!("CLUSTER MEET {} {PORT}", address(other))));
     }
-    let order = |other| {
+    let command = |other| {
         let id = cluster.view(other)?.my_facts().filter(|facts| !facts.slots.is_empty())?.id;
         Some(match view.nodes.iter().any(|facts| facts.id == id) {
             true => format!("CLUSTER REPLICATE {id}"),
             false => format!("CLUSTER MEET {} {PORT}", address(other)),
         })
     };
-    (false, cluster.nodes().filter(|other| other % shards == node % shards).find_map(order))
+    (false, cluster.nodes().filter(|other| other % shards == node % shards).find_map(command))
 }
 
 /// Sentinels find a replica only through its primary. So the operator corrects the primary until a Sentinel knows the node.
-fn order_to_join_group(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
+fn command_to_join_group(cluster: &Cluster, node: usize) -> (bool, Option<String>) {
     let groups: Vec<_> =
         cluster.settings.sentinels().filter_map(|sentinel| group_of(cluster, sentinel)).collect();
     let is_known = groups.iter().any(|(primary, replicas)| *primary == node || replicas.contains(&node));

@@ -3,7 +3,7 @@
 //! Each key has one writer, and no value repeats. So each read names the write that it has seen, and the next write.
 //! That gives a graph of requests that must precede each other. A circle in it proves that no order explains the replies.
 
-use super::line::Fate;
+use super::pipeliner::Fate;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The value of a key that does not exist.
@@ -74,14 +74,14 @@ impl Effects {
     }
 
     fn check_lists(&self, lists: &Lists, must_run: impl Fn(&Request) -> bool) -> Result<(), String> {
-        let mut last_places = BTreeMap::new();
+        let mut last_positions = BTreeMap::new();
         for (number, request) in self.numbered().filter(|(_, request)| must_run(request)) {
             for (key, value) in &request.writes {
                 let Some(list) = lists.get(key) else { continue };
-                let Some(place) = list.iter().position(|element| element == value) else {
+                let Some(position) = list.iter().position(|element| element == value) else {
                     return Err(format!("{} is missing in {key}", self.show(number)));
                 };
-                if last_places.insert((request.connection, key), place) > Some(place) {
+                if last_positions.insert((request.connection, key), position) > Some(position) {
                     return Err(format!("{} has overtaken an earlier write to {key}", self.show(number)));
                 }
             }
@@ -112,9 +112,9 @@ impl Effects {
             for (key, value) in &request.reads {
                 let versions = versions.get(key.as_str()).map_or(&[][..], Vec::as_slice);
                 let next = match versions.iter().position(|(written, _)| written == value) {
-                    Some(place) => {
-                        graph[number].push((versions[place].1, "its write is seen"));
-                        versions.get(place + 1)
+                    Some(position) => {
+                        graph[number].push((versions[position].1, "its write is seen"));
+                        versions.get(position + 1)
                     }
                     None if *value == MISSING => versions.first(),
                     // A write with an unknown outcome can take effect at any time.

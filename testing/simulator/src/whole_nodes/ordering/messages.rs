@@ -4,7 +4,7 @@
 //! all publishers of a round share. The ledger shows which of them were applied, and in which order.
 
 use super::calm::Calm;
-use super::line::Fate;
+use super::pipeliner::Fate;
 use std::collections::BTreeSet;
 
 /// Without faults, a message arrives within this time after the reply to its request, also at a slow replica.
@@ -29,7 +29,7 @@ pub(super) enum Entry {
     Expected,
     At {
         round: usize,
-        place: usize,
+        position: usize,
     },
     /// The request was not applied until this time.
     Absent {
@@ -60,7 +60,7 @@ impl Messages {
         for (number, publication) in (0..).zip(&mut self.publications) {
             if publication.entry == Entry::Expected {
                 publication.entry = match ledger.iter().position(|&entry| entry == number) {
-                    Some(place) => Entry::At { round, place },
+                    Some(position) => Entry::At { round, position },
                     None if may_lose_writes => Entry::None,
                     None => Entry::Absent { until_us: now_us },
                 };
@@ -135,8 +135,8 @@ impl Messages {
             return Some("same connection");
         }
         match (one.entry, other.entry) {
-            (Entry::At { round, place }, Entry::At { round: other_round, place: other_place }) => {
-                (round == other_round && place < other_place).then_some("shared key")
+            (Entry::At { round, position }, Entry::At { round: other_round, position: other_position }) => {
+                (round == other_round && position < other_position).then_some("shared key")
             }
             _ => None,
         }

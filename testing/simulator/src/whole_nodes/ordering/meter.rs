@@ -1,6 +1,6 @@
 //! A client that adds samples to a series, and compares them with their aggregates in another slot.
 
-use super::line::{Fate, Line};
+use super::pipeliner::{Fate, Pipeliner};
 use super::scene::Scene;
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::Network;
@@ -19,7 +19,7 @@ const AUDIT: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Meter {
-    line: Line,
+    pipeliner: Pipeliner,
     is_linked: bool,
     time_ms: u64,
     /// The time of the first audit that has found a difference.
@@ -32,7 +32,7 @@ impl Meter {
     }
 
     pub fn is_done(&self) -> bool {
-        self.line.is_idle()
+        self.pipeliner.is_idle()
     }
 
     pub fn send(&mut self, scene: &Scene, network: &mut Network, journal: &mut Journal) {
@@ -51,12 +51,12 @@ impl Meter {
         } else {
             vec![(LINK, script(LINK_SCRIPT))]
         };
-        self.line.connect(scene, network, 0);
-        self.line.send(requests, network, journal);
+        self.pipeliner.connect(scene, network, 0);
+        self.pipeliner.send(requests, network, journal);
     }
 
     pub fn receive(&mut self, network: &mut Network, journal: &mut Journal) {
-        while let Some(answer) = self.line.receive(network, journal) {
+        while let Some(answer) = self.pipeliner.receive(network, journal) {
             let Fate::Applied { end_us } = answer.fate else { continue };
             self.is_linked = true;
             if answer.number == AUDIT {
@@ -68,7 +68,7 @@ impl Meter {
 
     /// Ends the round, and returns its verdict.
     pub fn close(&mut self, network: &mut Network) -> Result<(), String> {
-        self.line.close(network);
+        self.pipeliner.close(network);
         let describe =
             |at_us: u64| Err(format!("the sums differ from the samples at {:.6}", at_us as f64 / 1e6));
         std::mem::take(self).differed_us.map_or(Ok(()), describe)

@@ -13,9 +13,9 @@
 
 mod calm;
 mod effects;
-mod line;
 mod messages;
 mod meter;
+mod pipeliner;
 mod publishers;
 mod queues;
 mod rounds;

@@ -1,8 +1,8 @@
 //! The publishers and subscribers whose messages [`Messages`] records. Subscribers stay between rounds, so they see late
 //! duplicates.
 
-use super::line::{Fate, Line, is_failure};
 use super::messages::{Entry, Messages, Publication, Subscription};
+use super::pipeliner::{Fate, Pipeliner, is_failure};
 use super::scene::Scene;
 use super::{ACTOR, Pace};
 use crate::whole_nodes::caller::{Broken, Caller};
@@ -17,7 +17,7 @@ const PIPELINE_MAX: usize = 6;
 #[derive(Default)]
 pub(super) struct Publishers {
     pub messages: Messages,
-    lines: [Line; 2],
+    pipeliners: [Pipeliner; 2],
     subscribers: [Option<Subscriber>; 2],
 }
 
@@ -31,16 +31,17 @@ struct Subscriber {
 impl Publishers {
     /// The ledger, and two counters of other slots.
     pub fn keys(scene: &Scene) -> [String; 3] {
-        [(0, "ledger"), (1, "sent"), (2, "watched")].map(|(place, name)| scene.key(scene.round + place, name))
+        [(0, "ledger"), (1, "sent"), (2, "watched")]
+            .map(|(tag_index, name)| scene.key(scene.round + tag_index, name))
     }
 
     pub fn are_done(&self) -> bool {
-        self.lines.iter().all(Line::is_idle)
+        self.pipeliners.iter().all(Pipeliner::is_idle)
     }
 
     /// Closes the connections of the publishers, and sometimes that of a subscriber. So they reach other nodes.
     pub fn close(&mut self, network: &mut Network) {
-        self.lines.iter_mut().for_each(|line| line.close(network));
+        self.pipeliners.iter_mut().for_each(|pipeliner| pipeliner.close(network));
         let index = network.rng.index(2 * self.subscribers.len());
         if let Some(mut subscriber) = self.subscribers.get_mut(index).and_then(Option::take) {
             subscriber.close(&mut self.messages, network);
@@ -60,10 +61,10 @@ impl Publishers {
     pub fn send(&mut self, scene: &Scene, network: &mut Network, journal: &mut Journal) {
         self.subscribe(scene, network);
         let publications = &mut self.messages.publications;
-        for line in self.lines.iter_mut().filter(|line| line.is_idle()) {
+        for pipeliner in self.pipeliners.iter_mut().filter(|pipeliner| pipeliner.is_idle()) {
             let connection = match scene.pace {
-                Pace::Pipelined => line.connect(scene, network, publications.len()),
-                Pace::Serial => line.connect_to(scene.nodes[0], network, publications.len()),
+                Pace::Pipelined => pipeliner.connect(scene, network, publications.len()),
+                Pace::Serial => pipeliner.connect_to(scene.nodes[0], network, publications.len()),
             };
             let mut numbered = Vec::new();
             for _ in 0..scene.pipeline_length(&mut network.rng, 1, PIPELINE_MAX) {
@@ -72,21 +73,21 @@ impl Publishers {
                 numbered.push((number, text.clone()));
                 publications.push(Publication { text, connection, begin_us, fate: Fate::Unknown, entry });
             }
-            line.send(numbered, network, journal);
+            pipeliner.send(numbered, network, journal);
         }
     }
 
     pub fn receive(&mut self, network: &mut Network, journal: &mut Journal) {
-        for line in &mut self.lines {
-            while let Some(answer) = line.receive(network, journal) {
+        for pipeliner in &mut self.pipeliners {
+            while let Some(answer) = pipeliner.receive(network, journal) {
                 self.messages.publications[answer.number].fate = answer.fate;
             }
         }
-        for place in &mut self.subscribers {
-            let Some(subscriber) = place else { continue };
+        for entry in &mut self.subscribers {
+            let Some(subscriber) = entry else { continue };
             if subscriber.receive(&mut self.messages, network, journal).is_err() {
                 subscriber.close(&mut self.messages, network);
-                *place = None;
+                *entry = None;
             }
         }
     }

@@ -3,9 +3,9 @@
 use super::Visitors;
 use super::calm::Calm;
 use super::effects::{Lists, Request};
-use super::line::Fate;
 use super::messages::DELIVERY_US;
 use super::meter::Meter;
+use super::pipeliner::Fate;
 use super::publishers::Publishers;
 use super::queues::Queue;
 use super::scene::Scene;

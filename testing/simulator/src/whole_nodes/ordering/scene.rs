@@ -18,14 +18,14 @@ impl Scene {
         self.nodes[rng.index(self.nodes.len())]
     }
 
-    /// Returns the name of a key. `place` chooses the hash tag, and wraps around.
-    pub fn key(&self, place: usize, name: &str) -> String {
-        format!("{{{}}}round{}-{name}", self.tags[place % self.tags.len()], self.round)
+    /// Returns the name of a key. `tag_index` chooses the hash tag, and wraps around.
+    pub fn key(&self, tag_index: usize, name: &str) -> String {
+        format!("{{{}}}round{}-{name}", self.tags[tag_index % self.tags.len()], self.round)
     }
 
     /// Returns the keys with this name for all hash tags.
     pub fn keys(&self, name: &str) -> Vec<String> {
-        (0..self.tags.len()).map(|place| self.key(place, name)).collect()
+        (0..self.tags.len()).map(|tag_index| self.key(tag_index, name)).collect()
     }
 
     /// Draws a number of requests from `least` to `most`. Small numbers are more frequent.

@@ -3,8 +3,8 @@
 use super::Pace;
 use super::calm::Calm;
 use super::effects::{Effects, Lists, MISSING, Request};
-use super::line::Fate;
 use super::messages::{DELIVERY_US, Entry, Messages, Publication, Subscription};
+use super::pipeliner::Fate;
 use crate::report::Report;
 use crate::whole_nodes::history::Promise;
 use crate::whole_nodes::plan::Plan;
@@ -127,7 +127,7 @@ fn all_requests_of_a_closed_connection_run_in_their_order() {
 
 #[test]
 fn messages_keep_their_order_without_faults() {
-    let at = |place| Entry::At { round: 0, place };
+    let at = |position| Entry::At { round: 0, position };
     let mut late = messages(&[(0, Entry::None), (1, Entry::None)], &[1, 0]);
     assert_eq!(late.check_order(&Calm::default()), Ok(()));
     late.publications[1].begin_us = 101;

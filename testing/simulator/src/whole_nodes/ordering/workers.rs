@@ -2,7 +2,7 @@
 //! they wait through its failovers and moving slots.
 
 use super::ACTOR;
-use super::line::is_failure;
+use super::pipeliner::is_failure;
 use super::scene::Scene;
 use crate::whole_nodes::caller::{Broken, Caller};
 use crate::whole_nodes::journal::Journal;
@@ -42,12 +42,12 @@ impl Workers {
     pub fn begin(&mut self, scene: &Scene, network: &mut Network) {
         let (mut lists, rng) = (Self::keys(scene), &mut network.rng);
         rng.shuffle(&mut lists);
-        let (command, place) = match rng.index(3) {
+        let (command, position) = match rng.index(3) {
             0 => (format!("BLMOVE {} {} LEFT RIGHT 0", lists[0], lists[1]), 0),
             1 => (format!("BLPOP {} 0", lists.join(" ")), rng.index(lists.len())),
             _ => (format!("BRPOP {} 0", lists.join(" ")), rng.index(lists.len())),
         };
-        let (list, caller) = (lists.swap_remove(place), Caller::new(ACTOR));
+        let (list, caller) = (lists.swap_remove(position), Caller::new(ACTOR));
         self.waiting = Some(Worker {
             command,
             list,

@@ -6,7 +6,7 @@
 
 use super::Pace;
 use super::effects::{Effects, MISSING, Request};
-use super::line::{Answer, Fate, Line};
+use super::pipeliner::{Answer, Fate, Pipeliner};
 use super::scene::Scene;
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::Network;
@@ -28,13 +28,13 @@ const LOCAL_SCRIPT: &str = "return(redis.call('RPUSH',KEYS[1],ARGV[1]))";
 pub(super) struct Writers {
     pub effects: Effects,
     /// The writers and the leaver.
-    lines: [Line; LEAVER + 1],
+    pipeliners: [Pipeliner; LEAVER + 1],
     observers: [Observer; 2],
 }
 
 #[derive(Default)]
 struct Observer {
-    line: Line,
+    pipeliner: Pipeliner,
     /// The keys of the next reads, from the last to the first.
     keys: Vec<String>,
 }
@@ -55,12 +55,15 @@ impl Writers {
     }
 
     pub fn are_done(&self) -> bool {
-        self.lines.iter().chain(self.observers.iter().map(|observer| &observer.line)).all(Line::is_idle)
+        self.pipeliners
+            .iter()
+            .chain(self.observers.iter().map(|observer| &observer.pipeliner))
+            .all(Pipeliner::is_idle)
     }
 
     pub fn close(&mut self, network: &mut Network) {
-        self.lines.iter_mut().for_each(|line| line.close(network));
-        self.observers.iter_mut().for_each(|observer| observer.line.close(network));
+        self.pipeliners.iter_mut().for_each(|pipeliner| pipeliner.close(network));
+        self.observers.iter_mut().for_each(|observer| observer.pipeliner.close(network));
     }
 
     /// Lets the idle clients send their next requests.
@@ -76,14 +79,14 @@ impl Writers {
         }
 
         let mut watched = written.to_vec();
-        if self.lines[LEAVER].is_idle() && network.rng.chance(1, 2) {
+        if self.pipeliners[LEAVER].is_idle() && network.rng.chance(1, 2) {
             let drafts = draft_pipeline(scene, LEAVER, &mut network.rng);
             watched.push(written_keys(&drafts));
-            self.lines[LEAVER].close(network);
+            self.pipeliners[LEAVER].close(network);
             self.send_pipeline(LEAVER, drafts, scene, network, journal);
-            self.lines[LEAVER].leave(network);
+            self.pipeliners[LEAVER].leave(network);
         }
-        for observer in self.observers.iter_mut().filter(|observer| observer.line.is_idle()) {
+        for observer in self.observers.iter_mut().filter(|observer| observer.pipeliner.is_idle()) {
             let keys = &watched[network.rng.index(watched.len())];
             let (early, late) = keys.split_at(keys.len() / 2);
             observer.keys =
@@ -93,13 +96,13 @@ impl Writers {
     }
 
     pub fn receive(&mut self, scene: &Scene, network: &mut Network, journal: &mut Journal) {
-        for line in &mut self.lines {
-            while let Some(answer) = line.receive(network, journal) {
+        for pipeliner in &mut self.pipeliners {
+            while let Some(answer) = pipeliner.receive(network, journal) {
                 record_answer(&mut self.effects, &answer, journal);
             }
         }
         for observer in &mut self.observers {
-            while let Some(answer) = observer.line.receive(network, journal) {
+            while let Some(answer) = observer.pipeliner.receive(network, journal) {
                 record_answer(&mut self.effects, &answer, journal);
                 observer.read_next(&mut self.effects, scene, network, journal);
             }
@@ -114,9 +117,9 @@ impl Writers {
         network: &mut Network,
         journal: &mut Journal,
     ) {
-        let line = &mut self.lines[writer];
-        if line.is_idle() {
-            send(line, drafts, writer == LEAVER, &mut self.effects, scene, network, journal);
+        let pipeliner = &mut self.pipeliners[writer];
+        if pipeliner.is_idle() {
+            send(pipeliner, drafts, writer == LEAVER, &mut self.effects, scene, network, journal);
         }
     }
 }
@@ -130,7 +133,7 @@ impl Observer {
         journal: &mut Journal,
     ) {
         if let Some(key) = self.keys.pop() {
-            send(&mut self.line, vec![read(&key)], false, effects, scene, network, journal);
+            send(&mut self.pipeliner, vec![read(&key)], false, effects, scene, network, journal);
         }
     }
 }
@@ -146,7 +149,7 @@ pub(super) fn value_in(reply: &Value) -> Option<u64> {
 
 /// Records and sends requests. Each `$` in them becomes the value that the request writes.
 fn send(
-    line: &mut Line,
+    pipeliner: &mut Pipeliner,
     drafts: Vec<Draft>,
     is_abandoned: bool,
     effects: &mut Effects,
@@ -154,7 +157,7 @@ fn send(
     network: &mut Network,
     journal: &mut Journal,
 ) {
-    let connection = line.connect(scene, network, effects.requests.len());
+    let connection = pipeliner.connect(scene, network, effects.requests.len());
     let mut numbered = Vec::new();
     for (text, keys) in drafts {
         let number = effects.requests.len();
@@ -171,7 +174,7 @@ fn send(
             is_abandoned,
         });
     }
-    line.send(numbered, network, journal);
+    pipeliner.send(numbered, network, journal);
 }
 
 fn record_answer(effects: &mut Effects, answer: &Answer, journal: &mut Journal) {
@@ -198,8 +201,9 @@ fn draft_pipeline(scene: &Scene, writer: usize, rng: &mut Rng) -> Vec<Draft> {
 
 /// The leaver writes only to lists, because they show at the end which requests have run.
 fn draft_write(scene: &Scene, writer: usize, rng: &mut Rng) -> Draft {
-    let place = rng.index(scene.tags.len());
-    let pair = |kind| [place, place + 1].map(|place| scene.key(place, &format!("{kind}{writer}")));
+    let tag_index = rng.index(scene.tags.len());
+    let pair =
+        |kind| [tag_index, tag_index + 1].map(|tag_index| scene.key(tag_index, &format!("{kind}{writer}")));
     let ([list, far_list], [register, far_register]) = (pair(LIST), pair(REGISTER));
     let choice = match (writer, scene.pace) {
         (LEAVER, Pace::Serial) => 2 + rng.index(10),

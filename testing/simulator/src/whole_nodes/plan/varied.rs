@@ -91,13 +91,13 @@ impl Dice<'_> {
             }
         }
         let moves_slot = is_cluster && self.rng.chance(2, 5);
-        let order = match self.rng.index(8) {
+        let command = match self.rng.index(8) {
             0 | 1 => Some(self.failover()),
             2 => Some(Step::Command(self.anyone(), pick(self.rng, &["BGSAVE", "BGREWRITEAOF"]))),
             _ => None,
         };
-        let orders = order.into_iter().chain(moves_slot.then(|| self.move_of_slot()));
-        steps.extend(orders.map(|step| self.timed(step)));
+        let commands = command.into_iter().chain(moves_slot.then(|| self.move_of_slot()));
+        steps.extend(commands.map(|step| self.timed(step)));
         steps
     }
 

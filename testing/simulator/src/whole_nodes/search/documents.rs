@@ -57,8 +57,8 @@ impl Document {
 
     /// Draws one attribute again.
     pub fn changed(self, rng: &mut Rng) -> Self {
-        let place = rng.below(ATTRIBUTES.into()) as u32;
-        Self(self.0 - self.digit(place) * BASE.pow(place) + rng.below(BASE) * BASE.pow(place))
+        let position = rng.below(ATTRIBUTES.into()) as u32;
+        Self(self.0 - self.digit(position) * BASE.pow(position) + rng.below(BASE) * BASE.pow(position))
     }
 
     pub fn colour(self) -> u64 {
@@ -91,8 +91,8 @@ impl Document {
         [self.digit(4), self.digit(5)]
     }
 
-    fn digit(self, place: u32) -> u64 {
-        self.0 / BASE.pow(place) % BASE
+    fn digit(self, position: u32) -> u64 {
+        self.0 / BASE.pow(position) % BASE
     }
 }
 

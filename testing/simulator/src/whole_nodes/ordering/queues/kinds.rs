@@ -53,20 +53,21 @@ pub(in crate::whole_nodes::ordering) struct Shape {
 
 impl Shape {
     /// The queue has one key, two keys of one slot, or two keys of different slots.
-    pub(super) fn draw(kind: Kind, scene: &Scene, index: usize, place: usize, rng: &mut Rng) -> Self {
+    pub(super) fn draw(kind: Kind, scene: &Scene, index: usize, tag_index: usize, rng: &mut Rng) -> Self {
         let is_move = kind.container == Container::Move;
-        let mut places = match rng.index(3) {
-            0 => vec![place, place + 1],
-            1 if !is_move => vec![place],
-            _ => vec![place, place],
+        let mut tag_indexes = match rng.index(3) {
+            0 => vec![tag_index, tag_index + 1],
+            1 if !is_move => vec![tag_index],
+            _ => vec![tag_index, tag_index],
         };
-        rng.shuffle(&mut places);
+        rng.shuffle(&mut tag_indexes);
         let named = |name: &str| -> Vec<String> {
-            let key = |(rank, &place): (usize, &usize)| scene.key(place, &format!("{name}{index}-{rank}"));
-            places.iter().enumerate().map(key).collect()
+            let key =
+                |(rank, &tag_index): (usize, &usize)| scene.key(tag_index, &format!("{name}{index}-{rank}"));
+            tag_indexes.iter().enumerate().map(key).collect()
         };
         let mut ledgers = named("added");
-        ledgers.truncate(if is_move { 1 } else { places.len() });
+        ledgers.truncate(if is_move { 1 } else { tag_indexes.len() });
         Self { kind, keys: named("queue"), ledgers, timeout_seconds: if rng.chance(1, 2) { 0 } else { 100 } }
     }
 

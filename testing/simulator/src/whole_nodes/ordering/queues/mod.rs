@@ -15,7 +15,7 @@ mod tests;
 mod worker;
 
 use super::ACTOR;
-use super::line::Line;
+use super::pipeliner::Pipeliner;
 use super::scene::Scene;
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::Network;
@@ -33,7 +33,7 @@ pub(super) struct Queue {
     pub shape: Shape,
     pub deliveries: Deliveries,
     workers: Vec<Worker>,
-    producer: Line,
+    producer: Pipeliner,
     /// The number of the next job.
     next_job: usize,
     /// The time of the next job, or `None` while the producer rests.
@@ -41,17 +41,17 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Draws the queues of a round. Most use the hash tag at the place `focus`, whose shard gets the faults.
+    /// Draws the queues of a round. Most use the hash tag with the index `focus`, whose shard gets the faults.
     pub fn draw_all(scene: &Scene, focus: usize, network: &mut Network) -> Vec<Self> {
         network.wake(ACTOR, 0);
         let draw = |index: usize| {
             let rng = &mut network.rng;
-            let place = if rng.chance(3, 4) { focus } else { rng.index(scene.tags.len()) };
+            let tag_index = if rng.chance(3, 4) { focus } else { rng.index(scene.tags.len()) };
             Self {
-                shape: Shape::draw(KINDS[rng.index(KINDS.len())], scene, index, place, rng),
+                shape: Shape::draw(KINDS[rng.index(KINDS.len())], scene, index, tag_index, rng),
                 deliveries: Deliveries::default(),
                 workers: (0..=rng.index(WORKERS_MAX)).map(|_| Worker::default()).collect(),
-                producer: Line::default(),
+                producer: Pipeliner::default(),
                 next_job: 0,
                 // The workers of some queues stay idle.
                 due_us: rng.chance(5, 6).then_some(0),

@@ -6,7 +6,7 @@ use crate::whole_nodes::caller::{Broken, Caller};
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::{Actor, Network};
 use crate::whole_nodes::ordering::ACTOR;
-use crate::whole_nodes::ordering::line::{begins, is_failure};
+use crate::whole_nodes::ordering::pipeliner::{begins, is_failure};
 use crate::whole_nodes::ordering::scene::Scene;
 use shoal_bank::{REFUSALS, describe};
 use shoal_protocol::value::Value;

@@ -25,7 +25,7 @@ pub(super) enum Fate {
 /// A request with its number. It has one command on each line.
 pub(super) type Numbered = (usize, String);
 
-pub(super) struct Line {
+pub(super) struct Pipeliner {
     caller: Caller,
     node: Option<usize>,
     open: VecDeque<Numbered>,
@@ -43,19 +43,19 @@ pub(super) struct Answer {
     pub reply: Value,
 }
 
-impl Default for Line {
+impl Default for Pipeliner {
     fn default() -> Self {
         let (open, replies) = (VecDeque::new(), Vec::new());
         Self { caller: Caller::new(ACTOR), node: None, open, replies, deadline_us: 0, connection: 0 }
     }
 }
 
-impl Line {
+impl Pipeliner {
     pub fn is_idle(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Opens a connection to a random node, unless one is open. See [`Line::connect_to`].
+    /// Opens a connection to a random node, unless one is open. See [`Pipeliner::connect_to`].
     pub fn connect(&mut self, scene: &Scene, network: &mut Network, next_number: usize) -> usize {
         let node = scene.any_node(&mut network.rng);
         self.connect_to(node, network, next_number)
