@@ -1,7 +1,7 @@
 //! Simulates clusters in virtual time. Many nodes run the real cluster machine, and a seed decides the faults. A model
-//! replaces their executors, so that clusters can be large. The folder `whole_nodes/` simulates complete nodes
-//! with keys and clients, in a cluster, under Sentinels or alone. `proxy/` simulates a proxy between clients
-//! and a cluster. [`Simulation`] runs the seeds of all of them.
+//! replaces their executors, so that clusters can be large. The folder `whole_nodes/` simulates complete
+//! nodes with keys and clients, in a cluster, under Sentinels or alone. `proxy/` simulates a proxy between
+//! clients and a cluster. [`Simulation`] runs the seeds of all of them.
 //!
 //! ```text
 //!   Scenario + seed --> World: event queue in virtual time

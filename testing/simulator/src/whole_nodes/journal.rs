@@ -54,7 +54,8 @@ const NUMBERS: &[&str] = &[
     "broken syncs",
     // Connections that were established after the node had given up the attempt.
     "given up attempts",
-    // Replicas that were disconnected because they were slow, and those of them that were still synchronising.
+    // Replicas that were disconnected because they were slow, and those of them that were still
+    // synchronising.
     "output limit cuts",
     "cuts during syncs",
     "killed snapshots",

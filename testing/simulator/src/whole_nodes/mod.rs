@@ -10,11 +10,12 @@
 //!                                          └── Executor: the real Node, or Watcher: the real SentinelServer
 //! ```
 //!
-//! The plans of [`replication`] and [`sentinels`] run in [`servers`], and have rules of their own. The rest of
-//! this page describes the other plans.
+//! The plans of [`replication`] and [`sentinels`] run in [`servers`], and have rules of their own. The rest
+//! of this page describes the other plans.
 //!
-//! A run consists of episodes. In each of them, a few faults and commands of the operator overlap. Then the cluster must
-//! *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica has reached its primary.
+//! A run consists of episodes. In each of them, a few faults and commands of the operator overlap. Then the
+//! cluster must *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica
+//! has reached its primary.
 //!
 //! Replication is asynchronous, so a *takeover* may lose writes. These events are takeovers of a shard:
 //!

@@ -1,4 +1,5 @@
-//! Applies the [rule for verdicts](crate::verdicts) to a cluster, to a group with Sentinels, or to single servers.
+//! Applies the [rule for verdicts](crate::verdicts) to a cluster, to a group with Sentinels, or to single
+//! servers.
 
 use super::cluster::Cluster;
 use super::keys::Key;

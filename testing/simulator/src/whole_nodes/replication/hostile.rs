@@ -1,9 +1,9 @@
 //! Fuzzes a link between two complete nodes. The bytes on the link are changed, added and dropped.
 //!
-//! The input is a program. Its first bytes choose the directives and the hostile side. Each of the other bytes selects the
-//! action of a step. Most steps have no action, so that handshakes, snapshots and the stream make progress. Other steps run
-//! a command, cut the link, or change the next bytes. At the end, both nodes must still serve, and it must be possible to
-//! save and load their data.
+//! The input is a program. Its first bytes choose the directives and the hostile side. Each of the other
+//! bytes selects the action of a step. Most steps have no action, so that handshakes, snapshots and the
+//! stream make progress. Other steps run a command, cut the link, or change the next bytes. At the end, both
+//! nodes must still serve, and it must be possible to save and load their data.
 
 use crate::whole_nodes::corruption::{Corruption, Direction};
 use crate::whole_nodes::network::Route;
@@ -114,7 +114,8 @@ pub fn fuzz_link(data: &[u8]) {
                 servers.command(node, program.choice(&COMMANDS));
             }
             18 => {
-                // The network chooses the link. The byte is skipped, so that stored inputs keep their meaning.
+                // The network chooses the link. The byte is skipped, so that stored inputs keep their
+                // meaning.
                 program.byte();
                 servers.cause(Fault::BreakLink, &[0, 1], 0);
             }

@@ -1,5 +1,5 @@
-//! The load of the clients. It contains all kinds of commands whose replicated effect differs from the command. Any node can
-//! receive them.
+//! The load of the clients. It contains all kinds of commands whose replicated effect differs from the
+//! command. Any node can receive them.
 
 use crate::whole_nodes::plan::pick;
 use crate::whole_nodes::servers::{Role, Servers};
@@ -51,7 +51,8 @@ fn line_of_module(exercise: &mut Exercise, rng: &mut Rng) -> String {
     words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
 }
 
-/// Writes to a key for which a client may be waiting. The effect of that client follows immediately, as a separate change.
+/// Writes to a key for which a client may be waiting. The effect of that client follows immediately, as a
+/// separate change.
 fn serve(servers: &mut Servers, node: usize, key: u64, number: u64) {
     let line = match number % 3 {
         0 => format!("RPUSH list:{key} {number} {}", number + 1),

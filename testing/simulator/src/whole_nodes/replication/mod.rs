@@ -1,5 +1,5 @@
-//! Runs [`Plan::replication`]. Clients write to every primary. Replicas change their primary, are promoted, and
-//! take over with FAILOVER. The rules are:
+//! Runs [`Plan::replication`]. Clients write to every primary. Replicas change their primary, are promoted,
+//! and take over with FAILOVER. The rules are:
 //!
 //! 1. After each turn, a replica whose link is up has the data that its primary had at the same offset.
 //! 2. No output limit ends a full synchronisation within its allowance.
@@ -52,7 +52,8 @@ fn heal(servers: &mut Servers) -> Result<(), String> {
     Err(format!("not all hold the data of n{chosen} after the faults: {}", servers.describe()))
 }
 
-/// Makes the chosen node a primary. Half of the other nodes follow it, and the others follow one of its replicas.
+/// Makes the chosen node a primary. Half of the other nodes follow it, and the others follow one of its
+/// replicas.
 fn assign_roles(servers: &mut Servers, chosen: usize) {
     let count = servers.cluster.settings.nodes();
     let relay = (chosen + 1) % count;

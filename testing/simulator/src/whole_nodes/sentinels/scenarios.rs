@@ -1,5 +1,5 @@
-//! Single events of operation, each with both values of `down-on-refusal`. The last tests show that the checks
-//! can fail.
+//! Single events of operation, each with both values of `down-on-refusal`. The last tests show that the
+//! checks can fail.
 
 use super::{faults, form, heal, is_healed, named_primaries, start};
 use crate::whole_nodes::plan::{Fault, Settings};

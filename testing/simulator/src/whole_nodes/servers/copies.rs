@@ -1,6 +1,7 @@
 //! Checks that the data of a group are never replaced by empty or unrelated ones.
 //!
-//! Each dataset has a key that names its group. A running node must keep this key, so the last copy is safe too.
+//! Each dataset has a key that names its group. A running node must keep this key, so the last copy is safe
+//! too.
 
 use crate::whole_nodes::cluster::Cluster;
 use shoal_node::testing::show;

@@ -184,7 +184,8 @@ impl Servers {
         result?.ok()
     }
 
-    /// Sends a command or a transaction that changes the data at most once. A replica must never show a part of it.
+    /// Sends a command or a transaction that changes the data at most once. A replica must never show a part
+    /// of it.
     pub fn write(&mut self, node: usize, lines: &str) -> Option<Value> {
         self.checks.iter_mut().for_each(|checks| checks.replicas.single_write_at = Some(node));
         let reply = self.call(Role::Writer, node, lines);

@@ -38,8 +38,8 @@ impl Replicas {
         let has_moved = previous.as_ref() != Some(&state);
         let facts = &self.states.entry(node).or_insert(state).facts;
 
-        // Without a backlog, a primary records nothing, and its stream ends when a replica connects. A replica
-        // without a link may soon receive other data.
+        // Without a backlog, a primary records nothing, and its stream ends when a replica connects. A
+        // replica without a link may soon receive other data.
         let has_known_data = if facts.is_primary { facts.has_backlog } else { facts.is_link_up };
         // A digest is expensive. So a change that does not move the offset is only searched after writes, at
         // random, and at the end of the run.

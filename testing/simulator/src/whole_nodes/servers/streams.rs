@@ -1,9 +1,11 @@
-//! Checks the data of replicas. At each offset of a stream, a replica must hold the same data as its primary held there.
+//! Checks the data of replicas. At each offset of a stream, a replica must hold the same data as its primary
+//! held there.
 //!
-//! A stream has a name. It contains notes with the digests of the data at its offsets, as its primary had them. A stream
-//! starts without data or where another stream ended, for example at a promotion or a restart. The bytes between two notes
-//! do not change the data until the change of the second note is complete. So the data at an offset are those of the last
-//! note before it. If several changes happened between two notes, the data between these notes are unknown.
+//! A stream has a name. It contains notes with the digests of the data at its offsets, as its primary had
+//! them. A stream starts without data or where another stream ended, for example at a promotion or a restart.
+//! The bytes between two notes do not change the data until the change of the second note is complete. So the
+//! data at an offset are those of the last note before it. If several changes happened between two notes, the
+//! data between these notes are unknown.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -36,8 +38,8 @@ struct Note {
 }
 
 impl Streams {
-    /// Records the position of a primary. `before` is the previous stream, and the offset at which it ended. `is_single` tells
-    /// whether the data have changed at most once since the last note.
+    /// Records the position of a primary. `before` is the previous stream, and the offset at which it ended.
+    /// `is_single` tells whether the data have changed at most once since the last note.
     ///
     /// # Errors
     /// The same position was recorded with other data.

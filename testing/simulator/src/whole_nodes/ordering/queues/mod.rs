@@ -41,7 +41,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Draws the queues of a round. Most use the hash tag with the index `focus`, whose shard gets the faults.
+    /// Draws the queues of a round. Most use the hash tag with the index `focus`, whose shard gets the
+    /// faults.
     pub fn draw_all(scene: &Scene, focus: usize, network: &mut Network) -> Vec<Self> {
         network.wake(ACTOR, 0);
         let draw = |index: usize| {
