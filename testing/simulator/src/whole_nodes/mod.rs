@@ -2,7 +2,7 @@
 //! delays.
 //!
 //! ```text
-//!  World ── Operator: failovers, moving slots, the look at the settled cluster
+//!  World ── Operator: failovers, moving slots, the check of the settled cluster
 //!       └── Cluster ── Network: time, connections, partitions
 //!                   ├── Clients ──▶ History: the checker
 //!                   └── Member ── Files: nodes.conf, snapshot, append-only file
@@ -10,8 +10,12 @@
 //!                                          └── Executor: the real Node, or Watcher: the real SentinelServer
 //! ```
 //!
-//! A run consists of episodes. In each of them, a few faults and orders of the operator overlap. Then the cluster must
-//! *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica has reached its primary.
+//! The plans of [`replication`] and [`sentinels`] run in [`servers`], and have rules of their own. The rest
+//! of this page describes the other plans.
+//!
+//! A run consists of episodes. In each of them, a few faults and commands of the operator overlap. Then the
+//! cluster must *settle*: all nodes agree about the owners of the slots, no migration runs, and each replica
+//! has reached its primary.
 //!
 //! Replication is asynchronous, so a *takeover* may lose writes. These events are takeovers of a shard:
 //!
@@ -68,8 +72,10 @@ mod clients;
 mod clocks;
 mod cluster;
 mod contents;
+mod corruption;
 mod executor;
 mod expiry;
+mod facts;
 mod files;
 pub(crate) mod healing;
 mod heap;
@@ -83,12 +89,15 @@ mod ordering;
 mod outages;
 mod pipelines;
 mod plan;
+pub(crate) mod replication;
 #[cfg(test)]
 mod router_tests;
 #[cfg(test)]
 mod rule_tests;
 mod sabotage;
 mod search;
+pub(crate) mod sentinels;
+mod servers;
 #[cfg(test)]
 mod situation_tests;
 mod sockets;
@@ -112,6 +121,7 @@ pub use history::Promise;
 use plan::Plan;
 pub(crate) use plan::Topology;
 pub use plan::draws_disk_tier;
+pub use replication::fuzz_link;
 use world::World;
 
 /// Runs one seed of a cluster whose nodes forward.
