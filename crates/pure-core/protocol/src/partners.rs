@@ -4,7 +4,7 @@
 
 use crate::encoded::{array_reply, bulk_reply};
 use crate::scanner::{bulk, elements};
-use crate::{ErrorReply, OwnedRequest};
+use crate::{ErrorCode, ErrorReply, OwnedRequest};
 use std::collections::BTreeMap;
 
 /// A handler fails with this error before it changes anything.
@@ -41,12 +41,12 @@ pub struct Exchange {
 
 /// Whether an encoded reply is [`NEEDS_PARTNERS`].
 pub fn needs_partners(reply: &[u8]) -> bool {
-    reply.strip_prefix(b"-").is_some_and(asks_for_partners)
+    ErrorCode::of_reply(reply) == Some(ErrorCode::NeedsPartners)
 }
 
 /// Whether the text of an error is that of [`NEEDS_PARTNERS`].
 pub fn asks_for_partners(text: &[u8]) -> bool {
-    text.starts_with(NEEDS_PARTNERS.as_bytes())
+    ErrorCode::of(text) == ErrorCode::NeedsPartners
 }
 
 impl Partners {

@@ -2,7 +2,7 @@
 //! They succeeded on the server that wrote them, so the datasets differ after such a failure.
 
 use shoal_protocol::command::{Categories, Flags};
-use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, Request, errors};
+use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, Request};
 use shoal_store::snapshot::MORE_DATABASES;
 use std::fmt;
 
@@ -37,7 +37,7 @@ impl FailedEffect {
     /// Whether this server did not understand the command.
     /// Errors with their own code, such as `WRONGTYPE`, depend on the data.
     pub fn is_unknown(&self) -> bool {
-        ErrorCode::of(self.error.as_bytes()).is_general()
+        self.code().is_general()
     }
 
     /// Whether this server lacks a command, and the command has this name.
@@ -47,16 +47,18 @@ impl FailedEffect {
 
     /// Whether the other server has more databases.
     pub fn lacks_database(&self) -> bool {
-        let is = |name| self.name.eq_ignore_ascii_case(name);
-        is("select")
-            || self.error == errors::DB_OUT_OF_RANGE
-            || (is("move") || is("copy")) && self.error.to_string().ends_with("in cluster mode")
+        self.name.eq_ignore_ascii_case("select")
+            || matches!(self.code(), ErrorCode::NoSuchDatabase | ErrorCode::MoveInCluster)
     }
 
     /// Whether the failure can have its cause in a server's own data, which clients of a writable replica
     /// change.
     pub fn can_depend_on_data(&self) -> bool {
-        self.is_known && self.error != errors::SYNTAX
+        self.is_known && self.code() != ErrorCode::Syntax
+    }
+
+    fn code(&self) -> ErrorCode {
+        ErrorCode::of(self.error.as_bytes())
     }
 }
 
@@ -76,7 +78,7 @@ impl fmt::Display for FailedEffect {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_protocol::OwnedRequest;
+    use shoal_protocol::{OwnedRequest, errors};
 
     #[test]
     fn only_a_missing_database_gets_the_advice_to_add_more() {

@@ -34,8 +34,6 @@ pub(crate) const VALKEY_VERSION: &[u8] = b"9.1.2";
 pub const LINE_MAX_BYTES: usize = 1024;
 
 const SYNC: &[u8] = b"SYNC\r\n";
-/// The start of the reply of Redis to [`Handshake::VERSION`].
-const UNKNOWN_OPTION: &[u8] = b"-ERR Unrecognized REPLCONF option";
 
 /// The position from which a stream can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -461,7 +459,8 @@ impl ByLine for Handshake {
     fn handle(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
         self.note_complaint(line);
         if matches!(self.phase, Phase::AwaitVersion { .. }) {
-            self.is_redis = line.starts_with(UNKNOWN_OPTION);
+            // Only Valkey and Shoal know `REPLCONF version`.
+            self.is_redis = ErrorCode::of_reply(line) == Some(ErrorCode::UnknownReplconfOption);
         }
         match self.phase {
             Phase::AwaitPong => self.handle_pong(line, outputs),

@@ -73,6 +73,8 @@ pub enum ErrorCode {
     WrongType,
     /// The keys belong to several slots.
     CrossSlot,
+    /// `CROSSSLOT`, because the handler needs [partners](crate::partners) in other slots.
+    NeedsPartners,
     /// The transaction was discarded. [`ErrorCode::of_cause`] reads the reason.
     ExecAbort,
     /// Another copy has claimed the destination.
@@ -101,6 +103,14 @@ pub enum ErrorCode {
     ClusterDisabled,
     /// `ERR`: the cluster has only database 0.
     SelectInCluster,
+    /// `ERR`: the same for `MOVE`.
+    MoveInCluster,
+    /// `ERR`: the server has no database with this number.
+    NoSuchDatabase,
+    /// `ERR`: the general syntax error, without any further words.
+    Syntax,
+    /// `ERR`: the reply would need too much memory. The command may have run.
+    LongReply,
     /// `ERR`: the server does not know a node with this ID.
     UnknownNode,
     /// `ERR`: a replica has received `CLUSTER SETSLOT`.
@@ -232,6 +242,7 @@ impl ErrorCode {
             | Self::NoPerm
             | Self::NoScript
             | Self::CrossSlot
+            | Self::NeedsPartners
             | Self::ExecAbort
             | Self::UnknownCommand
             | Self::Unsupported

@@ -11,7 +11,13 @@ fn the_errors_of_shoal_have_their_kinds() {
         (errors::BUSY_KEY, ErrorCode::BusyKey),
         (errors::OUT_OF_MEMORY, ErrorCode::OutOfMemory),
         (errors::NO_SUCH_KEY, ErrorCode::NoSuchKey),
-        (errors::SYNTAX, ErrorCode::General),
+        (errors::SYNTAX, ErrorCode::Syntax),
+        ("ERR syntax error, LIMIT needs BYSCORE".into(), ErrorCode::General),
+        (errors::DB_OUT_OF_RANGE, ErrorCode::NoSuchDatabase),
+        (errors::LONG_REPLY, ErrorCode::LongReply),
+        (errors::LONG_REPLY_OF_WRITE, ErrorCode::LongReply),
+        (errors::CROSS_SLOT, ErrorCode::CrossSlot),
+        (crate::partners::NEEDS_PARTNERS, ErrorCode::NeedsPartners),
         (errors::unknown_command(b"x", &[b"payload"]), ErrorCode::UnknownCommand),
         (errors::unknown_subcommand("cluster", b"x"), ErrorCode::UnknownArgument),
     ] {
@@ -24,6 +30,7 @@ fn only_the_whole_first_word_is_the_code() {
     assert_eq!(ErrorCode::of_reply(b"-BUSY\r\n"), Some(ErrorCode::Busy));
     assert_eq!(ErrorCode::of_reply(b"-BUSYGROUP exists\r\n"), Some(ErrorCode::Other));
     assert_eq!(ErrorCode::of_reply(b"-ERR LOADING\r\n"), Some(ErrorCode::General));
+    assert_eq!(ErrorCode::of_reply(b"-ERR syntax error\r\n"), Some(ErrorCode::Syntax));
     assert_eq!(ErrorCode::of_reply(b"+LOADING\r\n"), None);
     assert_eq!(ErrorCode::of(""), ErrorCode::Other);
     assert!(ErrorCode::of("ERR").is_general() && ErrorCode::of("ERR no such key").is_general());

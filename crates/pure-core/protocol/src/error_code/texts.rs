@@ -1,7 +1,8 @@
 //! The texts by which errors are recognised, as Shoal, Redis and Valkey send them.
 
 use super::ErrorCode;
-use Pattern::{Begins, Contains};
+use crate::partners::NEEDS_PARTNERS;
+use Pattern::{Begins, Contains, Equals};
 use memchr::memmem;
 
 /// The first words of errors.
@@ -48,6 +49,11 @@ const MESSAGES: &[(Pattern, ErrorCode)] = &[
     (Begins("invalid password"), ErrorCode::InvalidPassword),
     (Begins("operation not permitted"), ErrorCode::NotPermitted),
     (Begins("SELECT is not allowed in cluster mode"), ErrorCode::SelectInCluster),
+    (Begins("MOVE is not allowed in cluster mode"), ErrorCode::MoveInCluster),
+    (Begins("DB index is out of range"), ErrorCode::NoSuchDatabase),
+    (Equals("syntax error"), ErrorCode::Syntax),
+    (Begins("The reply would need too much memory"), ErrorCode::LongReply),
+    (Begins("The command has run, but its reply would need"), ErrorCode::LongReply),
     (Begins("Unknown node"), ErrorCode::UnknownNode),
     (Begins("Please use SETSLOT only with masters"), ErrorCode::SetSlotOnReplica),
     (Begins("This command cannot be a part"), ErrorCode::NotInSpan),
@@ -89,6 +95,7 @@ const OF_ONE_SERVER: [&str; 2] =
 enum Pattern {
     Begins(&'static str),
     Contains(&'static str),
+    Equals(&'static str),
 }
 
 /// The error for which `EXEC` has discarded its transaction, if the text of `EXECABORT` names one.
@@ -147,6 +154,7 @@ pub(super) fn parse(text: &[u8]) -> ErrorCode {
             row.map_or(ErrorCode::General, |(_, code)| *code)
         }
         b"UNBLOCKED" if message.starts_with(b"force unblock") => ErrorCode::Demoted,
+        b"CROSSSLOT" if text.starts_with(NEEDS_PARTNERS.as_bytes()) => ErrorCode::NeedsPartners,
         _ => {
             let row = CODES.iter().find(|(known, _)| known.as_bytes() == word);
             row.map_or(ErrorCode::Other, |(_, code)| *code)
@@ -174,6 +182,8 @@ impl Pattern {
         match self {
             Begins(start) => text.starts_with(start.as_bytes()),
             Contains(part) => memmem::find(text, part.as_bytes()).is_some(),
+            // An encoded reply ends with a line break.
+            Equals(whole) => text.trim_ascii_end() == whole.as_bytes(),
         }
     }
 }

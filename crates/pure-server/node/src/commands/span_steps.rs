@@ -10,7 +10,7 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::{array_reply, bulk_reply};
 use shoal_protocol::partners::{Exchange, NEEDS_PARTNERS, Partners};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, ReplyRoom, errors, keys};
+use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, Outcome, ReplyRoom, errors, keys};
 use shoal_script_store::may_write;
 use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
@@ -45,7 +45,6 @@ pub(super) fn run(
     let mut scratch = None;
     let mut left_bytes = context.node.base.copied_reply_room().bytes;
     let mut moved = BTreeSet::new();
-    let replaced = [errors::LONG_REPLY, errors::LONG_REPLY_OF_WRITE];
     let run = |step: SlotCommand| {
         let is_counted = !(step.moves_value() && moved.insert((step.database, step.words.get(1).to_vec())));
         if is_counted && left_bytes == 0 {
@@ -56,7 +55,7 @@ pub(super) fn run(
             StepKind::Linked => run_linked(context, id, &step),
             _ => run_one(context, id, step),
         }?;
-        if reply.starts_with(b"-") && replaced.iter().any(|error| error_reply(error) == reply) {
+        if ErrorCode::of_reply(&reply) == Some(ErrorCode::LongReply) {
             return Err(errors::LONG_REPLY);
         }
         left_bytes = left_bytes.saturating_sub(if is_counted { reply.len() } else { 0 });

@@ -27,7 +27,7 @@ use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use shoal_coordinator::{error_reply, selected_by};
+use shoal_coordinator::selected_by;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::error_code::is_outage;
 use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, OwnedRequest, Request};
@@ -219,7 +219,7 @@ impl Node {
             }
         };
         if session.choices.keeps_order && matches!(source, Source::Connection) {
-            session.is_stopped |= Redirection::read(&error_reply(&error)).is_some();
+            session.is_stopped |= Redirection::of_error(error.as_bytes()).is_some();
             self.requests.leave_short_paths();
         }
         if matches!(source, Source::File) {

@@ -4,8 +4,7 @@ use crate::base::Verdict;
 use crate::node::Node;
 use shoal_coordinator::OrderKind;
 use shoal_protocol::command::Properties;
-use shoal_protocol::partners::asks_for_partners;
-use shoal_protocol::{Command, Outcome, Request};
+use shoal_protocol::{Command, ErrorCode, Outcome, Request};
 use shoal_server_core::{Handle, Session};
 use shoal_upstream::CROSS_SHARD;
 
@@ -13,7 +12,7 @@ use shoal_upstream::CROSS_SHARD;
 /// A script in its trial is undone instead, and repeated as a span.
 #[cold]
 pub(super) fn needs_span(node: &mut Node, session: &Session, command: &Command, outcome: &Outcome) -> bool {
-    if !outcome.as_ref().is_err_and(|error| asks_for_partners(error.as_bytes())) {
+    if !outcome.as_ref().is_err_and(|error| ErrorCode::of(error.as_bytes()) == ErrorCode::NeedsPartners) {
         return false;
     }
     if let Some(trial) = node.base.trial_mut().filter(|trial| trial.is_forwarded) {

@@ -18,10 +18,15 @@ pub enum Redirection {
 impl Redirection {
     /// The meaning of an error reply, or `None` if the client must get it.
     pub fn read(reply: &[u8]) -> Option<Self> {
-        if reply == STOPPED || ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_worth_waiting) {
+        if reply == STOPPED { Some(Self::Later) } else { Self::of_error(reply.strip_prefix(b"-")?) }
+    }
+
+    /// The same for the text of an error, which has no leading `-`.
+    pub fn of_error(text: &[u8]) -> Option<Self> {
+        if ErrorCode::of(text).is_worth_waiting() {
             return Some(Self::Later);
         }
-        let Named { is_ask, slot, host, port } = Named::parse(reply.strip_prefix(b"-")?)?;
+        let Named { is_ask, slot, host, port } = Named::parse(text)?;
         if port == 0 || host == "?" {
             return Some(Self::Later);
         }
