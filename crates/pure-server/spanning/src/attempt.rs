@@ -21,22 +21,18 @@
 //! The attempt does no input or output. Its caller repeats [`Attempt::proceed`], sends the results of
 //! [`Attempt::take_messages`], and passes the answers to [`Attempt::receive`].
 
+use crate::failure::{CodedError, Failure};
 use crate::message::{Answer, Claim, Message, Need, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
-use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
+use shoal_protocol::{ErrorReply, SlotRanges};
 use std::collections::VecDeque;
 
 /// A branch with more changes becomes the home, because a home writes them only once.
 const LARGE_BYTES: usize = 1024 * 1024;
-const UNSERVED: &[u8] = b"CLUSTERDOWN Hash slot not served";
+const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
 /// The error of an attempt that has lost a participant before its decision.
-pub const UNREACHABLE: &[u8] = b"CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
-/// An earlier release refuses the commands and values that it does not know.
-const UPGRADE_ADVICE: &[u8] = b". If a node runs an earlier release, upgrade it";
-const OLD_NODE: &[u8] =
-    b"CROSSSLOT Keys in request don't hash to the same slot, and one of their nodes runs Redis, \
-    Valkey or an older Shoal. Upgrade it, or give the keys the same hash tag";
+pub const UNREACHABLE: &str = "CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
 
 /// The ID of a node. All coordinators lock nodes in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,25 +47,6 @@ pub struct Call {
     pub slot: u16,
     pub may_write: bool,
     pub step: SlotCommand,
-}
-
-/// The end of an attempt without replies. The bytes are the text of an error.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Failure {
-    /// Nothing was applied, because another span had locked a slot for which this attempt did not wait.
-    Conflict,
-    /// Nothing was applied, because this peer has reserved one of the slots for a blocked client.
-    Reserved(Peer),
-    /// Nothing was applied, and a later attempt can succeed.
-    Temporary(Vec<u8>),
-    /// Nothing was applied, because a watched key has changed.
-    WatchBroken,
-    /// Nothing was applied.
-    Refused(Vec<u8>),
-    /// The home has not answered DECIDE, so the span may or may not be committed.
-    Unknown,
-    /// The span is committed, but a participant has not sent the replies of its queued commands.
-    RepliesLost,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -166,7 +143,7 @@ impl Attempt {
     /// Creates an attempt that will lock these slots. Its first messages follow [`Attempt::proceed`].
     pub fn new(id: SpanId, owners: Owners<'_>, slots: &SlotRanges) -> Self {
         let by_peer = by_owner(owners, slots.iter());
-        let failure = by_peer.is_none().then(|| Failure::Temporary(UNSERVED.to_vec()));
+        let failure = by_peer.is_none().then(|| Failure::Temporary(CodedError::new(UNSERVED)));
         let branches = by_peer.into_iter().flatten().map(|(peer, slots)| Branch::new(peer, slots));
         Self {
             id,
@@ -199,7 +176,7 @@ impl Attempt {
     pub fn call(&mut self, owners: Owners<'_>, calls: Vec<Call>, is_last: bool) {
         self.has_all_calls = is_last;
         if calls.iter().map(|call| call.step.size_bytes()).sum::<usize>() > CHANGES_MAX_BYTES {
-            self.abort(Failure::Refused(ErrorReply::from(Refusal::TooLarge).as_bytes().to_vec()));
+            self.abort(Failure::Refused(ErrorReply::from(Refusal::TooLarge).into()));
         }
         let find =
             |branches: &[Branch], slot: u16| branches.iter().position(|branch| branch.slots.contains(slot));
@@ -231,7 +208,7 @@ impl Attempt {
     /// Adds slots without waiting for them. The attempt must be ready.
     fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
         let Some(missing) = by_owner(owners, slots) else {
-            return self.abort(Failure::Temporary(UNSERVED.to_vec()));
+            return self.abort(Failure::Temporary(CodedError::new(UNSERVED)));
         };
         for (peer, slots) in missing {
             let index = self.branches.iter().position(|branch| branch.peer == peer).unwrap_or_else(|| {
@@ -346,7 +323,7 @@ impl Attempt {
             // The message that follows fails too.
             Phase::Deciding | Phase::Ended(_) => {}
             _ if branch.stage == Stage::Ended => {}
-            _ => self.abort(Failure::Temporary(UNREACHABLE.to_vec())),
+            _ => self.abort(Failure::Temporary(CodedError::new(UNREACHABLE))),
         }
     }
 
@@ -553,20 +530,6 @@ impl Branch {
             unsent: Unsent::default(),
             queued: Vec::new(),
             awaited: VecDeque::new(),
-        }
-    }
-}
-
-impl Failure {
-    /// The meaning of a participant's error.
-    pub fn of(peer: Peer, text: Vec<u8>) -> Self {
-        match ErrorCode::of(&text) {
-            ErrorCode::Locked => Self::Conflict,
-            ErrorCode::Reserved => Self::Reserved(peer),
-            ErrorCode::UnknownCommand => Self::Refused(OLD_NODE.to_vec()),
-            ErrorCode::NotInSpan => Self::Refused([&text, UPGRADE_ADVICE].concat()),
-            code if code.is_worth_waiting() => Self::Temporary(text),
-            _ => Self::Refused(text),
         }
     }
 }

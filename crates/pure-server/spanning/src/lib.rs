@@ -13,6 +13,7 @@
 //! The crate knows neither keys nor connections. Its owner carries the messages, and runs the commands.
 
 mod attempt;
+mod failure;
 pub mod gather;
 mod ledger;
 mod message;
@@ -26,7 +27,8 @@ mod tests;
 mod waiters;
 mod words;
 
-pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress, UNREACHABLE};
+pub use attempt::{Attempt, Call, Owners, Peer, Progress, UNREACHABLE};
+pub use failure::{CodedError, Failure};
 pub use ledger::{Changes, Ledger, Record};
 pub use message::{
     Answer, Claim, Connection, Memory, Message, Need, PartOf, SlotCommand, SpanId, StepKind, Verb, Wanted,

@@ -86,7 +86,10 @@ fn a_refused_decision_aborts_all_branches() {
     let mut attempt = deciding();
     answer(&mut attempt, 1, &[Answer::Refused(b"TRYAGAIN now".to_vec())]);
     assert_eq!(sent(&mut attempt), "1ABORT 0ABORT");
-    assert_eq!(attempt.proceed(), Progress::Failed(Failure::Temporary(b"TRYAGAIN now".to_vec())));
+    assert_eq!(
+        attempt.proceed(),
+        Progress::Failed(Failure::Temporary(crate::CodedError::new("TRYAGAIN now")))
+    );
 }
 
 #[test]

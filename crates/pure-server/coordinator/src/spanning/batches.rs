@@ -10,7 +10,7 @@ use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, error_reply};
 use crate::forwarding::{OrderReply, Pipeline};
 use crate::surroundings::Below;
 use shoal_protocol::{ErrorReply, SlotRanges};
-use shoal_spanning::{Failure, Progress};
+use shoal_spanning::{CodedError, Failure, Progress, UNREACHABLE};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::resending::{Effect, may_send_again};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -102,7 +102,7 @@ impl Batches {
         batch.is_late = now.ms_since(batch.began_at) >= WAIT_MS;
         if batch.is_late && !was_late {
             self.paused_until = now.plus_ms(LESSON_MS);
-            batch.carrier.attempt.abort(Failure::Temporary(Vec::new()));
+            batch.carrier.attempt.abort(Failure::Temporary(CodedError::new(UNREACHABLE)));
         }
         let failure = match batch.carrier.proceed(below, &mut tools.links) {
             Progress::Busy if batch.is_late => return batch.answer_complete(node),

@@ -7,7 +7,9 @@ use crate::surroundings::Below;
 use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::errors::LONG_REPLY;
-use shoal_spanning::{ALIVE_MS, Answer, Attempt, Call, Failure, Message, Peer, Progress, UNREACHABLE, Verb};
+use shoal_spanning::{
+    ALIVE_MS, Answer, Attempt, Call, CodedError, Failure, Message, Peer, Progress, UNREACHABLE, Verb,
+};
 use shoal_state_machine::{Monotonic, Now, record_situation};
 use shoal_upstream::HOLD_LIMIT_MS;
 use shoal_upstream::resending::Delivery;
@@ -20,8 +22,8 @@ const BYTES_PER_SECOND: u64 = 4 * 1024 * 1024;
 /// A reply up to this size is taken even without room, because it may only confirm a step.
 const SHORT_REPLY_BYTES: usize = 1024;
 
-const SLOW_LOCK: &[u8] =
-    b"TRYAGAIN Another transaction keeps a slot of this one. It may wait for a failed node";
+const SLOW_LOCK: &str =
+    "TRYAGAIN Another transaction keeps a slot of this one. It may wait for a failed node";
 
 pub(super) struct Carrier {
     pub attempt: Attempt,
@@ -125,7 +127,7 @@ impl Carrier {
                 self.heard_at = below.now.monotonic;
                 // Each participant limits only its own replies.
                 if self.reply_room_bytes == 0 && reply.len() > SHORT_REPLY_BYTES {
-                    self.attempt.abort(Failure::Refused(LONG_REPLY.as_bytes().to_vec()));
+                    self.attempt.abort(Failure::Refused(LONG_REPLY.into()));
                 }
                 self.reply_room_bytes = self.reply_room_bytes.saturating_sub(reply.len());
                 self.attempt.receive(peer, Answer::parse(&reply));
@@ -219,7 +221,7 @@ impl Carrier {
         self.tell_all(below, links, Verb::Alive);
         let silent_ms = self.silent_ms(now);
         if silent_ms > LOCK_WAIT_MS && self.attempt.holds_up_others() {
-            self.attempt.abort(Failure::Temporary(SLOW_LOCK.to_vec()));
+            self.attempt.abort(Failure::Temporary(CodedError::new(SLOW_LOCK)));
         }
         let limit_ms = failover_ms(below) + self.extension_ms;
         let view = below.view().map(AsRef::as_ref);
@@ -228,7 +230,7 @@ impl Carrier {
         if silent_ms >= ALIVE_MS / 2 && self.attempt.participants().any(|(peer, _)| is_suspected(view, peer))
         {
             record_situation("a coordinator does not hear a participant", || true);
-            self.attempt.abort(Failure::Temporary(UNREACHABLE.to_vec()));
+            self.attempt.abort(Failure::Temporary(CodedError::new(UNREACHABLE)));
         }
         let is_lost = |(peer, slots): &(Peer, &SlotRanges)| {
             silent_ms > limit_ms

@@ -29,10 +29,9 @@ use super::{
 use crate::forwarding::{CrossShardOrder, OrderReply, Origin, SCRIPTS_MAX, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
-use shoal_protocol::partners::asks_for_partners;
 use shoal_protocol::{ErrorCode, SlotRanges};
 use shoal_server_core::{Handle, Session};
-use shoal_spanning::{Failure, Message, Peer, Verb};
+use shoal_spanning::{CodedError, Failure, Message, Peer, Verb};
 use shoal_state_machine::{Backoff, Monotonic};
 use shoal_upstream::FAILOVER_MS;
 use shoal_upstream::resending::{Effect, may_send_again};
@@ -53,6 +52,8 @@ const WHOLE_READ_MS: u64 = 1000;
 pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
 
 const NO_LIBRARIES: &[u8] = b"CLUSTERDOWN No primary has sent its functions. Nothing was changed";
+/// Aborts the attempt of a client that has disconnected, so no client gets it.
+const CLIENT_LEFT: &str = "ERR The client has disconnected";
 
 enum State {
     /// The node that should coordinate the script, unless it is this one.
@@ -278,7 +279,7 @@ impl Job {
                     slots.add(&named);
                     self.orders.push(order);
                 }
-                Err(error) => refuse(node, &order, error.as_bytes()),
+                Err(error) => refuse(node, &order, &error.into()),
             }
         }
         let Some(order) = self.orders.first() else { return State::Ended };
@@ -343,7 +344,7 @@ impl Job {
         if self.orders[run.running_script().unwrap_or(0)].session(node.below().base).is_none()
             && (self.orders.len() == 1 || run.running_script().is_some())
         {
-            run.carrier.attempt.abort(Failure::Refused(Vec::new()));
+            run.carrier.attempt.abort(Failure::Refused(CodedError::new(CLIENT_LEFT)));
         }
         let Some(result) = run.advance(node, tools, &self.orders) else {
             self.wake_at = run.wake_at;
@@ -495,17 +496,19 @@ impl Job {
                 lessons.failing_since = Some(now);
                 self.due_at(now)
             }
-            Failure::Temporary(text) => {
+            Failure::Temporary(error) => {
                 // The position of this client in the queue would keep elements from the other clients.
                 self.observers.end(below, tools, owner);
-                self.retry(node, run.began_at, &text)
+                self.retry(node, run.began_at, &error)
             }
             Failure::WatchBroken => return self.end_with_null(node),
-            Failure::Refused(text) if asks_for_partners(&text) && !lessons.expects_partners => {
+            Failure::Refused(error)
+                if error.code() == ErrorCode::NeedsPartners && !lessons.expects_partners =>
+            {
                 lessons.expects_partners = true;
                 self.due_at(now)
             }
-            Failure::Refused(text) => return self.take_refusal(node, run, &text),
+            Failure::Refused(error) => return self.take_refusal(node, run, &error),
             Failure::Unknown | Failure::RepliesLost => self.retry(node, run.began_at, UNKNOWN.as_bytes()),
         };
         node.below().stats_mut().span_retries += 1;
@@ -514,19 +517,19 @@ impl Job {
 
     /// If one script is refused, the other scripts of its attempt run again.
     /// A script that lacks memory runs again too, and finds a full server.
-    fn take_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, text: &[u8]) -> State {
+    fn take_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, error: &CodedError) -> State {
         let Some(index) = run.running_script() else {
-            self.orders.iter().for_each(|order| refuse(node, order, text));
+            self.orders.iter().for_each(|order| refuse(node, order, error));
             return State::Ended;
         };
         let client = self.orders[index].client;
-        let code = ErrorCode::of(text);
+        let code = error.code();
         if code == ErrorCode::OutOfMemory && !self.lessons.full.contains(&client) {
             self.lessons.full.push(client);
         } else if index > 0 && needs_own_commit(code) {
             self.orders.drain(index..).rev().for_each(|order| self.followers.push_front(order));
         } else {
-            refuse(node, &self.orders.remove(index), text);
+            refuse(node, &self.orders.remove(index), error);
         }
         self.due_at(node.below().now.monotonic)
     }
@@ -568,10 +571,12 @@ fn needs_own_commit(refusal: ErrorCode) -> bool {
 }
 
 /// Answers an order of which nothing was applied.
-fn refuse(node: &mut dyn Surroundings, order: &CrossShardOrder, text: &[u8]) {
+fn refuse(node: &mut dyn Surroundings, order: &CrossShardOrder, error: &CodedError) {
     let is_discarded =
-        order.is_transaction() && matches!(ErrorCode::of(text), ErrorCode::NoPerm | ErrorCode::OutOfMemory);
+        order.is_transaction() && matches!(error.code(), ErrorCode::NoPerm | ErrorCode::OutOfMemory);
     let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
     node.below().stats_mut().forwarding_errors += 1;
-    answer(node, order, OrderReply::of(&[start, text, b"\r\n"].concat()), &[]);
+    let reply = [start, error, b"\r\n"].concat();
+    let reply = if error.is_outage() { OrderReply::Outage(&reply) } else { OrderReply::Usual(&reply) };
+    answer(node, order, reply, &[]);
 }

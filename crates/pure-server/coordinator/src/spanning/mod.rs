@@ -55,7 +55,7 @@ use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Reques
 use shoal_script_store::killed_error;
 use shoal_server_core::{ClientCore, Handle, Identity, Session, TrackingSummary};
 use shoal_spanning::plans::may_write;
-use shoal_spanning::{Answer, Failure, Message, Peer, SlotCommand, SpanId, Verb, Words};
+use shoal_spanning::{Answer, CodedError, Failure, Message, Peer, SlotCommand, SpanId, Verb, Words};
 use shoal_state_machine::{Monotonic, Now};
 use std::collections::{BTreeMap, BTreeSet};
 use watches::Watches;
@@ -257,7 +257,7 @@ impl Spanning {
                 .find_map(Program::script_name)
                 .is_some_and(|name| name.is_function() == is_function)
         })
-        .map(|run| run.carrier.attempt.abort(Failure::Refused(killed_error(is_function).into())))
+        .map(|run| run.carrier.attempt.abort(Failure::Refused(CodedError::new(killed_error(is_function)))))
         .count()
     }
 

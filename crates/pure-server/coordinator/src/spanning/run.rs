@@ -12,7 +12,7 @@ use shoal_protocol::encoded::is_null;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{OutputBuffer, SlotRanges};
 use shoal_spanning::plans::Wait;
-use shoal_spanning::{ALIVE_MS, Failure, Message, Peer, Progress, Verb, Wanted};
+use shoal_spanning::{ALIVE_MS, CodedError, Failure, Message, Peer, Progress, Verb, Wanted};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::WatchCheck;
 
@@ -21,8 +21,8 @@ const PAUSE_US: u64 = 100;
 /// The time after which a script is undone.
 pub(super) const SCRIPT_MAX_MS: u64 = 60_000;
 
-const SLOW_SCRIPT: &[u8] =
-    b"ERR A script that uses several shards has run for more than 60 seconds, and was undone";
+const SLOW_SCRIPT: &str =
+    "ERR A script that uses several shards has run for more than 60 seconds, and was undone";
 
 enum Stage {
     /// The programs begin with the first locks, because waiting for these can take long.
@@ -309,7 +309,7 @@ impl Run {
         self.carrier.receive(below, &mut tools.links);
         let now = below.now.monotonic;
         if now.ms_since(self.began_at) > SCRIPT_MAX_MS + self.carrier.extension_ms() {
-            self.carrier.attempt.abort(Failure::Refused(SLOW_SCRIPT.to_vec()));
+            self.carrier.attempt.abort(Failure::Refused(CodedError::new(SLOW_SCRIPT)));
         }
         let Stage::Checking(open) = &self.stage else { return };
         for link in open.iter().copied().flatten().collect::<Vec<_>>() {
