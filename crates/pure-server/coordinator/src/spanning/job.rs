@@ -15,12 +15,12 @@
 //! lock. An [`Errand`] is a wait outside of an attempt, for example for the function libraries. *Publishing*
 //! means that the reply waits until the other nodes have the Pub/Sub messages of the attempt.
 
+use super::blocking::Observers;
 use super::carrier::{Carrier, delivery_of, failover_ms};
 use super::errands::{Ending, Errand};
 use super::guesses::{Guesses, Site};
 use super::libraries::{self, Codes};
 use super::links::Owner;
-use super::observers::Observers;
 use super::program::{Client, Program};
 use super::run::Run;
 use super::{

@@ -9,6 +9,7 @@
 //! Each node of a cluster has this part, because a participant needs the links for its recoveries.
 
 mod batches;
+mod blocking;
 mod calls;
 mod carrier;
 mod errands;
@@ -18,7 +19,6 @@ mod job;
 mod late_replies;
 mod libraries;
 mod links;
-mod observers;
 mod own_links;
 mod prefixes;
 mod program;
