@@ -1,27 +1,34 @@
-//! Runs requests across shards until they have their replies.
-//! It retries after conflicts, and waits for data if a command blocks.
-//!
-//! ```text
-//!  an errand ─▶ due ─▶ running ─┬─▶ publishing ─▶ the reply ─▶ the scripts that have waited
-//!                ▲              ├─ conflict, or temporary failure ─┐
-//!                │              └─ no data ─▶ awaiting a change ───┤
-//!                └─────────────────────────────────────────────────┘
-//! ```
+//! Runs requests across shards until they have their replies. It repeats failed attempts.
 //!
 //! An *order* is a command, script or transaction of one client that needs several shards. A *job* has one
 //! order, or several scripts with common slots, which run one after another under the same locks.
 //!
-//! Each attempt is a [`Run`]. A failed attempt leaves [`Lessons`] for the next one, such as further slots to
-//! lock. An [`Errand`] is a wait outside of an attempt, for example for the function libraries. *Publishing*
-//! means that the reply waits until the other nodes have the Pub/Sub messages of the attempt.
+//! ```text
+//!  New ─▶ Errand ─▶ Due ─▶ Running ─┬─ commit ─▶ Publishing ─▶ Ended ─▶ the queued scripts, if any
+//!                    ▲              ├─ conflict, or temporary failure ─┐
+//!                    │              └─ no data ─▶ Blocked ─────────────┤
+//!                    └─────────────────────────────────────────────────┘
+//! ```
+//!
+//! Most jobs skip `Errand` and `Publishing`. Each attempt is a [`Run`]: it locks slots, runs the commands,
+//! and commits or aborts. An aborted attempt has changed nothing. The job keeps these parts for its next one:
+//!
+//! | part | decides |
+//! |---|---|
+//! | [`LockHistory`] | which slots the attempt locks first, and whether it waits for them. See [`LockPlan`] |
+//! | [`Retries`] | when it begins after a temporary failure, and when the job gives up |
+//! | [`Precautions`] | which shortcuts it avoids, such as a guessed reply that was wrong |
+//! | [`Blocking`] | when a command such as BLPOP tries again, or times out |
 
-use super::blocking::Observers;
+use super::blocking::{Blocking, Wakeup};
 use super::carrier::{Carrier, delivery_of, failover_ms};
 use super::errands::{Ending, Errand};
-use super::guesses::{Guesses, Site};
 use super::libraries::{self, Codes};
 use super::links::Owner;
+use super::lock_plan::{FirstLocks, LockHistory, LockMode, LockPlan, Workload, WorkloadKind};
+use super::precautions::Precautions;
 use super::program::{Client, Program};
+use super::retries::{PAUSES, Retries};
 use super::run::Run;
 use super::{
     REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
@@ -32,23 +39,13 @@ use shoal_protocol::encoded::is_null;
 use shoal_protocol::{ErrorCode, SlotRanges};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::{CodedError, Failure, Message, Peer, Verb};
-use shoal_state_machine::{Backoff, Monotonic};
+use shoal_state_machine::Monotonic;
 use shoal_upstream::FAILOVER_MS;
 use shoal_upstream::resending::{Effect, may_send_again};
 use std::collections::VecDeque;
+use std::mem::discriminant;
 
-/// The time between two attempts after a temporary failure. It grows with the duration of the failures.
-const RETRIES: Backoff = Backoff::new(2, 100);
-/// The number of conflicts after which a job locks all slots.
-/// The first attempt waits for no lock, so it often has one.
-const CONFLICTS_MAX: u32 = 5;
-/// How often a job lets blocked clients go first.
-const YIELDS_MAX: u32 = 2;
-/// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
-const SHARING_MAX_BYTES: usize = 1024 * 1024;
-/// The time after which KEYS and DBSIZE no longer try to see all shards at the same moment, because slots
-/// keep moving.
-const WHOLE_READ_MS: u64 = 1000;
+/// The value of [`Job::wake_at`] for a job that needs no timer.
 pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
 
 const NO_LIBRARIES: &[u8] = b"CLUSTERDOWN No primary has sent its functions. Nothing was changed";
@@ -56,83 +53,71 @@ const NO_LIBRARIES: &[u8] = b"CLUSTERDOWN No primary has sent its functions. Not
 const CLIENT_LEFT: &str = "ERR The client has disconnected";
 
 enum State {
-    /// The node that should coordinate the script, unless it is this one.
-    New(Option<Peer>),
-    /// The job waits for an errand, and has no attempt.
-    Away(Errand),
+    /// `coordinator` is another node that should run the scripts, because it has most of their keys.
+    New {
+        coordinator: Option<Peer>,
+    },
+    /// The job waits for other nodes outside of an attempt, for example for the text of a script. Some
+    /// orders, such as WATCH or a search, need only their errand.
+    Errand(Errand),
     /// The next attempt begins at `wake_at`.
     Due,
     Running(Box<Run>),
-    /// The committed attempt keeps its locks until the other nodes have its messages.
+    /// The committed attempt keeps its locks until the other nodes have its Pub/Sub messages.
     /// Then the orders get these replies. `None` is one that was lost with a node.
     Publishing(Box<Run>, Vec<Option<Vec<u8>>>),
     /// A blocking command has found no data, and waits for a change of its keys.
-    Awaiting,
+    Blocked,
     Ended,
-}
-
-/// The facts from failed attempts that the next attempt uses.
-#[derive(Default)]
-struct Lessons {
-    /// The slots that scripts have used without declaring them.
-    slots: SlotRanges,
-    conflicts: u32,
-    yields: u32,
-    failing_since: Option<Monotonic>,
-    /// The time for which this node may send nothing before the participants give it up. See
-    /// [`Run::stall_ms`].
-    silence_ms: u64,
-    /// The clients whose scripts have met a node without memory.
-    full: Vec<Handle>,
-    expects_partners: bool,
-    /// The calls in scripts whose replies were guessed wrongly. The next attempt waits for their replies.
-    wrong_guesses: Vec<Site>,
-    libraries: Option<Codes>,
 }
 
 pub(super) struct Job {
     number: u64,
+    /// Only scripts share a job, so any other order is `orders[0]`. A refused order leaves the list.
     orders: Vec<CrossShardOrder>,
     /// The scripts that run after the present ones. Each client has at most [`SCRIPTS_MAX`].
-    followers: VecDeque<CrossShardOrder>,
+    queued_scripts: VecDeque<CrossShardOrder>,
     state: State,
     wake_at: Monotonic,
     began_at: Monotonic,
-    lessons: Lessons,
-    /// The connections on which a blocking command waits for changes at other nodes.
-    observers: Observers,
-    /// The end of the timeout of a blocking command.
-    ends_at: Option<Monotonic>,
-    may_block: bool,
+    locks: LockHistory,
+    retries: Retries,
+    precautions: Precautions,
+    /// The libraries for FCALL, if this node had to fetch them from a primary.
+    libraries: Option<Codes>,
+    /// Only a blocking command has this part, from the end of its first attempt on.
+    blocking: Option<Blocking>,
 }
 
 impl Job {
-    /// `site` is the node that should coordinate a script instead of this one. It is unrelated to [`Site`].
-    pub fn new(now: Monotonic, number: u64, orders: Vec<CrossShardOrder>, site: Option<Peer>) -> Self {
+    /// `coordinator` is the node that should run the scripts instead of this one.
+    pub fn new(now: Monotonic, number: u64, orders: Vec<CrossShardOrder>, coordinator: Option<Peer>) -> Self {
         Self {
             number,
             orders,
-            followers: VecDeque::new(),
-            state: State::New(site),
+            queued_scripts: VecDeque::new(),
+            state: State::New { coordinator },
             wake_at: now,
             began_at: now,
-            lessons: Lessons::default(),
-            observers: Observers::default(),
-            ends_at: None,
-            may_block: false,
+            locks: LockHistory::default(),
+            retries: Retries::default(),
+            precautions: Precautions::default(),
+            libraries: None,
+            blocking: None,
         }
     }
 
+    /// The time at which [`Job::advance`] must run again, unless a reply arrives earlier.
     pub fn wake_at(&self) -> Monotonic {
         self.wake_at
     }
 
     /// Lets a script run after the present ones, or with them if they have not begun.
-    pub fn add_follower(&mut self, order: CrossShardOrder) {
-        if matches!(self.state, State::New(_)) && self.orders.len() < SCRIPTS_MAX {
+    pub fn add_script(&mut self, order: CrossShardOrder) {
+        if matches!(self.state, State::New { .. }) && self.orders.len() < SCRIPTS_MAX {
             self.orders.push(order);
         } else {
-            self.followers.push_back(order);
+            self.queued_scripts.push_back(order);
         }
     }
 
@@ -140,7 +125,8 @@ impl Job {
         self.orders.iter().any(|order| order.client == client)
     }
 
-    /// Returns whether the reply on the relay's connection of WATCH is for this job.
+    /// Takes the answer to whether the watched keys of a client are unchanged.
+    /// Returns false if this job has not asked for it.
     pub fn take_watch_reply(&mut self, client: Handle, reply: &[u8]) -> bool {
         self.is_for(client) && self.running().is_some_and(|run| run.take_watch_reply(None, reply))
     }
@@ -149,127 +135,117 @@ impl Job {
         if let State::Running(run) = &mut self.state { Some(run) } else { None }
     }
 
+    /// Whether it is a blocking command that has found no data at least once.
     pub fn has_waited(&self) -> bool {
         self.orders.iter().any(|order| order.has_waited)
     }
 
-    /// The nodes at which the job waits for data.
-    pub fn awaited(&self) -> Option<&Observers> {
-        matches!(self.state, State::Awaiting).then_some(&self.observers)
+    /// The blocking command, while it waits for a change of its keys.
+    pub fn blocked(&self) -> Option<&Blocking> {
+        if matches!(self.state, State::Blocked) { self.blocking.as_ref() } else { None }
     }
 
-    /// Continues the job as far as possible now. Returns false at its end. With `is_prompted`, the job stops
-    /// waiting for data or for the delivery of its Pub/Sub messages.
-    pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut is_prompted: bool) -> bool {
+    pub fn has_ended(&self) -> bool {
+        matches!(self.state, State::Ended)
+    }
+
+    /// Continues the job as far as possible now. With `is_prompted`, the job stops waiting for data or for
+    /// the delivery of its Pub/Sub messages.
+    pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut is_prompted: bool) {
         loop {
-            let now = node.below().now.monotonic;
-            let is_late = std::mem::take(&mut is_prompted) || self.wake_at <= now;
-            // Each step returns the next state, and whether to handle it at once.
-            let (state, continues) = match std::mem::replace(&mut self.state, State::Ended) {
-                State::New(site) => {
-                    let errand = Errand::first(node, tools, self.owner(), &self.orders, site);
-                    (errand.map_or(State::Due, State::Away), true)
-                }
-                State::Away(errand) => self.await_errand(node, tools, errand),
-                State::Due if is_late => self.begin_next(node, tools),
-                State::Running(run) => self.run(node, tools, run),
-                State::Publishing(run, replies) if is_late => (self.reply(node, tools, *run, &replies), true),
-                State::Awaiting => self.await_change(node, tools, is_late),
-                State::Ended => {
-                    self.observers.end(&mut node.below(), tools, self.owner());
-                    if self.followers.is_empty() {
-                        return false;
-                    }
-                    (self.take_followers(now), true)
-                }
-                state => (state, false),
-            };
-            self.state = state;
-            if !continues && !matches!(self.state, State::Ended) {
-                return true;
+            let is_due = std::mem::take(&mut is_prompted) || self.wake_at <= node.below().now.monotonic;
+            let state = std::mem::replace(&mut self.state, State::Ended);
+            let before = discriminant(&state);
+            self.state = self.step(node, tools, state, is_due);
+            // A step that keeps the state waits for an input. So does a command that has just blocked.
+            if discriminant(&self.state) == before || matches!(self.state, State::Blocked) {
+                return;
             }
         }
     }
 
-    fn owner(&self) -> Owner {
-        Owner::Job(self.number)
-    }
-
-    fn due_at(&mut self, at: Monotonic) -> State {
-        self.wake_at = at;
-        State::Due
-    }
-
-    fn take_followers(&mut self, now: Monotonic) -> State {
-        self.orders = self.followers.drain(..self.followers.len().min(SCRIPTS_MAX)).collect();
-        // The followers have waited for the same failed node.
-        self.lessons = Lessons { failing_since: self.lessons.failing_since, ..Lessons::default() };
-        self.began_at = now;
-        self.due_at(now)
-    }
-
-    fn await_errand(
-        &mut self,
-        node: &mut dyn Surroundings,
-        tools: &mut Tools,
-        mut errand: Errand,
-    ) -> (State, bool) {
-        let now = node.below().now.monotonic;
-        match errand.advance(node, tools, &self.orders) {
-            None => {
-                self.wake_at = errand.wake_at();
-                (State::Away(errand), false)
+    /// Returns the next state.
+    fn step(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, state: State, is_due: bool) -> State {
+        match state {
+            State::New { coordinator } => {
+                let errand = Errand::first(node, tools, self.owner(), &self.orders, coordinator);
+                errand.map_or(State::Due, State::Errand)
             }
-            Some(Ending::Answered(reply)) => (self.end(node, OrderReply::of(&reply)), false),
-            Some(Ending::Shipped { replies, outages }) => {
-                for (place, (order, reply)) in (0..).zip(self.orders.iter().zip(&replies)) {
-                    let is_outage = outages.unbounded_shr(place) & 1 == 1;
+            State::Errand(errand) => self.await_errand(node, tools, errand),
+            State::Due if is_due => self.begin_attempt(node, tools),
+            State::Running(run) => self.continue_attempt(node, tools, run),
+            State::Publishing(run, replies) if is_due => self.reply(node, tools, *run, &replies),
+            State::Due | State::Publishing(..) => state,
+            State::Blocked => self.await_change(node, tools, is_due),
+            State::Ended => self.take_queued_scripts(&mut node.below(), tools),
+        }
+    }
+
+    fn await_errand(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut errand: Errand) -> State {
+        let now = node.below().now.monotonic;
+        let Some(ending) = errand.advance(node, tools, &self.orders) else {
+            self.wake_at = errand.wake_at();
+            return State::Errand(errand);
+        };
+        match ending {
+            Ending::Ready => self.due_at(now),
+            Ending::Answered(reply) => self.end(node, OrderReply::of(&reply)),
+            Ending::Shipped { replies, outages } => {
+                for (index, (order, reply)) in (0..).zip(self.orders.iter().zip(&replies)) {
+                    let is_outage = outages.unbounded_shr(index) & 1 == 1;
                     let reply = if is_outage { OrderReply::Outage(reply) } else { OrderReply::Usual(reply) };
                     answer(node, order, reply, &[]);
                 }
-                (State::Ended, false)
+                State::Ended
             }
-            Some(Ending::Libraries(None)) => (self.retry(node, now, NO_LIBRARIES), false),
-            Some(Ending::Libraries(libraries)) => {
-                self.lessons.libraries = libraries;
-                (self.due_at(now), true)
+            Ending::Libraries(None) => self.retry_later(node, now, NO_LIBRARIES),
+            Ending::Libraries(libraries) => {
+                self.libraries = libraries;
+                self.due_at(now)
             }
-            Some(Ending::Ready) => (self.due_at(now), true),
         }
     }
 
-    /// Begins the attempt, or fetches the libraries that it needs.
-    fn begin_next(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> (State, bool) {
-        let mut below = node.below();
-        if self.lessons.libraries.is_some() || !libraries::are_needed(&below, &self.orders) {
-            return (self.begin_attempt(node, tools), true);
-        }
-        let now = below.now.monotonic;
-        match Errand::fetch_libraries(&mut below, tools, self.owner()) {
-            Some(errand) => (State::Away(errand), true),
-            None => (self.retry(node, now, NO_LIBRARIES), false),
-        }
-    }
-
-    /// Waits for the next attempt after a temporary failure, unless the failures have lasted too long.
-    fn retry(&mut self, node: &mut dyn Surroundings, failed_at: Monotonic, text: &[u8]) -> State {
-        if self.may_block {
-            record_blocked(node, &self.orders[0]);
-        }
-        let below = node.below();
-        let now = below.now.monotonic;
-        let failing_ms = now.ms_since(*self.lessons.failing_since.get_or_insert(failed_at));
-        let may_wait = self.may_block && self.ends_at.is_none_or(|at| at > now);
-        if failing_ms > failover_ms(&below).max(if may_wait { FAILOVER_MS } else { 0 }) {
-            node.below().stats_mut().forwarding_errors += self.orders.len() as u64;
-            return self.end(node, OrderReply::Outage(&[b"-", text, b"\r\n"].concat()));
-        }
-        self.due_at(now.plus_ms(RETRIES.after_failing_ms(failing_ms)))
-    }
-
+    /// Begins an attempt, or first fetches the libraries that it needs.
     fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
+        let mut below = node.below();
+        let now = below.now.monotonic;
+        if self.libraries.is_none() && libraries::are_needed(&below, &self.orders) {
+            return match Errand::fetch_libraries(&mut below, tools, self.owner()) {
+                Some(errand) => State::Errand(errand),
+                None => self.retry_later(node, now, NO_LIBRARIES),
+            };
+        }
+
+        let (programs, named_slots) = self.make_programs(node);
+        if programs.is_empty() {
+            return State::Ended;
+        }
+        let workload = workload_of(tools, &self.orders, &programs, named_slots);
+        let plan = LockPlan::choose(&workload, &self.locks, self.retries.failing_ms(now));
+        let below = node.below();
+        let slots = match plan.slots {
+            FirstLocks::WithFirstCommands => SlotRanges::default(),
+            FirstLocks::Upfront(slots) => slots,
+            FirstLocks::OneSlotPerShard => shard_slots(below.view().map(AsRef::as_ref)).into_iter().collect(),
+        };
+
+        let shares_links = plan.mode == LockMode::TryOnSharedLinks;
+        let mut carrier = Carrier::new(&below, tools, self.owner(), &slots, shares_links);
+        carrier.allow_silence(self.precautions.silence_ms());
+        if let Some(blocking) = &mut self.blocking {
+            carrier.links = blocking.take_links(&mut tools.links);
+        }
+        let mut run = Box::new(Run::new(now, self.owner(), carrier, programs, slots));
+        run.begin(node, tools, &self.orders, plan.mode == LockMode::Wait);
+        State::Running(run)
+    }
+
+    /// Returns one program for each order, and the slots of all keys that they name. An order is removed if
+    /// its client has disconnected, or has lost the permission for it.
+    fn make_programs(&mut self, node: &mut dyn Surroundings) -> (Vec<Program>, SlotRanges) {
         let mut programs = Vec::new();
-        let mut slots = self.lessons.slots.clone();
+        let mut slots = SlotRanges::default();
         for order in std::mem::take(&mut self.orders) {
             let mut below = node.below();
             let Some(client) = self.client_of(&below, &order, !programs.is_empty()) else { continue };
@@ -282,38 +258,7 @@ impl Job {
                 Err(error) => refuse(node, &order, &error.into()),
             }
         }
-        let Some(order) = self.orders.first() else { return State::Ended };
-        let Some(first) = programs.first() else { return State::Ended };
-        let below = node.below();
-        let now = below.now.monotonic;
-        slots.extend(order.watched_slot);
-        if let Some(watch) = tools.watches.of(order.client)
-            && order.is_transaction()
-        {
-            slots.add(&watch.slots);
-        }
-        let Lessons { conflicts, yields, failing_since, .. } = self.lessons;
-        let waits = conflicts > 0 || yields >= YIELDS_MAX || failing_since.is_some();
-        let size_bytes: usize =
-            self.orders.iter().flat_map(|order| &order.requests).map(|(_, words)| words.size_bytes()).sum();
-        let shares_links = !waits && first.wait().is_none() && size_bytes <= SHARING_MAX_BYTES;
-        if !waits && !order.is_transaction() && first.is_one_script() && programs.len() == 1 {
-            // This attempt does not wait for locks, so it can request them together with its commands.
-            slots = SlotRanges::default();
-        }
-        let is_whole_read = !order.is_transaction()
-            && first.only_reads()
-            && !first.has_scripts()
-            && slots == SlotRanges::all();
-        if is_whole_read && failing_since.is_some_and(|since| now.ms_since(since) > WHOLE_READ_MS) {
-            slots = shard_slots(below.view().map(AsRef::as_ref)).into_iter().collect();
-        }
-        let mut carrier = Carrier::new(&below, tools, self.owner(), &slots, shares_links);
-        carrier.allow_silence(self.lessons.silence_ms);
-        carrier.links = self.observers.lend_links(&mut tools.links);
-        let mut run = Box::new(Run::new(now, self.owner(), carrier, programs, slots));
-        run.begin(node, tools, &self.orders, waits);
-        State::Running(run)
+        (programs, slots)
     }
 
     /// Returns `None` if the client has disconnected.
@@ -326,91 +271,68 @@ impl Job {
             Origin::Client(_) | Origin::Blocked => (own.database, own.is_resp3),
             Origin::Node { database, is_resp3, .. } => (database, is_resp3),
         };
-        let guesses = Guesses::except(self.lessons.wrong_guesses.clone());
+        // On the ordinary port, partners are the usual reason why a request becomes a span.
+        let is_of_ordinary_port = matches!(order.origin, Origin::Blocked);
         Some(Client {
             session,
             first_view: below.view().cloned(),
             now: below.now,
             follows_script,
-            libraries: self.lessons.libraries.clone(),
-            is_full: self.lessons.full.contains(&order.client),
-            expects_partners: self.lessons.expects_partners || matches!(order.origin, Origin::Blocked),
-            guesses,
+            libraries: self.libraries.clone(),
+            is_full: self.precautions.is_out_of_memory(order.client),
+            expects_partners: self.precautions.expects_partners() || is_of_ordinary_port,
+            guesses: self.precautions.guesses(),
             catalogue: None,
         })
     }
 
-    fn run(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> (State, bool) {
-        if self.orders[run.running_script().unwrap_or(0)].session(node.below().base).is_none()
-            && (self.orders.len() == 1 || run.running_script().is_some())
-        {
+    fn continue_attempt(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        mut run: Box<Run>,
+    ) -> State {
+        // Among several scripts, only the running one can be refused without the others.
+        let current = if self.orders.len() == 1 { Some(0) } else { run.running_script() };
+        if current.is_some_and(|index| self.orders[index].session(node.below().base).is_none()) {
             run.carrier.attempt.abort(Failure::Refused(CodedError::new(CLIENT_LEFT)));
         }
         let Some(result) = run.advance(node, tools, &self.orders) else {
             self.wake_at = run.wake_at;
-            return (State::Running(run), false);
+            return State::Running(run);
         };
         run.programs.iter_mut().for_each(|program| program.cancel(&mut tools.interpreters));
-        self.may_block = run.wait.is_some();
-        let timeout_ms = run.wait.as_ref().map(|wait| wait.timeout_ms).filter(|timeout_ms| *timeout_ms > 0);
-        self.ends_at =
-            timeout_ms.map(|timeout_ms| self.began_at.plus_ms(timeout_ms.min(u64::from(u32::MAX))));
-        let state = match result {
+        match result {
             Ok(()) | Err(Failure::RepliesLost) => self.after_commit(node, tools, run),
             Err(failure) => {
                 self.end_attempt(&mut node.below(), tools, &mut run);
-                self.fail(node, tools, &run, failure)
+                self.after_failure(node, tools, &run, failure)
             }
-        };
-        let continues = matches!(state, State::Due | State::Away(_));
-        (state, continues)
+        }
     }
 
-    /// A blocking command keeps its connections, because they hold its position among the waiting clients.
+    /// Frees the connections of an attempt. A blocking command keeps them.
     fn end_attempt(&mut self, below: &mut Below<'_>, tools: &mut Tools, run: &mut Run) {
-        if run.wait.is_some() {
-            self.observers.take_links(run.carrier.end_but_keep_links(below, &mut tools.links));
+        if let Some(wait) = &run.wait {
+            let links = run.carrier.end_but_keep_links(below, &mut tools.links);
+            self.blocking = Some(Blocking::new(self.owner(), self.began_at, wait, links));
         } else {
             run.carrier.end(below, &mut tools.links);
         }
     }
 
-    /// Handles an attempt that has committed. A blocking command without data waits or times out.
-    /// Other orders get their replies, after the delivery of their Pub/Sub messages.
     fn after_commit(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> State {
-        let mut below = node.below();
-        let now = below.now.monotonic;
-        run.feed(&mut below);
-        self.lessons.failing_since = None;
+        run.pass_replies(&mut node.below());
+        self.retries.record_commit();
         if run.wait.is_some() && run.programs[0].only_reply().is_some_and(is_null) {
-            let retry = std::mem::take(&mut run.programs[0].results.retry);
-            let look_at =
-                retry.after_ms.map_or(NEVER, |after_ms| now.plus_ms(after_ms.min(u64::from(u32::MAX))));
-            self.end_attempt(&mut below, tools, &mut run);
-            if self.ends_at.is_some_and(|at| at <= now) {
-                return self.end_with_null(node);
-            }
-            if let (Some(words), [request]) = (retry.words, self.orders[0].requests.as_mut_slice()) {
-                request.1 = words;
-            }
-            self.orders[0].has_waited = true;
-            record_blocked(node, &self.orders[0]);
-            let mut below = node.below();
-            self.lessons = Lessons::default();
-            if run.carrier.attempt.leaves_branches() || run.observers.is_empty() {
-                return self.due_at(now.plus_ms(RETRIES.first_ms()));
-            }
-            self.observers.await_change(&mut below, tools, self.owner(), std::mem::take(&mut run.observers));
-            self.wake_at = look_at.min(self.ends_at.unwrap_or(NEVER));
-            return State::Awaiting;
+            return self.block(node, tools, *run);
         }
         let has_messages = run.has_messages();
         let finish = |(program, order): (&mut Program, &CrossShardOrder)| program.finish(node, order);
         let replies: Vec<_> = run.programs.iter_mut().zip(&self.orders).map(finish).collect();
         if has_messages
-            && node
-                .forwarding()
-                .is_some_and(|(forwarding, below)| forwarding.await_messages(below.now, self.number))
+            && let Some((forwarding, below)) = node.forwarding()
+            && forwarding.await_messages(below.now, self.number)
         {
             self.wake_at = NEVER;
             return State::Publishing(run, replies);
@@ -418,7 +340,7 @@ impl Job {
         self.reply(node, tools, *run, &replies)
     }
 
-    /// Ends a committed attempt.
+    /// Ends a committed attempt, and answers its orders.
     fn reply(
         &mut self,
         node: &mut dyn Surroundings,
@@ -429,13 +351,17 @@ impl Job {
         let mut below = node.below();
         self.end_attempt(&mut below, tools, &mut run);
         below.stats_mut().span_commits += self.orders.len() as u64;
+        // `stops_time` excludes most single commands. The advice on hash tags is for scripts and
+        // transactions.
         if run.stops_time {
             tools.prefixes.count(below.now.monotonic, &run.prefix, self.orders.len() as u64);
         }
+        // The time for which a command was blocked does not count for the slow log.
         let since = if run.wait.is_some() { run.began_at } else { self.began_at };
         let shards = run.carrier.attempt.participants().count();
         for ((order, program), reply) in self.orders.iter().zip(&run.programs).zip(replies) {
             slow_log::record_if_slow(&mut node.below(), order, since, shards);
+            // A later WAIT of the client asks the shards of these slots.
             let written = run.carrier.attempt.written_slots();
             if let Origin::Node { results, .. } = &order.origin {
                 results.borrow_mut().written.extend(written);
@@ -450,66 +376,96 @@ impl Job {
         State::Ended
     }
 
-    fn fail(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, run: &Run, failure: Failure) -> State {
-        let effect =
-            if run.programs.iter().all(Program::only_reads) { Effect::None } else { Effect::Possible };
-        if !may_send_again(delivery_of(&failure), effect) {
+    /// Lets a blocking command wait, after an attempt that has found no data.
+    fn block(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Run) -> State {
+        let now = node.below().now.monotonic;
+        self.end_attempt(&mut node.below(), tools, &mut run);
+        self.forget_attempts();
+        let Some(blocking) = self.blocking.as_mut().filter(|blocking| !blocking.has_timed_out(now)) else {
+            return self.end_with_null(node);
+        };
+        let order = &mut self.orders[0];
+        let retry = std::mem::take(&mut run.programs[0].results.retry);
+        // For example, XREAD replaces `$` with the present end of the stream.
+        if let (Some(new_words), [(_, words)]) = (retry.words, order.requests.as_mut_slice()) {
+            *words = new_words;
+        }
+        order.has_waited = true;
+        record_blocked(node, order);
+        // In these cases, it is not certain that all primaries would report a change.
+        if run.carrier.attempt.leaves_branches() || run.observers.is_empty() {
+            return self.due_at(now.plus_ms(PAUSES.first_ms()));
+        }
+        self.wake_at = blocking.await_change(&mut node.below(), tools, run.observers, retry.after_ms);
+        State::Blocked
+    }
+
+    fn await_change(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, is_due: bool) -> State {
+        match self.blocking.as_mut().and_then(|blocking| blocking.wakeup(&mut node.below(), tools, is_due)) {
+            None => State::Blocked,
+            Some(Wakeup::AttemptAt(at)) => self.due_at(at),
+            Some(Wakeup::TimedOut) => self.end_with_null(node),
+        }
+    }
+
+    /// Prepares the next attempt, unless the failure is final.
+    fn after_failure(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        run: &Run,
+        failure: Failure,
+    ) -> State {
+        let only_reads = run.programs.iter().all(Program::only_reads);
+        if !may_send_again(delivery_of(&failure), if only_reads { Effect::None } else { Effect::Possible }) {
             return self.end(node, OrderReply::Outage(&error_reply(&UNKNOWN)));
         }
 
-        let owner = self.owner();
         let below = &mut node.below();
         let now = below.now.monotonic;
-        let lessons = &mut self.lessons;
-        run.carrier.attempt.participants().for_each(|(_, slots)| lessons.slots.add(slots));
+        run.carrier.attempt.participants().for_each(|(_, slots)| self.locks.record_slots(slots));
         let state = match failure {
-            Failure::Conflict => {
-                lessons.conflicts += 1;
-                lessons.slots.add(&if lessons.conflicts < CONFLICTS_MAX {
-                    run.slots.clone()
-                } else {
-                    SlotRanges::all()
-                });
-                for &site in run.programs.iter().flat_map(Program::wrong_guesses) {
-                    if !lessons.wrong_guesses.contains(&site) {
-                        lessons.wrong_guesses.push(site);
-                        tools.interpreters.habits.doubt(site);
-                    }
-                }
-                self.due_at(now)
-            }
-            // A client that was woken already has its position among the waiting clients.
-            Failure::Reserved(_) if self.orders[0].has_waited || lessons.yields >= YIELDS_MAX => {
-                return self.fail(node, tools, run, Failure::Conflict);
-            }
-            Failure::Reserved(peer) => {
-                lessons.yields += 1;
+            // A client that has waited does not yield, because it has its own position among the blocked
+            // ones.
+            Failure::Reserved(peer) if !self.orders[0].has_waited && self.locks.may_yield() => {
+                self.locks.record_yield();
                 let slots = run.carrier.attempt.participants().find(|(other, _)| *other == peer);
                 let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
                 let message = Message { id: run.carrier.attempt.id(), verb };
-                State::Away(Errand::give_way(below, tools, owner, peer, &message))
+                State::Errand(Errand::give_way(below, tools, self.owner(), peer, &message))
+            }
+            // A run also reports a wrong guess, or a script that needs all slots, as a conflict.
+            Failure::Conflict | Failure::Reserved(_) => {
+                self.locks.record_conflict(&run.slots);
+                for &site in run.programs.iter().flat_map(Program::wrong_guesses) {
+                    self.precautions.stop_guessing(site, &mut tools.interpreters.habits);
+                }
+                self.due_at(now)
             }
             // A slow Lua function may have kept this node silent for so long that the participants gave up.
-            // The next attempt asks them for more time, which older releases cannot grant.
-            Failure::Temporary(_) if run.stall_ms > lessons.silence_ms && all_keep_order(below.base) => {
-                lessons.silence_ms = 2 * run.stall_ms;
-                lessons.failing_since = Some(now);
+            // The next attempt asks them for more time, which older releases do not allow.
+            Failure::Temporary(_)
+                if all_keep_order(below.base) && self.precautions.expect_stall(run.stall_ms) =>
+            {
+                self.retries.record_own_failure(now);
                 self.due_at(now)
             }
             Failure::Temporary(error) => {
                 // The position of this client in the queue would keep elements from the other clients.
-                self.observers.end(below, tools, owner);
-                self.retry(node, run.began_at, &error)
+                self.leave_queues(below, tools);
+                self.retry_later(node, run.began_at, &error)
             }
             Failure::WatchBroken => return self.end_with_null(node),
             Failure::Refused(error)
-                if error.code() == ErrorCode::NeedsPartners && !lessons.expects_partners =>
+                if error.code() == ErrorCode::NeedsPartners && self.precautions.expect_partners() =>
             {
-                lessons.expects_partners = true;
                 self.due_at(now)
             }
-            Failure::Refused(error) => return self.take_refusal(node, run, &error),
-            Failure::Unknown | Failure::RepliesLost => self.retry(node, run.began_at, UNKNOWN.as_bytes()),
+            Failure::Refused(error) => return self.after_refusal(node, run, &error),
+            // The attempt only reads, so it can run again even if it was committed.
+            Failure::Unknown | Failure::RepliesLost => {
+                self.retry_later(node, run.began_at, UNKNOWN.as_bytes())
+            }
         };
         node.below().stats_mut().span_retries += 1;
         state
@@ -517,51 +473,114 @@ impl Job {
 
     /// If one script is refused, the other scripts of its attempt run again.
     /// A script that lacks memory runs again too, and finds a full server.
-    fn take_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, error: &CodedError) -> State {
+    fn after_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, error: &CodedError) -> State {
         let Some(index) = run.running_script() else {
             self.orders.iter().for_each(|order| refuse(node, order, error));
             return State::Ended;
         };
         let client = self.orders[index].client;
-        let code = error.code();
-        if code == ErrorCode::OutOfMemory && !self.lessons.full.contains(&client) {
-            self.lessons.full.push(client);
-        } else if index > 0 && needs_own_commit(code) {
-            self.orders.drain(index..).rev().for_each(|order| self.followers.push_front(order));
-        } else {
-            refuse(node, &self.orders.remove(index), error);
+        match error.code() {
+            ErrorCode::OutOfMemory if self.precautions.expect_out_of_memory(client) => {}
+            code if index > 0 && needs_own_commit(code) => {
+                self.orders.drain(index..).rev().for_each(|order| self.queued_scripts.push_front(order));
+            }
+            _ => refuse(node, &self.orders.remove(index), error),
         }
         self.due_at(node.below().now.monotonic)
     }
 
-    fn await_change(
-        &mut self,
-        node: &mut dyn Surroundings,
-        tools: &mut Tools,
-        is_late: bool,
-    ) -> (State, bool) {
+    /// Pauses after a temporary failure of an attempt that began at `began_at`. If the failures have lasted
+    /// too long, the orders get the error with this text instead.
+    fn retry_later(&mut self, node: &mut dyn Surroundings, began_at: Monotonic, text: &[u8]) -> State {
         let now = node.below().now.monotonic;
-        match self.observers.receive(&mut tools.links, self.owner()) {
-            None if !is_late => (State::Awaiting, false),
-            None if self.ends_at.is_some_and(|at| at <= now) => (self.end_with_null(node), false),
-            // A connection has failed, so a change could go unnoticed.
-            Some(false) => {
-                self.observers.end(&mut node.below(), tools, self.owner());
-                (self.due_at(now.plus_ms(RETRIES.longest_ms())), false)
+        let mut limit_ms = failover_ms(&node.below());
+        if let Some(blocking) = &self.blocking {
+            record_blocked(node, &self.orders[0]);
+            // Its client expects to wait, so the command outlasts even a slow failover.
+            if !blocking.has_timed_out(now) {
+                limit_ms = limit_ms.max(FAILOVER_MS);
             }
-            _ => (self.due_at(now), true),
+        }
+        if let Some(at) = self.retries.record_failure(now, began_at, limit_ms) {
+            return self.due_at(at);
+        }
+        node.below().stats_mut().forwarding_errors += self.orders.len() as u64;
+        self.end(node, OrderReply::Outage(&[b"-", text, b"\r\n"].concat()))
+    }
+
+    /// Cleans up after the last reply, and continues with the queued scripts if there are any.
+    fn take_queued_scripts(&mut self, below: &mut Below<'_>, tools: &mut Tools) -> State {
+        self.leave_queues(below, tools);
+        if self.queued_scripts.is_empty() {
+            return State::Ended;
+        }
+        self.orders = self.queued_scripts.drain(..self.queued_scripts.len().min(SCRIPTS_MAX)).collect();
+        // `retries` stays, because these scripts have waited for the same failed node.
+        self.forget_attempts();
+        self.began_at = below.now.monotonic;
+        self.due_at(self.began_at)
+    }
+
+    /// Makes the next attempt as optimistic as a first one.
+    fn forget_attempts(&mut self) {
+        self.locks = LockHistory::default();
+        self.precautions = Precautions::default();
+        self.libraries = None;
+    }
+
+    fn leave_queues(&mut self, below: &mut Below<'_>, tools: &mut Tools) {
+        if let Some(blocking) = &mut self.blocking {
+            blocking.leave_queues(below, tools);
         }
     }
 
-    fn end_with_null(&mut self, node: &mut dyn Surroundings) -> State {
+    /// The reply for a timeout, or for EXEC after a change of a watched key.
+    fn end_with_null(&self, node: &mut dyn Surroundings) -> State {
         let is_resp3 = self.orders[0].session(node.below().base).is_some_and(|session| session.is_resp3);
         self.end(node, OrderReply::Usual(if is_resp3 { b"_\r\n" } else { b"*-1\r\n" }))
     }
 
-    fn end(&mut self, node: &mut dyn Surroundings, reply: OrderReply<'_>) -> State {
+    fn end(&self, node: &mut dyn Surroundings, reply: OrderReply<'_>) -> State {
         self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
         State::Ended
     }
+
+    fn due_at(&mut self, at: Monotonic) -> State {
+        self.wake_at = at;
+        State::Due
+    }
+
+    /// The name under which the connections keep the replies for this job.
+    fn owner(&self) -> Owner {
+        Owner::Job(self.number)
+    }
+}
+
+/// Describes an attempt for [`LockPlan::choose`]. `programs` has one element for each order, and is not
+/// empty.
+fn workload_of(
+    tools: &mut Tools,
+    orders: &[CrossShardOrder],
+    programs: &[Program],
+    mut slots: SlotRanges,
+) -> Workload {
+    let order = &orders[0];
+    // The keys that a transaction watches must not change between their check and the commit.
+    slots.extend(order.watched_slot);
+    if order.is_transaction()
+        && let Some(watch) = tools.watches.of(order.client)
+    {
+        slots.add(&watch.slots);
+    }
+    let kind = match programs {
+        _ if order.is_transaction() => WorkloadKind::Other,
+        [only] if only.is_one_script() => WorkloadKind::OneScript,
+        [only] if only.only_reads() && !only.has_scripts() => WorkloadKind::OneRead,
+        _ => WorkloadKind::Other,
+    };
+    let requests = orders.iter().flat_map(|order| &order.requests);
+    let size_bytes = requests.map(|(_, words)| words.size_bytes()).sum();
+    Workload { kind, slots, may_block: programs[0].wait().is_some(), size_bytes }
 }
 
 /// Whether a refused script can succeed if it does not share its attempt with earlier scripts. The limits of

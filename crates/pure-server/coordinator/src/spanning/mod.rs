@@ -19,12 +19,15 @@ mod job;
 mod late_replies;
 mod libraries;
 mod links;
+mod lock_plan;
 mod own_links;
+mod precautions;
 mod prefixes;
 mod program;
 mod query;
 mod recoveries;
 mod replica_wait;
+mod retries;
 mod run;
 mod script;
 pub mod search;
@@ -297,15 +300,15 @@ impl Spanning {
         let view = below.view().cloned();
         let version = view.as_ref().map_or(0, |view| view.version);
         let doubted = self.tools.links.take_doubted();
-        let waiting = self.jobs.iter().filter_map(|(number, job)| Some((*number, job.awaited()?)));
+        let waiting = self.jobs.iter().filter_map(|(number, job)| Some((*number, job.blocked()?)));
         if std::mem::replace(&mut self.followed_view, version) != version || !doubted.is_empty() {
             let outdated =
-                waiting.clone().filter(|(_, observers)| observers.is_outdated(view.as_deref(), &doubted));
+                waiting.clone().filter(|(_, blocking)| blocking.is_outdated(view.as_deref(), &doubted));
             self.prompted.extend(outdated.map(|(number, _)| number));
         }
         if below.now.monotonic.ms_since(self.probed_at) >= PROBE_MS {
             self.probed_at = below.now.monotonic;
-            for peer in BTreeSet::from_iter(waiting.flat_map(|(_, observers)| observers.peers())) {
+            for peer in BTreeSet::from_iter(waiting.flat_map(|(_, blocking)| blocking.peers())) {
                 let message = Message { id: self.tools.new_id(), verb: Verb::Alive };
                 self.tools.links.probe(below, peer, &message);
             }
@@ -330,7 +333,7 @@ impl Spanning {
         if let Some((number, job)) =
             leader.and_then(|(number, _)| Some((*number, self.jobs.get_mut(number)?)))
         {
-            orders.into_iter().for_each(|order| job.add_follower(order));
+            orders.into_iter().for_each(|order| job.add_script(order));
             return number;
         }
         self.last_job += 1;
@@ -350,12 +353,12 @@ impl Spanning {
             SpanInput::Published(job) => self.prompted.insert(job).then_some(job),
             SpanInput::Left(client) => {
                 let (number, job) = self.jobs.iter().find(|(_, job)| job.is_for(client))?;
-                self.prompted.extend(job.awaited().map(|_| number));
+                self.prompted.extend(job.blocked().map(|_| number));
                 Some(*number)
             }
             SpanInput::UsersChanged => {
                 self.prompted
-                    .extend(self.jobs.iter().filter_map(|(number, job)| job.awaited().map(|_| number)));
+                    .extend(self.jobs.iter().filter_map(|(number, job)| job.blocked().map(|_| number)));
                 None
             }
             SpanInput::Unwatch(client) => {
@@ -373,11 +376,12 @@ impl Spanning {
         let is_prompted = self.prompted.remove(&number);
         let Some(job) = self.jobs.get_mut(&number) else { return };
         self.timers.remove(&(job.wake_at(), number));
-        if job.advance(node, &mut self.tools, is_prompted) {
-            self.timers.extend((job.wake_at() != job::NEVER).then_some((job.wake_at(), number)));
-        } else {
+        job.advance(node, &mut self.tools, is_prompted);
+        if job.has_ended() {
             self.jobs.remove(&number);
             self.scripts.remove(&number);
+        } else if job.wake_at() != job::NEVER {
+            self.timers.insert((job.wake_at(), number));
         }
     }
 }

@@ -136,7 +136,7 @@ impl Run {
                     return None;
                 }
                 (Progress::Ready, Stage::Running) => {
-                    self.feed(&mut node.below());
+                    self.pass_replies(&mut node.below());
                     self.advance_programs(node, tools, orders, true);
                 }
                 (Progress::Ready, Stage::Complete) => self.check_watches(node, tools, &orders[0]),
@@ -151,7 +151,7 @@ impl Run {
     }
 
     /// Gives the running program the replies so far.
-    pub fn feed(&mut self, below: &mut Below<'_>) {
+    pub fn pass_replies(&mut self, below: &mut Below<'_>) {
         self.programs[self.current].feed(below, self.carrier.attempt.take_replies());
     }
 
