@@ -24,6 +24,7 @@ mod pipelines;
 mod pubsub;
 mod questions;
 mod requests;
+mod routes;
 mod sequence;
 mod spans;
 mod surveys;
@@ -111,7 +112,7 @@ impl Forwarding {
             Box::new(Self {
                 relay: Relay::new(now, DIALECT),
                 upstream: Upstream::new(now, peers::settings(config), seed),
-                routes: requests::routes(),
+                routes: routes::routes(),
                 peers: Peers::default(),
                 spans: Spans::default(),
                 feeds: Feeds::default(),

@@ -3,12 +3,12 @@
 use super::Forwarding;
 use super::older_nodes::{all_keep_order, has_older_nodes};
 use super::pubsub::is_pubsub;
+use super::routes::unavailable;
 use super::sequence::can_return;
 use crate::requests::{encoded, has_one_key};
 use crate::spanning::error_reply;
 use crate::surroundings::{Base, Below, Router};
-use shoal_cluster::command::CLUSTER_DISABLED;
-use shoal_protocol::command::{COMMANDS, Flags, Properties};
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::error_code::is_outage;
 use shoal_protocol::errors::long_reply;
 use shoal_protocol::value::encode_request;
@@ -16,7 +16,7 @@ use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest,
 use shoal_script_store::{digest_of, parse_digest};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
-use shoal_upstream::{Call, PauseCause, Route, Routes};
+use shoal_upstream::{Call, PauseCause, Route};
 
 /// A reply with one large value has its header and the value in sealed blocks.
 const ONE_VALUE_BLOCKS: usize = 2;
@@ -40,29 +40,6 @@ pub struct Arrival<'a> {
     pub is_holding: bool,
     /// The client has written to this node, and a failover could still undo that.
     pub has_unconfirmed_write: bool,
-}
-
-/// The routes of the forwarding port. A command that gets `None` here is refused.
-/// Any other command for which the relay has no route concerns one server, and runs on this node.
-pub(super) fn routes() -> Routes {
-    use CommandId as Id;
-    let mut routes = Routes::new(true);
-    for command in &COMMANDS {
-        let route = match command.id {
-            Id::ClusterConfig | Id::ScriptExists | Id::Wait | Id::Waitaof => Some(Route::Here),
-            _ if is_for_clusters(command) => None,
-            // They need the replies of one node, or are for other nodes.
-            Id::ClientReply | Id::ClientUnblock | Id::Migrate | Id::Restrict | Id::Span | Id::Deliver => None,
-            // They would show only a part of the data.
-            Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
-            Id::Pfdebug => Some(Route::Keys),
-            Id::Clusterscan => continue,
-            _ if Route::of(command).is_none() => Some(Route::Here),
-            _ => continue,
-        };
-        routes.set(command.id, route);
-    }
-    routes
 }
 
 impl Forwarding {
@@ -421,19 +398,6 @@ impl Forwarding {
             && self.upstream.may_bypass(client, slot.into())
             && router.serves(below.base, below.now, session, command, request)
     }
-}
-
-fn is_for_clusters(command: &Command) -> bool {
-    use CommandId as Id;
-    command.parent == Some(Id::Cluster)
-        || matches!(command.id, Id::Asking | Id::Readonly | Id::Readwrite | Id::Trimslots)
-}
-
-fn unavailable(command: &Command) -> ErrorReply {
-    if is_for_clusters(command) {
-        return ErrorReply::new(CLUSTER_DISABLED);
-    }
-    format!("ERR unsupported command '{}'. Send it to the ordinary port of a node", command.name).into()
 }
 
 /// The request that limits scripts on another node to the rights of a client.
