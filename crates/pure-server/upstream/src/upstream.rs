@@ -303,8 +303,8 @@ impl Upstream {
     }
 
     /// Whether a request for this home could take effect before an open one of its client, although one of
-    /// them writes. A request without a home goes to several servers. [`crate::RelayContext::check_order`]
-    /// must have let it pass.
+    /// them writes. A request without a home goes to several servers.
+    /// [`crate::RelayContext::needs_all_replies`] must have let it pass.
     #[inline]
     pub fn could_overtake(&mut self, client: Handle, home: Option<usize>, may_write: bool) -> bool {
         self.state.could_overtake(client, home, may_write)
@@ -353,7 +353,7 @@ impl Upstream {
     }
 
     /// Whether the owner can run a request for this home itself. It would overtake no open request, and no
-    /// server has to track its keys. [`crate::RelayContext::check_order`] must have let it pass.
+    /// server has to track its keys. [`crate::RelayContext::needs_all_replies`] must have let it pass.
     #[inline]
     pub fn may_bypass(&mut self, client: Handle, home: usize) -> bool {
         if self.clients().is_tracking(client) {

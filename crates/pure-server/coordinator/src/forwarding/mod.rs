@@ -28,6 +28,7 @@ mod routes;
 mod sequence;
 mod spans;
 mod surveys;
+mod waits;
 
 pub use older_nodes::all_keep_order;
 pub(crate) use peers::address_of;

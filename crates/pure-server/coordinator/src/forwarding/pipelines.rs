@@ -126,13 +126,17 @@ impl Pipelines {
         *waits = WAITS_MAX.min(*waits + 1);
     }
 
-    /// Counts a request for [`Pipelines::add`]. Returns false if the client must first get its replies.
-    pub fn reserve(&mut self, client: Handle, size_bytes: usize, is_owed_replies: bool) -> bool {
-        let Some(sender) = self.senders.get_mut(client.0 as usize) else { return false };
-        let before_bytes = if is_owed_replies { sender.collected_bytes } else { 0 };
-        let has_room = before_bytes < CLIENT_MAX_BYTES;
-        sender.collected_bytes = before_bytes + if has_room { size_bytes } else { 0 };
-        has_room
+    /// Whether a client must get its open replies before a further request is collected.
+    #[inline]
+    pub fn is_full(&self, client: Handle) -> bool {
+        self.senders.get(client.0 as usize).is_some_and(|sender| sender.collected_bytes >= CLIENT_MAX_BYTES)
+    }
+
+    /// Counts a request for [`Pipelines::add`]. The count begins again if the client has all its replies.
+    pub fn count(&mut self, client: Handle, size_bytes: usize, is_owed_replies: bool) {
+        if let Some(sender) = self.senders.get_mut(client.0 as usize) {
+            sender.collected_bytes = size_bytes + if is_owed_replies { sender.collected_bytes } else { 0 };
+        }
     }
 
     pub fn add(&mut self, client: Handle, kept: KeptRequest, request: Request<'_>) {

@@ -1,16 +1,17 @@
 //! Channels and patterns are served by the client's own node. Shard channels stay with their slots.
 
 use super::confirmations::Waiter;
+use super::waits::Wait;
 use super::{Forwarding, Majority, Placement, Question, SpanInput};
 use crate::surroundings::{Base, Below};
 use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{Channel, Handle, ReplyMode, Session};
 use shoal_state_machine::Now;
-use shoal_upstream::{Call, PauseCause, Route, Shape, has_key_events};
+use shoal_upstream::{Call, Route, Shape, has_key_events};
 use std::ops::RangeInclusive;
 
-/// Whether a request outside of a transaction is one for [`Forwarding::place_pubsub`].
+/// Whether a request outside of a transaction is one for [`Forwarding::take_pubsub`].
 pub(super) fn is_pubsub(command: &Command, route: Route) -> bool {
     matches!(route, Route::Channels | Route::Subscription)
         && !matches!(command.id, CommandId::Ssubscribe | CommandId::Sunsubscribe)
@@ -111,22 +112,14 @@ impl Forwarding {
         self.held_messages.first_survey().map_or(first, |held| held.min(first))..=last
     }
 
-    /// Lets a request run here, or defers it.
-    pub(super) fn place_pubsub(
+    /// Lets a request run here, unless it is a subscription that first needs its feeds.
+    pub(super) fn take_pubsub(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         command: &'static Command,
         call: Call<'_>,
     ) -> Placement {
         let Call { now, client, request, .. } = call;
-        // A message must not overtake the client's writes. It need not wait for the counts of earlier ones.
-        let must_wait = match command.id {
-            CommandId::Publish => self.upstream.has_requests_out(client),
-            _ => self.upstream.clients().owes_replies(client),
-        };
-        if must_wait {
-            return Placement::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies));
-        }
         let kind = match command.id {
             CommandId::Subscribe => Channel::Plain,
             CommandId::Psubscribe => Channel::Pattern,
@@ -142,6 +135,6 @@ impl Forwarding {
         // The confirmation promises the events of all later writes, so the request waits for the feeds.
         let expected = self.upstream.expect(below.core(), now, client, None, Shape::Whole);
         self.feeds.wait(now.monotonic, expected);
-        Placement::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies))
+        Placement::Elsewhere(self.defer(below, client, Wait::Feeds))
     }
 }

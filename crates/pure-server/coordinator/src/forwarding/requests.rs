@@ -1,10 +1,25 @@
-//! Checks a request on the forwarding port, and decides whether it runs on this node or goes to the relay.
+//! Checks a request on the forwarding port, and passes it to the part that runs it.
+//!
+//! ```text
+//!  take_request ─▶ check ─▶ waits::find ─┬─ a reason ─▶ deferred: the request arrives again later
+//!                    │                   ├─ keys of several slots ─▶ the coordinator of spans
+//!                    ▼                   ├─ a part of a transaction ─▶ the relay, which queues it
+//!                 refused                ├─ no keys, or keys of this node ─▶ the caller runs it
+//!                                        ├─ a pipeline for several shards ─▶ collected for one commit
+//!                                        └─ otherwise ─▶ the relay, which sends it to the primaries
+//! ```
+//!
+//! The [*relay*](shoal_upstream::Relay) keeps the transactions and subscriptions of clients. Its
+//! [*upstream*](shoal_upstream::Upstream) has the connections to the nodes, and a queue for each client,
+//! which puts the replies into the sequence of the requests. A request is *open* until it has its reply.
+//!
+//! [`Forwarding::send_plain`] is the fast path for requests such as GET and SET.
 
 use super::Forwarding;
 use super::older_nodes::{all_keep_order, has_older_nodes};
-use super::pubsub::is_pubsub;
 use super::routes::unavailable;
-use super::sequence::can_return;
+use super::sequence::is_unpredictable_script;
+use super::waits::{self, Way};
 use crate::requests::{encoded, has_one_key};
 use crate::spanning::error_reply;
 use crate::surroundings::{Base, Below, Router};
@@ -16,9 +31,9 @@ use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest,
 use shoal_script_store::{digest_of, parse_digest};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
-use shoal_upstream::{Call, PauseCause, Route};
+use shoal_upstream::{Call, Route};
 
-/// A reply with one large value has its header and the value in sealed blocks.
+/// The number of blocks in the output for a reply with one large value: its header, and the value.
 const ONE_VALUE_BLOCKS: usize = 2;
 
 /// Whether a request runs on this node.
@@ -36,7 +51,7 @@ pub struct Arrival<'a> {
     pub request: Request<'a>,
     /// The command, if the caller has found it and checked its arity.
     pub known: Option<&'static Command>,
-    /// Replies wait for a majority.
+    /// This node holds its replies until a majority of its durable shard has confirmed the writes.
     pub is_holding: bool,
     /// The client has written to this node, and a failover could still undo that.
     pub has_unconfirmed_write: bool,
@@ -53,11 +68,11 @@ impl Forwarding {
         let client = arrival.client;
         self.has_new_output = true;
         self.is_holding = arrival.is_holding;
-        let place = self.choose_place(below, router, arrival);
+        let placement = self.check_and_route(below, router, arrival);
         self.end_watch(client);
         self.settle(below);
         if self.limit_transaction(below, client) {
-            place
+            placement
         } else {
             Placement::Elsewhere(RequestStatus::Blocked)
         }
@@ -78,12 +93,15 @@ impl Forwarding {
         let route = self.routes.find(command, &request).filter(|route| *route == Route::Keys)?;
         let now = below.now;
         let is_read = command.flags.contains(Flags::READONLY);
-        self.context(below.base.core_mut()).is_clear_for(client).then_some(())?;
+        if !self.context(below.base.core_mut()).is_clear_for(client) {
+            return None;
+        }
         let call = Call { now, client, command: Some(command), is_read, route, request, restriction: &[] };
-        let status = match self.keep_order(below, &call, Some(slot), is_own) {
-            Some(status) => status,
-            None if is_own => return None,
-            None => self.context(below.base.core_mut()).run_at(call, slot.into()),
+        let status = match self.pipelining(below.base, &call, Some(slot), is_own) {
+            Some(pipelining) if let Some(wait) = pipelining.wait() => self.defer(below, client, wait),
+            Some(pipelining) if pipelining.is_collected() => self.collect(below.core(), &call, command, slot),
+            _ if is_own => return None,
+            _ => self.context(below.base.core_mut()).run_at(call, slot.into()),
         };
         below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
         self.has_new_output = true;
@@ -91,7 +109,8 @@ impl Forwarding {
         Some(status)
     }
 
-    /// Answers a request with an error, after the replies to earlier ones.
+    /// Answers a request with an error, after the replies to earlier ones. If the error reports an outage,
+    /// most clients lose their connection instead, as they would at a single server that fails.
     pub fn refuse(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -115,7 +134,8 @@ impl Forwarding {
         status
     }
 
-    /// Takes the output of a client aside if the next reply must wait for earlier ones.
+    /// Prepares a request that runs on this node. If the client has open requests, the reply must not pass
+    /// theirs. So the session gets an empty output buffer, and this returns the former one.
     pub fn begin_here(&mut self, base: &mut (impl Base + ?Sized), client: Handle) -> Option<OutputBuffer> {
         if !self.upstream.clients().owes_replies(client) {
             return None;
@@ -130,8 +150,8 @@ impl Forwarding {
         self.upstream.clients().owes_replies(client)
     }
 
-    /// Puts the reply of a request into the queue, if [`Forwarding::begin_here`] has returned the earlier
-    /// output.
+    /// Ends a request that has run on this node. `earlier` is the result of [`Forwarding::begin_here`]. If it
+    /// is a buffer, the session gets it back, and the reply goes into the queue behind the open requests.
     pub fn end_here(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -154,6 +174,7 @@ impl Forwarding {
             reply.recycle();
             self.spare_output = reply;
         }
+        // The connections to the other nodes must use the same database and protocol as the client.
         if let (CommandId::Hello | CommandId::Select, Some(session)) = (command.id, below.session(client)) {
             self.upstream.client_mut(client).select(session.database as u32);
             self.upstream.follow_session(below.base.core_mut(), below.now, client);
@@ -161,14 +182,13 @@ impl Forwarding {
         self.settle(below);
     }
 
-    /// Counts the transaction of a client for the limit of all clients.
+    /// Counts the commands that the relay has queued for a client towards `maxmemory-clients`.
     /// Returns false if this client is disconnected.
     fn limit_transaction(&self, below: &mut Below<'_, impl Base + ?Sized>, client: Handle) -> bool {
         let core = below.base.core_mut();
         let bytes = self.relay.queued_bytes(client);
-        let session = core.clients.session_mut(client);
-        if session.is_none_or(|session| std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes)
-        {
+        let Some(session) = core.clients.session_mut(client) else { return true };
+        if std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes {
             return true;
         }
         core.record_client_memory(client);
@@ -178,7 +198,8 @@ impl Forwarding {
         core.close_of(client) != Close::Now
     }
 
-    fn choose_place<B: Base>(
+    /// Refuses or defers a request, or passes it on.
+    fn check_and_route<B: Base>(
         &mut self,
         below: &mut Below<'_, B>,
         router: &impl Router<B>,
@@ -186,22 +207,23 @@ impl Forwarding {
     ) -> Placement {
         let Arrival { client, known, request, .. } = arrival;
         let now = below.now;
-        let mut context = self.context(below.core_mut());
-        context.admit_client(client);
-        if context.upstream.clients().has_enough(client, 1) {
-            return Placement::Elsewhere(context.pause(client, PauseCause::Client));
+        self.context(below.core_mut()).admit_client(client);
+        let has_too_many_open = self.upstream.clients().has_enough(client, 1);
+        if let Some(wait) = waits::for_client(has_too_many_open, self.relay.is_changing_subscriptions(client))
+        {
+            return Placement::Elsewhere(self.defer(below, client, wait));
         }
-        if let Some(status) = context.await_confirmation(client) {
-            return Placement::Elsewhere(status);
-        }
+
         let (command, route, restriction) = match self.check(below.core_mut(), now, client, known, &request) {
             Ok(found) => found,
             Err(error) => return Placement::Elsewhere(self.refuse(below, client, &request, &error)),
         };
+        // Older releases lack the messages with which WAIT asks other shards.
         if matches!(command.id, CommandId::Wait | CommandId::Waitaof) && !all_keep_order(below.base) {
             return Placement::Elsewhere(self.refuse(below, client, &request, &unavailable(command)));
         }
-        // After a redirection, the upstream can have two nodes of one shard.
+        // A command for all shards needs the newest view. After a redirection, the upstream could otherwise
+        // send it to two nodes of one shard.
         self.follow_view(below, matches!(route, Route::All(_) | Route::Scan));
         let is_read = command.flags.contains(Flags::READONLY);
         let call =
@@ -211,76 +233,75 @@ impl Forwarding {
             below.stats_mut().forwarded_requests += 1;
             return Placement::Elsewhere(RequestStatus::Done);
         }
-        if let Some(status) = self.context(below.core_mut()).check_order(call) {
-            self.looks.allow(now.monotonic, &mut self.upstream, client);
+        if let Some(status) = self.context(below.core_mut()).answer_subscriber(call) {
             return Placement::Elsewhere(status);
         }
-        self.place_in_order(below, router, arrival, command, call)
-    }
 
-    /// Chooses the place of a request that has passed its checks, and need not wait for a connection.
-    fn place_in_order<B: Base>(
-        &mut self,
-        below: &mut Below<'_, B>,
-        router: &impl Router<B>,
-        arrival: Arrival<'_>,
-        command: &'static Command,
-        call: Call<'_>,
-    ) -> Placement {
-        let Call { client, route, request, .. } = call;
-        let is_for_transaction = self.context(below.core_mut()).is_for_transaction(&call);
-        let has_keys = !is_for_transaction && matches!(route, Route::Keys | Route::Split(_));
+        let has_keys = matches!(route, Route::Keys | Route::Split(_)) && !self.relay.is_collecting(client);
         let session = if has_keys { below.session(client) } else { None };
         let slot = session.and_then(|session| router.slot(below.base, session, command, request));
-        let is_own = slot.is_some_and(|slot| below.view().is_some_and(|view| view.owns(slot)));
-        if let Some(cause) = self.cause_to_wait(below.base, arrival, &call, is_own) {
-            return Placement::Elsewhere(self.context(below.core_mut()).pause(client, cause));
+        let facts = self.facts(below.base, arrival, &call, command, slot);
+        if let Some(wait) = waits::find(&facts) {
+            return Placement::Elsewhere(self.defer(below, client, wait));
         }
-        let ordered = self.order(below.base, &call, command);
-        let mut context = self.context(below.core_mut());
-        let status = if let Some(status) = ordered {
-            status
-        } else if is_for_transaction {
-            let status = context.run_in_transaction(call);
-            if context.relay.queued_bytes(client) as u64 > context.core.config.client_query_buffer_limit_bytes
+        match (facts.way, slot) {
+            (Way::Primaries(pipelining), Some(slot))
+                if !pipelining.is_collected() && self.can_run_here(below, router, arrival, command, slot) =>
             {
-                context.upstream.expel(context.core, client, "has a transaction that is too large");
-                return Placement::Elsewhere(RequestStatus::Blocked);
+                Placement::Here(command)
             }
-            status
-        } else if is_pubsub(command, route) {
-            return self.place_pubsub(below, command, call);
-        } else if matches!(route, Route::Here | Route::Any) {
-            // Such a command can block, close the connection or change it. So all earlier replies come first.
-            if context.upstream.clients().owes_replies(client) {
-                return Placement::Elsewhere(context.pause(client, PauseCause::Replies));
-            }
-            if command.id == CommandId::Reset {
-                context.forget(client);
-            }
-            return Placement::Here(command);
-        } else {
-            match self.keep_order(below, &call, slot, is_own) {
-                Some(status) => status,
-                None if slot.is_some_and(|slot| self.is_local(below, router, arrival, command, slot)) => {
-                    return Placement::Here(command);
-                }
-                None => self.send(below.base, call, slot),
-            }
-        };
-        below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
-        if status != RequestStatus::Deferred && matches!(command.id, CommandId::Eval | CommandId::EvalRo) {
-            keep_script(below.base, request.argument(1));
+            (way, _) => self.pass_on(below, call, command, way, slot),
         }
-        if !is_for_transaction && status != RequestStatus::Deferred {
-            self.follow_script_command(below, command, &request);
+    }
+
+    /// Gives a request that need not wait to its part. `slot` is that of its first key.
+    fn pass_on(
+        &mut self,
+        below: &mut Below<'_, impl Base + ?Sized>,
+        call: Call<'_>,
+        command: &'static Command,
+        way: Way,
+        slot: Option<u16>,
+    ) -> Placement {
+        let Call { client, request, .. } = call;
+        let status = match (way, slot) {
+            (Way::Publish | Way::Channels, _) => return self.take_pubsub(below, command, call),
+            (Way::Local, _) => {
+                if command.id == CommandId::Reset {
+                    self.context(below.core_mut()).forget(client);
+                }
+                return Placement::Here(command);
+            }
+            (Way::Span(kind), _) => self.begin_span(below.core_mut(), &call, command, kind),
+            (Way::Transaction, _) => {
+                self.avoid_trial_after_watch(below.base, &call, command);
+                let status = self.context(below.core_mut()).run_in_transaction(call);
+                if self.relay.queued_bytes(client) as u64 > below.config().client_query_buffer_limit_bytes {
+                    self.upstream.expel(below.core_mut(), client, "has a transaction that is too large");
+                    return Placement::Elsewhere(RequestStatus::Blocked);
+                }
+                status
+            }
+            (Way::Primaries(pipelining), Some(slot)) if pipelining.is_collected() => {
+                self.collect(below.core(), &call, command, slot)
+            }
+            (Way::Primaries(_), _) => self.send(below.base, call, slot),
+        };
+        // The relay defers a request itself if the connection to its node is full.
+        if status != RequestStatus::Deferred {
+            below.stats_mut().forwarded_requests += 1;
+            if matches!(command.id, CommandId::Eval | CommandId::EvalRo) {
+                keep_script(below.base, request.argument(1));
+            }
+            if way != Way::Transaction {
+                self.follow_script_command(below, command, &request);
+            }
         }
         Placement::Elsewhere(status)
     }
 
-    /// The relay sends SCRIPT LOAD and SCRIPT FLUSH only to the owners of slots. But other nodes keep the
-    /// scripts that they have coordinated, and a loaded script must last as long as the connection of its
-    /// client.
+    /// Applies SCRIPT LOAD and SCRIPT FLUSH at nodes without slots, which the relay leaves out. These nodes
+    /// have scripts too: those that they have coordinated, and those that their own clients have loaded.
     fn follow_script_command(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -311,8 +332,9 @@ impl Forwarding {
         }
     }
 
-    /// Gives the relay a request outside of a transaction. `slot` is that of all its keys.
+    /// Gives the relay a request outside of a transaction. `slot` is that of its first key.
     fn send(&mut self, base: &mut (impl Base + ?Sized), call: Call<'_>, slot: Option<u16>) -> RequestStatus {
+        // The cursor of SCAN names a slot, whose owner gets the request as CLUSTERSCAN.
         let is_by_slots = call.route == Route::Scan && !has_older_nodes(base);
         let cursor = is_by_slots.then(|| SlotCursor::parse(call.request.argument(1))).flatten();
         let may_lack_script = self.may_lack_script(base, &call, slot);
@@ -330,7 +352,10 @@ impl Forwarding {
             }
             (None, None) => context.run_by_route(call),
         };
-        if may_lack_script || call.command.is_some_and(|command| can_return(base, command, &call.request)) {
+        // The primary may return such a script without running it. No later request may pass it meanwhile.
+        if may_lack_script
+            || call.command.is_some_and(|command| is_unpredictable_script(base, command, &call.request))
+        {
             self.upstream.client_mut(call.client).wait_for_replies();
         }
         status
@@ -374,8 +399,9 @@ impl Forwarding {
         Ok((command, route, restriction))
     }
 
-    /// Whether this node can run a request on keys at once.
-    fn is_local<B: Base>(
+    /// Whether this node can run a request on keys at once. Otherwise the relay sends it, even if that is to
+    /// the ordinary port of this node.
+    fn can_run_here<B: Base>(
         &mut self,
         below: &Below<'_, B>,
         router: &impl Router<B>,
@@ -390,8 +416,8 @@ impl Forwarding {
             return false;
         }
         let Some(session) = below.session(client) else { return false };
-        // A reply in the queue would escape the hold if this node lost its lead meanwhile.
-        // A script can be suspended.
+        // Behind open requests, the reply waits in the queue. A durable shard could not hold it back there if
+        // this node lost its lead. And only a data command is sure to have its reply at once.
         let can_be_queued =
             !is_holding && !below.is_durable() && shoal_commands::handler(command.id).is_some();
         (can_be_queued || !self.upstream.clients().owes_replies(client))

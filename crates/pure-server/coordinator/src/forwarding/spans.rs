@@ -5,7 +5,7 @@
 //! for it. Only further scripts on the same keys can join it.
 
 use super::older_nodes::{all_keep_order, has_older_nodes};
-use super::sequence::can_return;
+use super::sequence::is_unpredictable_script;
 use super::{Forwarding, Pipeline, looks};
 use crate::requests::has_one_key;
 use crate::surroundings::{Base, Below};
@@ -356,32 +356,26 @@ impl Forwarding {
             .for_each(|orders| orders[0].lacks_script = verdict == MISSING_SCRIPT);
     }
 
-    /// Passes a request outside of a transaction to the coordinator, if it needs several shards.
-    pub(super) fn order(
-        &mut self,
-        base: &mut (impl Base + ?Sized),
+    /// Returns `None` unless a request outside of a transaction needs several shards.
+    pub(super) fn kind_of_span(
+        &self,
+        base: &(impl Base + ?Sized),
         call: &Call<'_>,
         command: &'static Command,
-    ) -> Option<RequestStatus> {
-        let Call { now, client, route, request, .. } = *call;
-        if command.has(Properties::SCRIPT) {
-            self.claim_watched_script(base, client, command, &request);
+    ) -> Option<OrderKind> {
+        let Call { client, route, request, .. } = *call;
+        if self.relay.is_collecting(client) {
+            return None;
         }
-        if let Some(kind) = kind_for_all_shards(base, command)
-            && !self.relay.is_collecting(client)
-        {
-            self.order_request(now, base.core_mut(), client, kind, command, &request);
-            return Some(RequestStatus::Done);
+        if let Some(kind) = kind_for_all_shards(base, command) {
+            return Some(kind);
         }
         let is_watch = command.id == CommandId::Watch;
-        if !is_watch && !matches!(route, Route::Keys | Route::Waiting | Route::Split(_)) {
+        let has_keys = matches!(route, Route::Keys | Route::Waiting | Route::Split(_));
+        if !is_watch && (!has_keys || has_one_key(command, &request)) {
             return None;
         }
-        let context = self.context(base.core_mut());
-        if context.relay.is_collecting(client) || !is_watch && has_one_key(command, &request) {
-            return None;
-        }
-        let mut slot = if is_watch { context.relay.watched_home(client) } else { None };
+        let mut slot = if is_watch { self.relay.watched_home(client) } else { None };
         let mut is_split = reads_other_keys(command, &request);
         keys::for_each(command, &request, |key| {
             let own = usize::from(key_slot(key));
@@ -390,13 +384,23 @@ impl Forwarding {
         if !is_split || matches!(route, Route::Split(_)) && self.splits(base, client) {
             return None;
         }
-        if is_watch {
-            self.relay.keep_for_owner(client);
-            self.spans.watchers.insert(client);
+        Some(if is_watch { OrderKind::Watch } else { OrderKind::Command })
+    }
+
+    /// Passes a request to the coordinator. `kind` is that of [`Forwarding::kind_of_span`].
+    pub(super) fn begin_span(
+        &mut self,
+        core: &mut ClientCore,
+        call: &Call<'_>,
+        command: &'static Command,
+        kind: OrderKind,
+    ) -> RequestStatus {
+        if kind == OrderKind::Watch {
+            self.relay.keep_for_owner(call.client);
+            self.spans.watchers.insert(call.client);
         }
-        let kind = if is_watch { OrderKind::Watch } else { OrderKind::Command };
-        self.order_request(now, base.core_mut(), client, kind, command, &request);
-        Some(RequestStatus::Done)
+        self.order_request(call.now, core, call.client, kind, command, &call.request);
+        RequestStatus::Done
     }
 
     /// The slots that the first waiting script of a client declares, if a further one can join it.
@@ -449,17 +453,16 @@ impl Forwarding {
 
     /// After WATCH, a transaction that a primary has refused cannot be repeated as a span, because EXEC ends
     /// the watch. So its scripts get no trial.
-    fn claim_watched_script(
+    pub(super) fn avoid_trial_after_watch(
         &mut self,
-        base: &mut (impl Base + ?Sized),
-        client: Handle,
+        base: &(impl Base + ?Sized),
+        call: &Call<'_>,
         command: &Command,
-        request: &Request<'_>,
     ) {
-        let context = self.context(base.core_mut());
-        let is_watched = context.relay.watched_home(client).is_some() && context.relay.is_collecting(client);
-        if is_watched && can_return(base, command, request) && !has_older_nodes(base) {
-            self.relay.keep_for_owner(client);
+        let is_watched =
+            self.relay.watched_home(call.client).is_some() && self.relay.is_collecting(call.client);
+        if is_watched && is_unpredictable_script(base, command, &call.request) && !has_older_nodes(base) {
+            self.relay.keep_for_owner(call.client);
         }
     }
 

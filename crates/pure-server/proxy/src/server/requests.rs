@@ -23,8 +23,8 @@ impl ProxyServer {
         if self.memory.is_busy(&self.core, &self.upstream, client, &self.clients[index].load, 1) {
             return self.relay().pause(client, PauseCause::Client);
         }
-        if let Some(status) = self.relay().await_confirmation(client) {
-            return status;
+        if self.relay.is_changing_subscriptions(client) {
+            return self.relay().pause(client, PauseCause::Replies);
         }
         if self.clients[index].raw.is_some() {
             return self.run_raw(now, client, request);
@@ -47,8 +47,11 @@ impl ProxyServer {
         if route != Route::Here && self.memory.refuses(now.monotonic) {
             return self.relay().refuse_request(now, client, &request, &NO_MEMORY);
         }
-        if let Some(status) = self.relay().check_order(call) {
+        if let Some(status) = self.relay().answer_subscriber(call) {
             return status;
+        }
+        if self.relay().needs_all_replies(&call) {
+            return self.relay().pause(client, PauseCause::Replies);
         }
         let is_for_transaction = self.relay().is_for_transaction(&call);
         if let (Some(command), Rules::Full(_)) = (command, &self.rules) {

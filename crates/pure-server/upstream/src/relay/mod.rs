@@ -1,8 +1,8 @@
 //! Makes several servers look like one: splits requests, and carries transactions and subscriptions.
 //!
 //! ```text
-//!  owner: command, rights ──▶ await_confirmation, check_order ──┬─▶ run_in_transaction ─┬─▶ Upstream
-//!                                                               └─▶ run_by_route ───────┘
+//!  owner: command, rights ──▶ answer_subscriber, needs_all_replies ──┬─▶ run_in_transaction ─┬─▶ Upstream
+//!                                                                    └─▶ run_by_route ───────┘
 //! ```
 //!
 //! The owner runs the commands of [`Route::Here`] itself.
@@ -87,6 +87,13 @@ impl Relay {
 
     pub fn is_subscriber(&self, client: Handle) -> bool {
         self.subscriptions.has(client)
+    }
+
+    /// Whether the next request of a client must wait for the confirmations of the last one, with
+    /// [`PauseCause::Replies`].
+    #[inline]
+    pub fn is_changing_subscriptions(&self, client: Handle) -> bool {
+        self.subscriptions.is_changing(client)
     }
 
     pub fn has_transaction(&self, client: Handle) -> bool {
@@ -300,22 +307,18 @@ impl RelayContext<'_> {
 
 /// Requests.
 impl RelayContext<'_> {
-    /// Lets the next request of a client wait for the confirmations of the last one.
+    /// Answers or refuses a request that a subscriber cannot run in the usual way. Returns `None` for all
+    /// other requests.
     #[inline]
-    pub fn await_confirmation(&mut self, client: Handle) -> Option<RequestStatus> {
-        self.relay.subscriptions.is_changing(client).then(|| self.pause(client, PauseCause::Replies))
+    pub fn answer_subscriber(&mut self, call: Call<'_>) -> Option<RequestStatus> {
+        if self.relay.is_subscriber(call.client) { self.check_subscriber(call) } else { None }
     }
 
-    /// Checks a request against the earlier ones of its client.
-    /// Returns its status if it must wait or already has its reply.
+    /// Whether a request must wait for the open ones of its client, with [`PauseCause::Replies`].
+    /// The owner must ask this for each request, because it also notices that the client has all its replies.
     #[inline]
-    pub fn check_order(&mut self, call: Call<'_>) -> Option<RequestStatus> {
-        let Call { client, route, .. } = call;
-        if self.relay.is_subscriber(client)
-            && let Some(status) = self.check_subscriber(call)
-        {
-            return Some(status);
-        }
+    pub fn needs_all_replies(&mut self, call: &Call<'_>) -> bool {
+        let Call { client, route, .. } = *call;
         let has_transaction = self.relay.has_transaction(client);
         let changes_link =
             if has_transaction { !self.relay.is_collecting(client) } else { route.needs_own_link() };
@@ -324,7 +327,6 @@ impl RelayContext<'_> {
         // It would also get the new database or protocol.
         let changes_session = matches!(call.id(), Some(CommandId::Select | CommandId::Hello));
         self.must_wait(client, changes_link || is_for_all || changes_session)
-            .then(|| self.pause(client, PauseCause::Replies))
     }
 
     /// Whether a request on keys can go to [`RelayContext::run_at`] without any other check of the relay.
