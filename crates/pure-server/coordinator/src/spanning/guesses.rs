@@ -3,6 +3,8 @@
 //! A script needs no reply that it drops, and gets a guess for one that has been the same many times. The
 //! call then leaves later, with others. If the real reply is an error or differs, the attempt is repeated
 //! without guesses for this site. Nothing was committed until then.
+//!
+//! This halves the round trips of a typical script. `docs/development/spanning.md` has the measurement.
 
 use shoal_protocol::{CommandId, Request};
 use shoal_script_store::ScriptName;

@@ -13,6 +13,8 @@ mod failover_pause;
 mod fences;
 #[cfg(test)]
 mod forwarding_tests;
+#[cfg(test)]
+mod guess_tests;
 mod handovers;
 mod healing;
 mod leaving;
