@@ -6,8 +6,8 @@
 
 use shoal_protocol::SlotRanges;
 use shoal_spanning::{
-    Answer, Attempt, Call, Changes, Claim, Connection, Failure, Ledger, Message, Participant, Peer, Progress,
-    Recovery, Refusal, Rule, SlotCommand, SpanId, Target, Verb,
+    Answer, Attempt, Call, Changes, Connection, Failure, Ledger, LockRequest, Message, Participant, Peer,
+    Progress, Recovery, Refusal, Rule, SlotCommand, SpanId, Target, Verb,
 };
 use shoal_state_machine::Monotonic;
 use stateright::{Checker, Model, Property};
@@ -386,7 +386,7 @@ impl State {
         let Some(message) = link.requests.pop_front().flatten() else {
             return participant.end_connection(span as Connection);
         };
-        if let Verb::Lock(Claim { need, slots, waits: true }) = &message.verb
+        if let Verb::Lock(LockRequest { need, slots, waits: true }) = &message.verb
             && participant.must_wait(span as Connection, *need, slots.clone())
         {
             link.is_waiting = true;
@@ -421,8 +421,8 @@ impl State {
         let participant = &mut self.nodes[node].participant;
         let (id, connection) = (*id, id.number as Connection);
         match verb {
-            Verb::Lock(claim) if claim.slots.iter().all(owns) => {
-                participant.lock(NOW, connection, id, claim, || ())?;
+            Verb::Lock(lock) if lock.slots.iter().all(owns) => {
+                participant.lock(NOW, connection, id, lock, || ())?;
             }
             Verb::Run(steps) => {
                 for step in steps {

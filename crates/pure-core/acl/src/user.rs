@@ -207,12 +207,12 @@ impl User {
     pub fn describe(&self) -> Vec<u8> {
         let mut rules: Vec<Vec<u8>> = self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords.iter().map(|password| format!("#{}", password.digits()).into_bytes()));
-        rules.extend(self.rights());
+        rules.extend(self.permissions());
         rules.join(b" ".as_slice())
     }
 
     /// The rules for commands, keys, channels and databases. [`User::apply`] accepts each of them.
-    pub fn rights(&self) -> Vec<Vec<u8>> {
+    pub fn permissions(&self) -> Vec<Vec<u8>> {
         let mut rules = self.root.rules();
         rules.extend(self.selectors.iter().map(|selector| {
             let rules: Vec<Vec<u8>> = selector.rules().into_iter().map(quote_in_selector).collect();

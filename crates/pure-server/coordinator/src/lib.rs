@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  forwarding port ─▶ Forwarding ─┬─▶ the primary of the request's slot
-//!                                 └─▶ CrossShardOrder ─▶ Spanning ─▶ several shards
-//!  ordinary port ───────────────────▶ CrossShardOrder ───┘
+//!                                 └─▶ Operation ─▶ Spanning ─▶ several shards
+//!  ordinary port ───────────────────▶ Operation ───┘
 //! ```
 //!
 //! The crate does not know `shoal-node`. It sees its node through the traits [`Base`], [`Host`], [`Router`]
@@ -15,7 +15,7 @@ mod spanning;
 mod surroundings;
 
 pub use forwarding::{
-    Arrival, CrossShardOrder, Forwarding, Majority, OrderKind, Origin, Placement, Question, SCRIPTS_MAX,
+    Arrival, Forwarding, Majority, Operation, OperationKind, Origin, Placement, Question, SCRIPTS_MAX,
     ShippedResults, all_keep_order, endpoint,
 };
 pub use requests::{database_named, has_one_key, login, selected_by};

@@ -43,7 +43,7 @@ pub(crate) struct NodeContext<'a> {
     pub node: &'a mut Node,
     /// The session of the client. It is not in the table of clients while its command runs.
     pub session: &'a mut Session,
-    /// The client's place in the table.
+    /// The client's index in the table.
     pub handle: Handle,
     pub host: &'a mut dyn Host,
     /// The time when the command began.

@@ -49,7 +49,7 @@ pub(crate) struct Reading {
 /// A running or finished measurement.
 #[derive(Debug)]
 pub(crate) struct HotKeys {
-    pub order: HotKeysOptions,
+    pub options: HotKeysOptions,
     pub start: Reading,
     pub end: Option<Reading>,
     /// The cost of all commands with keys, of those in the chosen slots, and of the ranked ones among these.
@@ -59,9 +59,9 @@ pub(crate) struct HotKeys {
 }
 
 impl HotKeys {
-    pub fn new(order: HotKeysOptions, start: Reading) -> Self {
+    pub fn new(options: HotKeysOptions, start: Reading) -> Self {
         let (all, chosen, sampled) = Default::default();
-        Self { order, start, end: None, all, chosen, sampled }
+        Self { options, start, end: None, all, chosen, sampled }
     }
 
     pub fn is_running(&self) -> bool {
@@ -71,17 +71,17 @@ impl HotKeys {
     /// Whether the measurement has run for its duration, and must be stopped.
     pub fn is_due(&self, now: Now) -> bool {
         let has_passed = |duration_ms| now.monotonic.ms_since(self.start.now.monotonic) >= duration_ms;
-        self.is_running() && self.order.duration_ms.is_some_and(has_passed)
+        self.is_running() && self.options.duration_ms.is_some_and(has_passed)
     }
 
     /// Adds a command to the sums. Returns whether its keys must be ranked.
     pub fn count(&mut self, cost: Cost, slot: Option<u16>, rng: &mut Rng) -> bool {
         self.all += cost;
-        if self.order.slots.as_ref().is_some_and(|slots| !slot.is_some_and(|slot| slots.contains(slot))) {
+        if self.options.slots.as_ref().is_some_and(|slots| !slot.is_some_and(|slot| slots.contains(slot))) {
             return false;
         }
         self.chosen += cost;
-        let is_sampled = rng.chance(1, self.order.sample_ratio);
+        let is_sampled = rng.chance(1, self.options.sample_ratio);
         if is_sampled {
             self.sampled += cost;
         }
@@ -91,14 +91,14 @@ impl HotKeys {
     /// Gives a key its part of the cost of a command with this number of keys.
     pub fn rank(&mut self, hasher: Hasher, key: &[u8], cost: Cost, key_count: u64) {
         let hash = hasher.hash(key);
-        let HotKeysOptions { by_cpu, by_network, .. } = &mut self.order;
+        let HotKeysOptions { by_cpu, by_network, .. } = &mut self.options;
         by_cpu.iter_mut().for_each(|ranking| ranking.add(hash, key, cost.cpu_us / key_count));
         by_network.iter_mut().for_each(|ranking| ranking.add(hash, key, cost.network_bytes / key_count));
     }
 }
 
-/// Finds the keys with the greatest sums in fixed memory. A key without a place takes credit from the weakest
-/// candidate of its group, and replaces it when none is left. The sums are never too high.
+/// Finds the keys with the greatest sums in fixed memory. A key without an entry takes credit from the
+/// weakest candidate of its group, and replaces it when none is left. The sums are never too high.
 ///
 /// Source: Misra and Gries, "Finding repeated elements" (1982), with weights.
 #[derive(Debug)]
@@ -106,10 +106,10 @@ pub(crate) struct Ranking(Box<[Candidate]>);
 
 #[derive(Clone, Debug, Default)]
 struct Candidate {
-    /// `None` for a free place.
+    /// `None` for a free entry.
     hash: Option<u64>,
     key: Vec<u8>,
-    /// The sum since the key has its place.
+    /// The sum since the key has its entry.
     sum: u64,
     credit: u64,
 }

@@ -41,7 +41,7 @@ pub use host::{
     Action, AofHealth, AppendOnlyFiles, Backlog, BusTraffic, CertificateInfo, ClusterAnswer, ClusterBus,
     Configuration, Crash, Host, LinkBuffer, LogLevel, NodeLink, Pages, Process, ProcessStats, Remote,
     RemoteFailure, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile, SnapshotProgress,
-    SnapshotReport, SnapshotStart, SnapshotTarget, Snapshots, Spool, SpoolOrder,
+    SnapshotReport, SnapshotStart, SnapshotTarget, Snapshots, Spool, SpoolRequest,
 };
 pub use node::{Node, NodeSettings};
 pub use persistence::{FileRefusal, SET_ASIDE_SUFFIX};

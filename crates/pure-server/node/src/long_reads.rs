@@ -6,8 +6,8 @@
 //!                                               ▲ the next slice, when little is left before it
 //! ```
 //!
-//! So a reply keeps its place, later commands of the client run at once, and a client that does not read gets
-//! no further slices.
+//! So a reply keeps its position, later commands of the client run at once, and a client that does not read
+//! gets no further slices.
 //!
 //! Changes leave old values to a read. If these exceed the limits of its client, the read hurries: it writes
 //! the whole rest, and frees them. So the limits disconnect a client only for the size of its replies, as in

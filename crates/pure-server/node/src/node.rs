@@ -81,7 +81,7 @@ impl Node {
         self.replication.is_replica()
     }
 
-    /// Whether this node has the data of its primary, and has its place in a durable shard.
+    /// Whether this node has the data of its primary, and has its role in a durable shard.
     pub fn is_synchronized(&self) -> bool {
         self.replication.is_settled(self.config())
     }

@@ -34,19 +34,19 @@ pub(crate) fn prefetch_first_keys<'a>(
     clients: impl Iterator<Item = (Handle, &'a RequestReader)>,
 ) {
     let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
-    let mut places = requests.iter_mut();
+    let mut entries = requests.iter_mut();
     let mut database = None;
     for (handle, reader) in clients {
         let Some(session) = base.session(handle) else { continue };
         if *database.get_or_insert(session.database) == session.database {
             reader.upcoming(1, |words| {
-                if let Some(place) = places.next() {
-                    *place = words;
+                if let Some(entry) = entries.next() {
+                    *entry = words;
                 }
             });
         }
     }
-    let count = PREFETCHED_REQUESTS - places.len();
+    let count = PREFETCHED_REQUESTS - entries.len();
     if let Some(database) = database {
         prefetch_and_count(base, database, None, &requests[..count]);
     }
@@ -75,8 +75,8 @@ fn look_ahead<'r, 'a>(
     let runs_scripts = session.last_command.is_some_and(|command| command.has(Properties::SCRIPT));
     let mut count = 0;
     reader.upcoming(requests.len(), |words| {
-        if let Some(place) = requests.get_mut(count) {
-            *place = if runs_scripts { [words[2], &[], &[]] } else { words };
+        if let Some(entry) = requests.get_mut(count) {
+            *entry = if runs_scripts { [words[2], &[], &[]] } else { words };
             count += 1;
         }
     });

@@ -178,7 +178,7 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
         && command.subcommand_count == 0
         && !command.flags.contains(Flags::BLOCKING)
         && !command.has(Properties::FLUSH)
-        // Rights and slots concern keys that these commands do not name.
+        // Permissions and slots concern keys that these commands do not name.
         && !command.has(Properties::LABELLED)
         && !command.has(Properties::INDEXED)
         && command.parent != Some(CommandId::FtShard)

@@ -71,7 +71,7 @@ impl Service for Node {
         }
         if self.eviction.is_full() {
             let housekeeping = self.housekeeping();
-            self.eviction.look_for_room(&mut self.base.below(now, host), &housekeeping);
+            self.eviction.seek_room(&mut self.base.below(now, host), &housekeeping);
         }
         self.compress_excess(now, host, Extent::Slice);
         self.coordinate(now, host);
@@ -722,7 +722,7 @@ impl Node {
 
     fn tick(&mut self, now: Now, host: &mut dyn Host) {
         self.cron.sample(&mut self.base.below(now, host), &mut self.eviction);
-        self.look_after_clients(now, host);
+        self.tend_clients(now, host);
         self.indexer.tick(&mut self.base.below(now, host));
         if let Some(spanning) = &mut self.spanning {
             self.base.end_silent_branches(now);
@@ -753,7 +753,7 @@ impl Node {
         if self.shutdown.is_asked() {
             self.scripts.give_way_to_shutdown();
         }
-        self.look_after_clients(now, host);
+        self.tend_clients(now, host);
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
             shutdown.tick(below, persistence, replication, cluster);
             cluster.report(below, replication);
@@ -762,7 +762,7 @@ impl Node {
 
     /// Closes idle and slow clients, and flushes the append-only file. Even a flush without data reports the
     /// finished syncs, for which the clients of WAITAOF wait.
-    fn look_after_clients(&mut self, now: Now, host: &mut dyn Host) {
+    fn tend_clients(&mut self, now: Now, host: &mut dyn Host) {
         self.base.core_mut().close_idle_clients(now);
         self.base.core_mut().check_output_limits(now, host);
         self.flush_aof(host);

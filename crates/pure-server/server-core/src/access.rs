@@ -14,7 +14,7 @@ use shoal_protocol::{Command, ErrorReply, Outcome, Request, errors, keys};
 use shoal_state_machine::Now;
 
 /// Whether a session belongs to this server itself or to its primary. Such a session has all permissions.
-fn has_all_rights(session: &Session) -> bool {
+fn has_all_permissions(session: &Session) -> bool {
     session.is_internal || !matches!(session.kind, ClientKind::Normal | ClientKind::Replica)
 }
 
@@ -58,7 +58,8 @@ impl ClientCore {
     /// Whether no request of a client needs a check of its permissions.
     #[inline]
     pub fn is_unrestricted(&self, session: &Session) -> bool {
-        (self.users.is_unrestricted(session.user) || has_all_rights(session)) && session.restriction.is_none()
+        (self.users.is_unrestricted(session.user) || has_all_permissions(session))
+            && session.restriction.is_none()
     }
 
     /// Checks whether the user of a client allows a request. Records a refusal.
@@ -66,7 +67,7 @@ impl ClientCore {
     /// # Errors
     /// The error for the client.
     #[inline]
-    pub fn check_rights(
+    pub fn check_permissions(
         &mut self,
         now: Now,
         session: &Session,
@@ -239,7 +240,7 @@ impl ClientCore {
         let clients: Vec<(Handle, UserId)> = self
             .clients
             .iter()
-            .filter(|(_, session)| !has_all_rights(session))
+            .filter(|(_, session)| !has_all_permissions(session))
             .map(|(handle, session)| (handle, session.user))
             .collect();
         let mut changed = Vec::new();
@@ -272,7 +273,7 @@ impl ClientCore {
         may_lose_channels: impl Fn(UserId) -> bool,
     ) {
         let must_leave = |users: &Users, session: &Session| {
-            !has_all_rights(session)
+            !has_all_permissions(session)
                 && (removed.contains(&session.user)
                     || may_lose_channels(session.user) && !keeps_subscriptions(users, session))
         };

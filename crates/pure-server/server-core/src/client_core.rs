@@ -120,14 +120,15 @@ impl ClientCore {
             identity.is_forwarding = identity.local_address.ends_with(&format!(":{port}"));
         }
         self.stats.connections += 1;
-        let place = self.find_place(&identity).inspect_err(|_| self.stats.rejected_connections += 1)?;
+        let admission =
+            self.admission_for(&identity).inspect_err(|_| self.stats.rejected_connections += 1)?;
 
         let mut session = self.new_session(now, identity);
         session.is_authenticated = self.users.is_open() && !self.is_protected_from(&session.identity);
-        session.place = place;
+        session.admission = admission;
         self.log_in_by_certificate(now, &mut session);
         let handle = self.clients.insert(session);
-        if !place.is_granted() {
+        if !admission.allows_all_commands() {
             self.await_purpose(handle);
         }
         Ok(handle)
@@ -300,7 +301,7 @@ impl ClientCore {
         });
         let is_idle = |session: &Session| {
             session.kind == crate::ClientKind::Normal
-                && session.place != Admission::Link
+                && session.admission != Admission::Link
                 && !session.is_blocked
                 && session.subscriptions.is_empty()
                 && now.monotonic.ms_since(session.last_input_at) > timeout_ms

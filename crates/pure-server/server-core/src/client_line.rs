@@ -171,7 +171,7 @@ fn link_name(session: &Session) -> Option<&'static str> {
     match session.kind {
         ClientKind::Replica if session.is_monitor => None,
         ClientKind::Replica | ClientKind::Primary => Some("replication"),
-        ClientKind::Normal if session.place != crate::session::Admission::Link => None,
+        ClientKind::Normal if session.admission != crate::session::Admission::Link => None,
         ClientKind::Normal if session.name.starts_with(b"sentinel-") => Some("sentinel"),
         _ => Some("node"),
     }

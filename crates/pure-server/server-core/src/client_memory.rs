@@ -214,8 +214,8 @@ impl ClientCore {
         let mut largest = self.count_all_clients(now, own.as_mut());
         largest.sort_unstable();
         // With some room below the limit, the next eviction is not due at once.
-        let goal = limit.reduced();
-        while self.is_over_client_limit(goal) {
+        let reduced = limit.reduced();
+        while self.is_over_client_limit(reduced) {
             let Some((_, handle)) = largest.pop() else {
                 host.log(LogLevel::Warning, "Over client maxmemory after evicting all evictable clients");
                 self.client_memory.in_vain_until = Some(now.monotonic.plus_ms(RETRY_MS));
@@ -263,7 +263,7 @@ impl ClientCore {
             }
             let own_bytes = own_bytes(session);
             all_own_bytes += own_bytes as u64;
-            if session.place == Admission::Link {
+            if session.admission == Admission::Link {
                 link_bytes += own_bytes as u64;
             } else if is_evictable(session) {
                 evictable.push((if counts_data { own_bytes } else { session.memory.counted_bytes }, handle));
@@ -316,7 +316,7 @@ impl ClientMemory {
     pub(crate) fn set(&mut self, session: &mut Session, bytes: usize) {
         let before = std::mem::replace(&mut session.memory.counted_bytes, bytes);
         let data = |bytes: usize| bytes.saturating_sub(IDLE_BYTES) as u64;
-        if session.place != Admission::Link {
+        if session.admission != Admission::Link {
             self.total_bytes = (self.total_bytes + bytes as u64).saturating_sub(before as u64);
         }
         self.data_bytes = (self.data_bytes + data(bytes)).saturating_sub(data(before));
@@ -338,5 +338,5 @@ fn is_counted(session: &Session) -> bool {
 }
 
 fn is_evictable(session: &Session) -> bool {
-    session.place != Admission::Link && !session.no_evict && session.is_limited()
+    session.admission != Admission::Link && !session.no_evict && session.is_limited()
 }

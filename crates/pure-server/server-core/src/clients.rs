@@ -2,7 +2,7 @@
 
 use crate::session::{Admission, ClientKind, Close, Session};
 
-/// A connection's place in the table. It is used again after the connection has ended.
+/// A connection's index in the table. It is used again after the connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Handle(pub u32);
 
@@ -16,7 +16,7 @@ enum Entry {
 
 #[derive(Debug, Default)]
 pub struct Clients {
-    places: Vec<Entry>,
+    entries: Vec<Entry>,
     vacant: Vec<u32>,
     /// Connections that have pending output or must be closed.
     pending: Vec<Handle>,
@@ -35,37 +35,37 @@ impl Clients {
         self.limited_count
     }
 
-    pub(crate) fn assign(&mut self, session: &mut Session, place: Admission) {
-        self.limited_count -= usize::from(session.place.is_limited());
-        self.limited_count += usize::from(place.is_limited());
-        session.place = place;
+    pub(crate) fn assign(&mut self, session: &mut Session, admission: Admission) {
+        self.limited_count -= usize::from(session.admission.is_limited());
+        self.limited_count += usize::from(admission.is_limited());
+        session.admission = admission;
     }
 
     /// Adds a connection.
     pub fn insert(&mut self, mut session: Session) -> Handle {
         if session.kind != ClientKind::Normal {
-            session.place = Admission::Link;
+            session.admission = Admission::Link;
         }
-        self.limited_count += usize::from(session.place.is_limited());
+        self.limited_count += usize::from(session.admission.is_limited());
         self.count += usize::from(session.kind != ClientKind::Server);
-        let place = Entry::Present(Box::new(session));
+        let entry = Entry::Present(Box::new(session));
         match self.vacant.pop() {
             Some(index) => {
-                self.places[index as usize] = place;
+                self.entries[index as usize] = entry;
                 Handle(index)
             }
             None => {
-                self.places.push(place);
-                Handle(self.places.len() as u32 - 1)
+                self.entries.push(entry);
+                Handle(self.entries.len() as u32 - 1)
             }
         }
     }
 
     pub fn remove(&mut self, handle: Handle) -> Option<Box<Session>> {
-        let place = self.places.get_mut(handle.0 as usize)?;
-        let Entry::Present(session) = std::mem::replace(place, Entry::Vacant) else { return None };
+        let entry = self.entries.get_mut(handle.0 as usize)?;
+        let Entry::Present(session) = std::mem::replace(entry, Entry::Vacant) else { return None };
         self.count -= usize::from(session.kind != ClientKind::Server);
-        self.limited_count -= usize::from(session.place.is_limited());
+        self.limited_count -= usize::from(session.admission.is_limited());
         self.vacant.push(handle.0);
         Some(session)
     }
@@ -73,7 +73,7 @@ impl Clients {
     /// A connection, unless its command is running.
     #[inline]
     pub fn session(&self, handle: Handle) -> Option<&Session> {
-        match self.places.get(handle.0 as usize) {
+        match self.entries.get(handle.0 as usize) {
             Some(Entry::Present(session)) => Some(session),
             _ => None,
         }
@@ -82,7 +82,7 @@ impl Clients {
     /// A mutable connection, unless its command is running.
     #[inline]
     pub fn session_mut(&mut self, handle: Handle) -> Option<&mut Session> {
-        match self.places.get_mut(handle.0 as usize) {
+        match self.entries.get_mut(handle.0 as usize) {
             Some(Entry::Present(session)) => Some(session),
             _ => None,
         }
@@ -90,12 +90,12 @@ impl Clients {
 
     /// Whether a connection's command is running.
     pub fn is_running(&self, handle: Handle) -> bool {
-        matches!(self.places.get(handle.0 as usize), Some(Entry::Running))
+        matches!(self.entries.get(handle.0 as usize), Some(Entry::Running))
     }
 
     /// All connections except the one whose command is running.
     pub fn iter(&self) -> impl Iterator<Item = (Handle, &Session)> {
-        self.places.iter().enumerate().filter_map(|(index, place)| match place {
+        self.entries.iter().enumerate().filter_map(|(index, entry)| match entry {
             Entry::Present(session) => Some((Handle(index as u32), &**session)),
             _ => None,
         })
@@ -112,8 +112,8 @@ impl Clients {
 
     /// Visits all connections except the one whose command is running.
     pub fn for_each_mut(&mut self, mut visit: impl FnMut(&mut Session)) {
-        for place in &mut self.places {
-            if let Entry::Present(session) = place {
+        for entry in &mut self.entries {
+            if let Entry::Present(session) = entry {
                 visit(session);
             }
         }
@@ -122,11 +122,11 @@ impl Clients {
     /// Takes a session out while its command runs.
     #[inline]
     pub fn take(&mut self, handle: Handle) -> Option<Box<Session>> {
-        let place = self.places.get_mut(handle.0 as usize)?;
-        match std::mem::replace(place, Entry::Running) {
+        let entry = self.entries.get_mut(handle.0 as usize)?;
+        match std::mem::replace(entry, Entry::Running) {
             Entry::Present(session) => Some(session),
             other => {
-                *place = other;
+                *entry = other;
                 None
             }
         }
@@ -139,8 +139,8 @@ impl Clients {
             session.has_pending_output = true;
             self.pending.push(handle);
         }
-        if let Some(place) = self.places.get_mut(handle.0 as usize) {
-            *place = Entry::Present(session);
+        if let Some(entry) = self.entries.get_mut(handle.0 as usize) {
+            *entry = Entry::Present(session);
         }
     }
 
@@ -164,7 +164,7 @@ impl Clients {
     /// Visits the connections that have new output or must be closed.
     pub fn for_each_pending(&mut self, mut visit: impl FnMut(Handle, &mut Session)) {
         for &handle in &self.pending {
-            if let Some(Entry::Present(session)) = self.places.get_mut(handle.0 as usize) {
+            if let Some(Entry::Present(session)) = self.entries.get_mut(handle.0 as usize) {
                 visit(handle, session);
             }
         }

@@ -11,7 +11,7 @@ pub struct ConnectionContext<'a> {
     pub core: &'a mut ClientCore,
     /// The session of the client. It is not in the table of clients while its command runs.
     pub session: &'a mut Session,
-    /// The client's place in the table.
+    /// The client's index in the table.
     pub handle: Handle,
     /// The time when the command began.
     pub now: Now,

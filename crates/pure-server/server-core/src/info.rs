@@ -231,7 +231,7 @@ impl ClientCore {
         lines.field("watching_clients", all().filter(|client| !client.watches.keys.is_empty()).count());
         lines.field("total_watched_keys", waiting.watched_keys);
         let is_other = |client: &&Session| {
-            client.place.is_limited()
+            client.admission.is_limited()
                 && (client.kind != ClientKind::Normal && !client.is_monitor
                     || client.name == CONSOLE_NAME.as_bytes())
         };

@@ -103,7 +103,10 @@ impl ClientCore {
         match limits.of(class) {
             // The requests of others cause its output. So it needs a limit, like a subscriber.
             limit if session.is_monitor && limit.hard_bytes == 0 => limits.of(ClientClass::Pubsub),
-            _ if session.place == Admission::Link && class == ClientClass::Normal && !session.is_monitor => {
+            _ if session.admission == Admission::Link
+                && class == ClientClass::Normal
+                && !session.is_monitor =>
+            {
                 OF_LINKS
             }
             limit => limit,
@@ -156,7 +159,7 @@ impl ClientCore {
 
 #[inline]
 fn least_input_bytes(session: &Session) -> u64 {
-    if session.place == Admission::Link || session.choices.copy_token != 0 {
+    if session.admission == Admission::Link || session.choices.copy_token != 0 {
         LINK_BUFFER_MAX_BYTES
     } else {
         0

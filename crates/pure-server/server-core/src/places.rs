@@ -1,4 +1,4 @@
-//! The places of connections. `maxclients` limits only those of clients.
+//! A *place* is the room for one connection. `maxclients` limits only the places of clients.
 //!
 //! A new connection has not shown its purpose yet. So a full server keeps it for a moment:
 //!
@@ -80,11 +80,11 @@ impl ClientCore {
         session.name = LINK_NAME.into();
         session.user = UserId::NODE;
         session.is_authenticated = true;
-        session.place = Admission::Link;
+        session.admission = Admission::Link;
         self.clients.insert(session)
     }
 
-    pub(crate) fn find_place(&self, identity: &Identity) -> Result<Admission, ErrorReply> {
+    pub(crate) fn admission_for(&self, identity: &Identity) -> Result<Admission, ErrorReply> {
         let may_wait = self.accepts_links(identity) && identity.files_left != FilesLeft::ForData;
         if self.is_protected_from(identity) {
             let may_be_node = may_wait && !self.config.link_secrets().is_empty();
@@ -114,10 +114,10 @@ impl ClientCore {
     /// Whether `protected-mode` refuses a new connection unless it proves `cluster-secret`.
     #[inline]
     pub(crate) fn needs_secret(&self, session: &Session) -> bool {
-        session.place == Admission::Waiting && self.is_protected_from(&session.identity)
+        session.admission == Admission::Waiting && self.is_protected_from(&session.identity)
     }
 
-    /// Records a new connection whose place is not granted.
+    /// Records a new connection that has no ordinary place.
     pub(crate) fn await_purpose(&mut self, handle: Handle) {
         if self.undecided.len() >= WAITING_MAX
             && let Some(oldest) = self.undecided.pop_front()
@@ -152,7 +152,11 @@ impl ClientCore {
         if begins_link(command, request) && self.may_link(session, command) {
             self.assign(session, Admission::Link);
         }
-        if session.place.is_granted() { Ok(()) } else { self.check_without_place(session, command) }
+        if session.admission.allows_all_commands() {
+            Ok(())
+        } else {
+            self.check_without_place(session, command)
+        }
     }
 
     #[cold]
@@ -166,7 +170,7 @@ impl ClientCore {
         if self.take_free_place(session)
             || command.id == CommandId::Ping && !self.is_admitted(session)
             || command.id == CommandId::Auth
-            || session.place == Admission::Reserve && manages(command)
+            || session.admission == Admission::Reserve && manages(command)
         {
             return Ok(());
         }
@@ -181,7 +185,7 @@ impl ClientCore {
     pub(crate) fn leave_place(&mut self, handle: Handle, session: &Session) {
         self.undecided.retain(|&other| other != handle);
         let has_quit = session.last_command.is_some_and(manages);
-        let was_refused = match session.place {
+        let was_refused = match session.admission {
             Admission::Waiting => true,
             Admission::Reserve => session.close == Close::AfterReply && !has_quit,
             Admission::Client | Admission::Link => false,
@@ -191,8 +195,8 @@ impl ClientCore {
 
     fn end_wait(&mut self, handle: Handle) {
         let Some(mut session) = self.clients.take(handle) else { return };
-        let is_used =
-            session.place.is_granted() || session.place == Admission::Reserve && session.traffic.commands > 0;
+        let is_used = session.admission.allows_all_commands()
+            || session.admission == Admission::Reserve && session.traffic.commands > 0;
         if !is_used && session.close == Close::No && !self.take_free_place(&mut session) {
             let error =
                 if self.needs_secret(&session) { ErrorReply::new(PROTECTED_MODE) } else { TOO_MANY_CLIENTS };
@@ -203,7 +207,7 @@ impl ClientCore {
     }
 
     fn take_free_place(&mut self, session: &mut Session) -> bool {
-        let others = self.clients.limited_count() - usize::from(session.place.is_limited());
+        let others = self.clients.limited_count() - usize::from(session.admission.is_limited());
         let has_file = session.identity.files_left != FilesLeft::ForLinks;
         let is_free = others < self.config.maxclients as usize && has_file && !self.needs_secret(session);
         if is_free {
@@ -212,16 +216,17 @@ impl ClientCore {
         is_free
     }
 
-    fn assign(&mut self, session: &mut Session, place: Admission) {
+    fn assign(&mut self, session: &mut Session, admission: Admission) {
         self.client_memory.set(session, 0);
-        self.clients.assign(session, place);
+        self.clients.assign(session, admission);
     }
 
     fn accepts_links(&self, identity: &Identity) -> bool {
         self.has_links && !identity.is_forwarding
     }
 
-    /// Any client can choose a name. So its user also needs a right that only nodes and administrators have.
+    /// Any client can choose a name. So its user also needs a permission that only nodes and administrators
+    /// have.
     fn may_link(&self, session: &Session, command: &Command) -> bool {
         use CommandId as Id;
         let proofs: &[Id] = match command.id {
@@ -231,7 +236,7 @@ impl ClientCore {
         let allows = |id: &Id| {
             self.users.user(session.user).is_some_and(|user| user.root().commands.allows(id.row(), || None))
         };
-        session.place != Admission::Link
+        session.admission != Admission::Link
             && self.accepts_links(&session.identity)
             && self.is_admitted(session)
             && !self.needs_secret(session)

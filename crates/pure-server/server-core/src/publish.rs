@@ -38,7 +38,7 @@ impl News {
 }
 
 fn is_feed(session: &Session) -> bool {
-    session.place == Admission::Link && session.name == FEED_NAME.as_bytes()
+    session.admission == Admission::Link && session.name == FEED_NAME.as_bytes()
 }
 
 impl ClientCore {

@@ -56,7 +56,7 @@ impl ClientCore {
         request: &Request<'_>,
     ) -> Outcome {
         self.check_login(session, command.flags)?;
-        self.check_rights(now, session, command, request)?;
+        self.check_permissions(now, session, command, request)?;
         check_subscriber(session, command)
     }
 

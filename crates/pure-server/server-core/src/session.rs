@@ -44,7 +44,7 @@ pub enum Admission {
 impl Admission {
     /// Whether the connection can use all commands.
     #[inline]
-    pub fn is_granted(self) -> bool {
+    pub fn allows_all_commands(self) -> bool {
         matches!(self, Self::Client | Self::Link)
     }
 
@@ -196,7 +196,7 @@ pub struct Watches {
     pub is_broken: bool,
 }
 
-/// The place of the last write of a client.
+/// The position of the last write of a client.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LastWrite {
     /// The offset of the replication stream after the last write of this client, for WAIT.
@@ -294,7 +294,7 @@ pub struct Session {
     /// The client speaks RESP3.
     pub is_resp3: bool,
     pub is_authenticated: bool,
-    pub(crate) place: Admission,
+    pub(crate) admission: Admission,
     /// The user whose permissions the client has.
     pub user: UserId,
     /// A second user that must also allow the commands of the running transaction or script.
@@ -352,7 +352,7 @@ impl Session {
             database: 0,
             is_resp3: false,
             is_authenticated: false,
-            place: Admission::Client,
+            admission: Admission::Client,
             user: UserId::DEFAULT,
             restriction: None,
             output: OutputBuffer::new(),
@@ -383,8 +383,8 @@ impl Session {
     }
 
     #[inline]
-    pub fn place(&self) -> Admission {
-        self.place
+    pub fn admission(&self) -> Admission {
+        self.admission
     }
 
     /// Whether a script of this client is given back if it needs other shards.
@@ -424,7 +424,7 @@ impl Session {
     #[rustfmt::skip]
     pub fn is_idle(&self) -> bool {
         let Self {
-            kind, is_internal, place, subscriptions, reply_mode, close, is_asking, is_monitor,
+            kind, is_internal, admission, subscriptions, reply_mode, close, is_asking, is_monitor,
             is_stopped,
             // The node checks permissions, watches and tracking in its own tables.
             is_authenticated: _, user: _, watches: _,
@@ -441,7 +441,7 @@ impl Session {
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && subscriptions.is_empty()
             && !(*is_asking || *is_stopped || *is_monitor || *is_internal)
-            && place.is_granted()
+            && admission.allows_all_commands()
     }
 
     /// Marks the open transaction as failed, if there is one.

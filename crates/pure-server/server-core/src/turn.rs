@@ -1,4 +1,4 @@
-//! One turn of an event loop: the only place that fixes the order of its work.
+//! One turn of an event loop: the only code that fixes the order of its work.
 //!
 //! ```text
 //! receive ─▶ actions ─▶ work ─▶ transfer ─▶ commit ─▶ send ─▶ actions

@@ -22,7 +22,7 @@
 //! [`Attempt::take_messages`], and passes the answers to [`Attempt::receive`].
 
 use crate::failure::{CodedError, Failure};
-use crate::message::{Answer, Claim, Message, Need, SlotCommand, SpanId, Verb};
+use crate::message::{Answer, LockRequest, Message, Need, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
 use shoal_protocol::{ErrorReply, SlotRanges};
@@ -81,7 +81,7 @@ enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Awaited {
     Lock,
-    /// The indexes in `Attempt::replies` at which the replies belong. This file calls them *places*.
+    /// The indexes in `Attempt::replies` at which the replies belong.
     Run(Vec<usize>),
     Queue,
     Hold,
@@ -101,7 +101,7 @@ struct Branch {
     /// The size of its calls that can write, also of the unsent ones.
     write_bytes: usize,
     unsent: Unsent,
-    /// The places of the replies that follow with the commit.
+    /// The indexes of the replies that follow with the commit.
     queued: Vec<usize>,
     awaited: VecDeque<Awaited>,
 }
@@ -110,8 +110,8 @@ struct Branch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Unsent {
     steps: Vec<SlotCommand>,
-    /// The places of their replies.
-    places: Vec<usize>,
+    /// The indexes of their replies.
+    indexes: Vec<usize>,
     may_write: bool,
 }
 
@@ -180,22 +180,22 @@ impl Attempt {
         }
         let find =
             |branches: &[Branch], slot: u16| branches.iter().position(|branch| branch.slots.contains(slot));
-        let places = Vec::from_iter(calls.iter().map(|call| find(&self.branches, call.slot)));
-        let missing = calls.iter().zip(&places).filter(|(_, place)| place.is_none());
+        let known = Vec::from_iter(calls.iter().map(|call| find(&self.branches, call.slot)));
+        let missing = calls.iter().zip(&known).filter(|(_, branch)| branch.is_none());
         self.lock_on_the_way(owners, missing.map(|(call, _)| call.slot));
         let share = calls.len().div_ceil(self.branches.len().max(1));
         self.replies.reserve(calls.len());
-        for (call, place) in calls.into_iter().zip(places) {
-            if let Some(index) = place.or_else(|| find(&self.branches, call.slot)) {
+        for (call, branch) in calls.into_iter().zip(known) {
+            if let Some(index) = branch.or_else(|| find(&self.branches, call.slot)) {
                 let Branch { write_bytes, unsent, .. } = &mut self.branches[index];
                 if unsent.steps.is_empty() {
                     unsent.steps.reserve(2 * share);
-                    unsent.places.reserve(2 * share);
+                    unsent.indexes.reserve(2 * share);
                 }
                 *write_bytes += if call.may_write { call.step.size_bytes() } else { 0 };
                 unsent.may_write |= call.may_write;
                 unsent.steps.push(call.step);
-                unsent.places.push(self.replies.len());
+                unsent.indexes.push(self.replies.len());
                 self.replies.push(None);
             }
         }
@@ -218,7 +218,11 @@ impl Attempt {
             self.branches[index].slots.add(&slots);
             if !matches!(self.phase, Phase::Ended(_)) {
                 self.branches[index].stage = Stage::Locked;
-                self.send(index, Verb::Lock(Claim { need: self.need, slots, waits: false }), Awaited::Lock);
+                self.send(
+                    index,
+                    Verb::Lock(LockRequest { need: self.need, slots, waits: false }),
+                    Awaited::Lock,
+                );
             }
         }
     }
@@ -292,12 +296,12 @@ impl Attempt {
             (Awaited::Lock | Awaited::Queue | Awaited::Hold, Answer::Done)
             | (Awaited::Prepare, Answer::Prepared) => {}
             (Awaited::Prepare, Answer::Released) => branch.stage = Stage::Ended,
-            (Awaited::Run(places), Answer::Replies(replies)) if places.len() == replies.len() => {
-                places.into_iter().zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+            (Awaited::Run(indexes), Answer::Replies(replies)) if indexes.len() == replies.len() => {
+                indexes.into_iter().zip(replies).for_each(|(index, reply)| self.replies[index] = Some(reply));
             }
             (Awaited::Commit, Answer::Replies(replies)) => {
-                let places = std::mem::take(&mut branch.queued).into_iter();
-                places.zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+                let indexes = std::mem::take(&mut branch.queued).into_iter();
+                indexes.zip(replies).for_each(|(index, reply)| self.replies[index] = Some(reply));
             }
             (Awaited::Commit, Answer::Done) if self.phase == Phase::Committing => {}
             (Awaited::Commit, _) if self.phase == Phase::Committing => self.is_incomplete = true,
@@ -368,8 +372,8 @@ impl Attempt {
     /// Takes the replies for one of [`Attempt::unanswered_slots`], after [`Failure::RepliesLost`].
     pub fn add_late_replies(&mut self, slot: u16, replies: Vec<Vec<u8>>) {
         let branch = self.branches.iter_mut().find(|branch| branch.slots.contains(slot));
-        let places = branch.into_iter().flat_map(|branch| std::mem::take(&mut branch.queued));
-        places.zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+        let indexes = branch.into_iter().flat_map(|branch| std::mem::take(&mut branch.queued));
+        indexes.zip(replies).for_each(|(index, reply)| self.replies[index] = Some(reply));
         self.phase = Phase::Ended(self.replies.contains(&None).then_some(Failure::RepliesLost));
     }
 
@@ -419,9 +423,10 @@ impl Attempt {
     }
 
     fn lock(&mut self, index: usize) {
-        let claim = Claim { need: self.need, slots: self.branches[index].slots.clone(), waits: self.waits };
+        let lock =
+            LockRequest { need: self.need, slots: self.branches[index].slots.clone(), waits: self.waits };
         self.branches[index].stage = Stage::Locked;
-        self.send(index, Verb::Lock(claim), Awaited::Lock);
+        self.send(index, Verb::Lock(lock), Awaited::Lock);
         self.send_calls(index);
     }
 
@@ -431,7 +436,7 @@ impl Attempt {
 
     fn send_calls(&mut self, index: usize) {
         let branch = &mut self.branches[index];
-        let Unsent { steps, places, may_write } = std::mem::take(&mut branch.unsent);
+        let Unsent { steps, indexes, may_write } = std::mem::take(&mut branch.unsent);
         if steps.is_empty() {
             return;
         }
@@ -439,10 +444,10 @@ impl Attempt {
         branch.may_write |= may_write;
         branch.steps += steps.len();
         if is_queued {
-            branch.queued = places;
+            branch.queued = indexes;
             self.send(index, Verb::Queue(steps), Awaited::Queue);
         } else {
-            self.send(index, Verb::Run(steps), Awaited::Run(places));
+            self.send(index, Verb::Run(steps), Awaited::Run(indexes));
         }
     }
 

@@ -31,7 +31,8 @@ pub use attempt::{Attempt, Call, Owners, Peer, Progress, UNREACHABLE};
 pub use failure::{CodedError, Failure};
 pub use ledger::{Changes, Ledger, Record};
 pub use message::{
-    Answer, Claim, Connection, Memory, Message, Need, PartOf, SlotCommand, SpanId, StepKind, Verb, Wanted,
+    Answer, Connection, LockRequest, Memory, Message, Need, PartOf, SlotCommand, SpanId, StepKind, Verb,
+    Wanted,
 };
 pub use participant::{ALIVE_MS, Branch, Commit, Participant, Refusal};
 pub use recovery::{Recovery, Target};

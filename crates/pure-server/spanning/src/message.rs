@@ -111,7 +111,7 @@ pub struct Message {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Verb {
     /// LOCK, TRY or SHARE. It begins or extends a branch, and ends it if another span has one of the slots.
-    Lock(Claim),
+    Lock(LockRequest),
     /// Runs commands on private copies.
     Run(Vec<SlotCommand>),
     /// Stores commands for the commit.
@@ -172,7 +172,7 @@ pub enum Verb {
 
 /// A request to lock slots.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Claim {
+pub struct LockRequest {
     /// [`Need::Lock`], or [`Need::Share`] for a branch that only reads.
     pub need: Need,
     pub slots: SlotRanges,
@@ -205,7 +205,7 @@ impl Message {
     pub fn encode(&self, output: &mut OutputBuffer) {
         let (count, steps): (usize, &[SlotCommand]) = match &self.verb {
             Verb::Run(steps) | Verb::Queue(steps) | Verb::Coordinate(steps) => (0, steps),
-            Verb::Lock(Claim { need: Need::Lock, .. }) | Verb::Commit(_) | Verb::Ask(_) => (1, &[]),
+            Verb::Lock(LockRequest { need: Need::Lock, .. }) | Verb::Commit(_) | Verb::Ask(_) => (1, &[]),
             Verb::Yield(_) | Verb::Extend { .. } | Verb::Cover { .. } => (1, &[]),
             Verb::Lock(_) | Verb::Prepare { .. } | Verb::Decide { .. } | Verb::Time { .. } => (2, &[]),
             Verb::Observe { keys, .. } => (2 + keys.len(), &[]),
@@ -220,8 +220,8 @@ impl Message {
         let mut words = Writer::begin(output, 3 + count, steps);
         words.push(b"SPAN").push(self.verb.name().as_bytes()).id(self.id);
         match &self.verb {
-            Verb::Lock(Claim { need: Need::Lock, slots, .. }) => words.slots(slots),
-            Verb::Lock(Claim { slots, waits, .. }) => words.slots(slots).flag(*waits),
+            Verb::Lock(LockRequest { need: Need::Lock, slots, .. }) => words.slots(slots),
+            Verb::Lock(LockRequest { slots, waits, .. }) => words.slots(slots).flag(*waits),
             Verb::Prepare { steps, home } => words.number(*steps).number(*home),
             Verb::Decide { steps, others } => words.number(*steps).slots(others),
             Verb::Commit(slot) | Verb::Ask(slot) => words.number(*slot),
@@ -242,9 +242,11 @@ impl Message {
         let id = words.id()?;
         let verb = match name {
             b"LOCK" | b"TRY" => {
-                Verb::Lock(Claim { need: Need::Lock, slots: words.slots()?, waits: name == b"LOCK" })
+                Verb::Lock(LockRequest { need: Need::Lock, slots: words.slots()?, waits: name == b"LOCK" })
             }
-            b"SHARE" => Verb::Lock(Claim { need: Need::Share, slots: words.slots()?, waits: words.value()? }),
+            b"SHARE" => {
+                Verb::Lock(LockRequest { need: Need::Share, slots: words.slots()?, waits: words.value()? })
+            }
             b"RUN" => Verb::Run(words.steps()?),
             b"QUEUE" => Verb::Queue(words.steps()?),
             b"PREPARE" => Verb::Prepare { steps: words.value()?, home: words.slot()? },
@@ -288,8 +290,8 @@ impl Message {
 impl Verb {
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Lock(Claim { need: Need::Lock, waits: true, .. }) => "LOCK",
-            Self::Lock(Claim { need: Need::Lock, .. }) => "TRY",
+            Self::Lock(LockRequest { need: Need::Lock, waits: true, .. }) => "LOCK",
+            Self::Lock(LockRequest { need: Need::Lock, .. }) => "TRY",
             Self::Lock(_) => "SHARE",
             Self::Run(_) => "RUN",
             Self::Queue(_) => "QUEUE",

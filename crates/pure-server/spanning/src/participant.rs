@@ -18,7 +18,7 @@
 //! branches and decisions are in the [`Ledger`], which belongs to the shard and so survives a failover.
 
 use crate::ledger::{Changes, Ledger, Record};
-use crate::message::{Claim, Connection, Need, SlotCommand, SpanId};
+use crate::message::{Connection, LockRequest, Need, SlotCommand, SpanId};
 use crate::recovery::Recovery;
 use crate::reservations::Reservations;
 use crate::rule::Rule;
@@ -44,7 +44,7 @@ pub(crate) const CHANGES_MAX_BYTES: usize = 384 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Locked,
-    /// A blocked client has the first right to one of the slots.
+    /// A blocked client has priority for one of the slots.
     Reserved,
     /// The branch has ended, or has missed a message.
     Lost,
@@ -188,10 +188,10 @@ impl<W> Participant<W> {
         now: Monotonic,
         connection: Connection,
         id: SpanId,
-        claim: &Claim,
+        lock: &LockRequest,
         begin: impl FnOnce() -> W,
     ) -> Result<(), Refusal> {
-        let Claim { need, slots, waits } = claim;
+        let LockRequest { need, slots, waits } = lock;
         let old = self.branches.remove(&id);
         self.has_room |= old.is_some();
         if !waits && !self.reservations.has(connection) && self.is_reserved(slots) {

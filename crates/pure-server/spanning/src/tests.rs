@@ -18,8 +18,8 @@ fn call(slot: u16, may_write: bool) -> Call {
     Call { slot, may_write, step: SlotCommand::new(0, ["PING"]) }
 }
 
-fn claim(need: Need, slot: u16, waits: bool) -> Claim {
-    Claim { need, slots: SlotRanges::one(slot), waits }
+fn lock(need: Need, slot: u16, waits: bool) -> LockRequest {
+    LockRequest { need, slots: SlotRanges::one(slot), waits }
 }
 
 /// The messages since the last call, as the number of the node and the verb.
@@ -55,7 +55,7 @@ fn deciding() -> Attempt {
 
 fn prepared() -> Participant<()> {
     let mut participant = Participant::default();
-    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &lock(Need::Lock, 5, true), || ()).unwrap();
     participant.branch(1, ID).unwrap().add_queued(vec![SlotCommand::new(3, ["SET", "a", ""])]).unwrap();
     assert!(participant.prepare(1, ID, 2, 105).unwrap().is_some());
     participant
@@ -131,13 +131,13 @@ fn reads_of_three_shards_need_two_rounds() {
 fn readers_share_a_slot_until_a_writer_waits() {
     let mut participant = Participant::default();
     let slot = SlotRanges::one(5);
-    assert_eq!(participant.lock(Monotonic(0), 1, ID, &claim(Need::Share, 5, false), || ()), Ok(()));
-    assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &claim(Need::Share, 5, false), || ()), Ok(()));
+    assert_eq!(participant.lock(Monotonic(0), 1, ID, &lock(Need::Share, 5, false), || ()), Ok(()));
+    assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &lock(Need::Share, 5, false), || ()), Ok(()));
     assert!(participant.must_wait(3, Need::Use, slot.clone()));
     assert!(!participant.must_wait(4, Need::Read, slot.clone()));
     assert!(participant.must_wait(4, Need::Share, slot.clone()));
     assert_eq!(
-        participant.lock(Monotonic(0), 5, THIRD, &claim(Need::Share, 5, false), || ()),
+        participant.lock(Monotonic(0), 5, THIRD, &lock(Need::Share, 5, false), || ()),
         Err(Refusal::Locked)
     );
     assert_eq!(
@@ -174,7 +174,7 @@ fn the_home_is_the_own_node_unless_another_one_has_large_changes() {
 #[test]
 fn a_working_branch_stops_only_commands_with_a_conflict() {
     let mut participant = Participant::default();
-    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &lock(Need::Lock, 5, true), || ()).unwrap();
     assert_eq!([false, true].map(|conflicts| participant.stops(5, |()| conflicts)), [false, true]);
     assert!(prepared().stops(5, |()| false) && !prepared().stops(6, |()| true));
 }
@@ -184,9 +184,9 @@ fn a_reservation_keeps_a_slot_for_one_connection_and_expires() {
     let mut participant = Participant::default();
     participant.reserve(Monotonic(0), 1, 5);
     assert!(participant.stops(5, |()| false));
-    let claim = claim(Need::Lock, 5, false);
-    assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &claim, || ()), Err(Refusal::Reserved));
-    assert_eq!(participant.lock(Monotonic(0), 1, ID, &claim, || ()), Ok(()));
+    let lock = lock(Need::Lock, 5, false);
+    assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &lock, || ()), Err(Refusal::Reserved));
+    assert_eq!(participant.lock(Monotonic(0), 1, ID, &lock, || ()), Ok(()));
     assert_eq!(
         (participant.tick(Monotonic::from_ms(499)), participant.tick(Monotonic::from_ms(500))),
         (vec![], vec![1])
@@ -197,7 +197,7 @@ fn a_reservation_keeps_a_slot_for_one_connection_and_expires() {
 fn a_stall_of_the_participant_does_not_end_held_locks() {
     let mut participant = Participant::default();
     participant.tick(Monotonic(0));
-    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, false), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &lock(Need::Lock, 5, false), || ()).unwrap();
     participant.hold(Monotonic(0), 1, ID).unwrap();
     participant.tick(Monotonic::from_ms(60_000));
     assert!(participant.has_holds());
@@ -210,12 +210,11 @@ fn a_stall_of_the_participant_does_not_end_held_locks() {
 #[test]
 fn spans_of_one_connection_end_singly_and_pass_no_waiting_request() {
     let mut participant = prepared();
-    let mut attempt =
-        |id, slot| participant.lock(Monotonic(0), 1, id, &claim(Need::Lock, slot, false), || ());
+    let mut attempt = |id, slot| participant.lock(Monotonic(0), 1, id, &lock(Need::Lock, slot, false), || ());
     assert_eq!((attempt(OTHER, 6), attempt(THIRD, 6)), (Ok(()), Err(Refusal::Locked)));
     assert!(participant.must_wait(2, Need::Use, SlotRanges::one(6)));
     participant.leave(1, OTHER);
-    let late = participant.lock(Monotonic(0), 1, THIRD, &claim(Need::Lock, 6, false), || ());
+    let late = participant.lock(Monotonic(0), 1, THIRD, &lock(Need::Lock, 6, false), || ());
     assert_eq!((late, participant.wake()), (Err(Refusal::Locked), vec![2]));
     participant.leave(2, ID);
     assert_eq!(participant.orphans().count(), 0);
@@ -235,9 +234,9 @@ fn an_id_has_one_text() {
 #[test]
 fn a_branch_that_has_missed_a_message_does_not_prepare() {
     let mut participant = Participant::default();
-    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &lock(Need::Lock, 5, true), || ()).unwrap();
     participant.tick(Monotonic(0).plus_ms(2000));
-    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 6, true), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &lock(Need::Lock, 6, true), || ()).unwrap();
     assert_eq!(participant.prepare(1, ID, 2, 105), Err(Refusal::Lost));
     assert!(participant.is_idle());
 }
@@ -250,10 +249,7 @@ fn a_promoted_replica_keeps_the_locks_and_asks_the_home() {
         .into_iter()
         .for_each(|record| replica.apply(record));
     assert_eq!(replica.ledger(), prepared().ledger());
-    assert_eq!(
-        replica.lock(Monotonic(0), 2, OTHER, &claim(Need::Lock, 5, true), || ()),
-        Err(Refusal::Locked)
-    );
+    assert_eq!(replica.lock(Monotonic(0), 2, OTHER, &lock(Need::Lock, 5, true), || ()), Err(Refusal::Locked));
     let mut recovery = replica.orphans().next().unwrap();
     assert_eq!(recovery.next(), Some((Target::OwnerOf(105), Message { id: ID, verb: Verb::Ask(105) })));
     recovery.receive(&Answer::Committed);
@@ -288,7 +284,7 @@ fn messages_survive_their_encoding() {
         words: Words::new(["GET", ""]),
     };
     for verb in [
-        Verb::Lock(Claim { need: Need::Lock, slots: SlotRanges::all(), waits: true }),
+        Verb::Lock(LockRequest { need: Need::Lock, slots: SlotRanges::all(), waits: true }),
         Verb::Run(vec![step.clone(), step.clone()]),
         Verb::Queue(vec![SlotCommand { memory: Memory::Needed, kind: StepKind::Pipelined, ..step.clone() }]),
         Verb::Coordinate(vec![step]),
@@ -301,10 +297,10 @@ fn messages_survive_their_encoding() {
         Verb::Prepare { steps: 3, home: 16383 },
         Verb::Decide { steps: 1, others: SlotRanges::default() },
         Verb::Observe { database: 1, wanted: Wanted::List, keys: vec![b"a".to_vec()] },
-        Verb::Lock(claim(Need::Share, 1, false)),
+        Verb::Lock(lock(Need::Share, 1, false)),
         Verb::Await,
         Verb::Leave,
-        Verb::Lock(claim(Need::Lock, 7, false)),
+        Verb::Lock(lock(Need::Lock, 7, false)),
         Verb::Commit(7),
     ] {
         let message = Message { id: ID, verb };
@@ -328,7 +324,7 @@ fn messages_survive_their_encoding() {
 #[test]
 fn a_branch_cannot_replace_the_record_of_its_span() {
     let mut participant = Participant::default();
-    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
+    participant.lock(Monotonic(0), 1, ID, &lock(Need::Lock, 5, true), || ()).unwrap();
     participant.branch(1, ID).unwrap().add_queued(vec![SlotCommand::new(0, ["SET", "a", ""])]).unwrap();
     participant.apply(Record::Decided { id: ID, home: 5, others: SlotRanges::one(105) });
     assert_eq!(participant.prepare(1, ID, 2, 105), Err(Refusal::Lost));

@@ -15,7 +15,7 @@ struct Waiter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum State {
     Waiting,
-    /// The request will be tried again, and keeps its place until then.
+    /// The request will be tried again, and keeps its position until then.
     Woken,
     /// The request was already woken at the last [`Waiters::drop_absent`].
     Late,
@@ -46,11 +46,11 @@ impl Waiters {
         is_taken: bool,
         reserved: &Reservations,
     ) -> bool {
-        let place = self.0.iter().position(|waiter| waiter.connection == connection);
-        let place = place.inspect(|&place| drop(self.0.remove(place))).unwrap_or(self.0.len());
-        let must_wait = is_taken || self.is_behind(place, need, &slots, reserved);
+        let position = self.0.iter().position(|waiter| waiter.connection == connection);
+        let position = position.inspect(|&position| drop(self.0.remove(position))).unwrap_or(self.0.len());
+        let must_wait = is_taken || self.is_behind(position, need, &slots, reserved);
         if must_wait {
-            self.0.insert(place, Waiter { connection, need, slots, state: State::Waiting });
+            self.0.insert(position, Waiter { connection, need, slots, state: State::Waiting });
         }
         must_wait
     }
@@ -67,14 +67,14 @@ impl Waiters {
         reserved: &Reservations,
     ) -> Vec<Connection> {
         let mut woken = Vec::new();
-        for place in 0..self.0.len() {
-            let Waiter { connection, need, slots, state } = &self.0[place];
+        for position in 0..self.0.len() {
+            let Waiter { connection, need, slots, state } = &self.0[position];
             if *state == State::Waiting
-                && !self.is_behind(place, *need, slots, reserved)
+                && !self.is_behind(position, *need, slots, reserved)
                 && !is_taken(*need, slots)
             {
                 woken.push((need.is_lock(), *connection));
-                self.0[place].state = State::Woken;
+                self.0[position].state = State::Woken;
             }
         }
         woken.sort_by_key(|&(is_lock, _)| is_lock);
@@ -94,14 +94,20 @@ impl Waiters {
         woken.for_each(|waiter| waiter.state = State::Late);
     }
 
-    /// Whether a lock must let one of the requests before this place go first.
+    /// Whether a lock must let one of the requests before this position go first.
     /// A command that waits for a reserved slot cannot, because the blocked client needs a lock.
-    pub fn is_behind(&self, place: usize, need: Need, slots: &SlotRanges, reserved: &Reservations) -> bool {
+    pub fn is_behind(
+        &self,
+        position: usize,
+        need: Need,
+        slots: &SlotRanges,
+        reserved: &Reservations,
+    ) -> bool {
         let conflicts = |earlier: &Waiter| {
             !(need.only_reads() && earlier.need.only_reads())
                 && earlier.slots.intersects(slots)
                 && (earlier.need.is_lock() || !reserved.slots().any(|slot| earlier.slots.contains(slot)))
         };
-        need.is_lock() && self.0[..place].iter().any(conflicts)
+        need.is_lock() && self.0[..position].iter().any(conflicts)
     }
 }

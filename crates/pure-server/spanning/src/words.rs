@@ -140,8 +140,8 @@ impl<'a> Writer<'a> {
     pub fn id(&mut self, id: SpanId) -> &mut Self {
         let mut text = [b'-'; 40];
         let digits = id.process.checked_ilog(16).unwrap_or(0) as usize + 1;
-        for (place, byte) in text[..digits].iter_mut().rev().enumerate() {
-            *byte = b"0123456789abcdef"[(id.process >> (4 * place)) as usize % 16];
+        for (digit, byte) in text[..digits].iter_mut().rev().enumerate() {
+            *byte = b"0123456789abcdef"[(id.process >> (4 * digit)) as usize % 16];
         }
         let mut number = itoa::Buffer::new();
         let number = number.format(id.number).as_bytes();

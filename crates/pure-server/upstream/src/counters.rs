@@ -44,7 +44,7 @@ impl Counters {
         self.ejections += 1;
     }
 
-    pub(crate) fn record_latency(&mut self, place: usize, monitor: &LatencyMonitor, duration_us: u64) {
-        self.monitors[place].record(monitor, duration_us);
+    pub(crate) fn record_latency(&mut self, index: usize, monitor: &LatencyMonitor, duration_us: u64) {
+        self.monitors[index].record(monitor, duration_us);
     }
 }

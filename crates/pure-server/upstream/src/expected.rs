@@ -28,7 +28,7 @@ pub enum Task {
     Watched,
     /// The request depends on earlier ones on its connection, and the client gets each reply.
     Bound,
-    /// A script in a transaction of its own, which limits its rights.
+    /// A script in a transaction of its own, which limits its permissions.
     /// The client gets only the result of the script.
     Restricted,
     /// A request of the proxy that may fail.

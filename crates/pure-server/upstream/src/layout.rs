@@ -152,7 +152,7 @@ impl Centres {
 pub enum View {
     /// The first and the last slot of each range, with their shard.
     Slots(Vec<(u16, u16, NamedShard)>),
-    /// Groups with their places in the configuration. The other groups keep their servers.
+    /// Groups with their indexes in the configuration. The other groups keep their servers.
     Groups { groups: Vec<(usize, NamedShard)>, sentinels: Vec<ServerAddress> },
 }
 

@@ -220,9 +220,9 @@ impl State {
         server.record_latency(duration_us);
         let monitors = &self.settings.monitors;
         let id = command.map_or(CommandId::COUNT, |command| command.id as usize);
-        for (place, monitor) in monitors.iter().enumerate().filter(|(_, monitor)| monitor.covers[id]) {
-            server.record_monitored(monitors, place, duration_us);
-            self.counters.record_latency(place, monitor, duration_us);
+        for (index, monitor) in monitors.iter().enumerate().filter(|(_, monitor)| monitor.covers[id]) {
+            server.record_monitored(monitors, index, duration_us);
+            self.counters.record_latency(index, monitor, duration_us);
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::slow_requests::SlowRequests;
 use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
-use crate::{health, link_choice, outages, questions, recalls, rights, stops, tunnels};
+use crate::{health, link_choice, outages, permissions, questions, recalls, stops, tunnels};
 use shoal_protocol::Command;
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
@@ -133,7 +133,7 @@ impl Upstream {
     #[inline]
     pub fn end_forbidden_waits(&mut self, core: &mut ClientCore, now: Now) {
         if std::mem::replace(&mut self.users_version, core.users.version()) != core.users.version() {
-            rights::end_forbidden_waits(&mut self.state, &mut self.retries, core, now);
+            permissions::end_forbidden_waits(&mut self.state, &mut self.retries, core, now);
         }
     }
 
@@ -316,7 +316,7 @@ impl Upstream {
         self.state.pool_mut().server_at(home, false)
     }
 
-    /// Gives a request its place in the order. The owner answers it, or gives it to
+    /// Gives a request its position in the order. The owner answers it, or gives it to
     /// [`crate::RelayContext::send_kept`]. All later requests of the client [could
     /// overtake](Upstream::could_overtake) it.
     #[inline]
@@ -364,7 +364,7 @@ impl Upstream {
                 .is_some_and(|server| !self.state.client(client).has_used(server))
     }
 
-    /// Gives the reply to a request its place in the order.
+    /// Gives the reply to a request its position in the order.
     /// The result, or each of its parts, must be sent, delayed or answered.
     pub fn expect(
         &mut self,
@@ -450,7 +450,7 @@ impl Upstream {
         }
     }
 
-    /// The place of a connection, or `None` if it was given up.
+    /// The index of a connection, or `None` if it was given up.
     #[inline]
     pub fn index_of(&self, link: LinkId) -> Option<usize> {
         self.state.links().index_of(link)

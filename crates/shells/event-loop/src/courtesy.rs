@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// A thread that keeps the processor for longer is not a client that has only waited for its reply.
 const SHORT_ABSENCE: Duration = Duration::from_millis(1);
-/// After a long absence, a thread keeps its place this many times as long.
+/// After a long absence, a thread keeps its processor this many times as long.
 /// So a busy neighbour takes little of its time.
 const RUN_PER_ABSENCE: u32 = 50;
 

@@ -45,7 +45,7 @@ type Program = *mut dyn Describe;
 
 /// A crash report can describe the program while this object exists.
 pub struct CrashView {
-    /// The place that [`PROGRAM`] points to.
+    /// The value that [`PROGRAM`] points to.
     _program: Box<Program>,
 }
 

@@ -13,8 +13,8 @@ const WAIT_MS: u64 = 1000;
 /// More connections end at once. The number is below the reserve of open files.
 const FAREWELLS_MAX: usize = 16;
 /// How often the connections are looked at. No event reports them.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(10);
-const READS_PER_LOOK: usize = 16;
+pub(crate) const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
+const READS_PER_DRAIN: usize = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Farewells {
@@ -38,7 +38,7 @@ impl Farewells {
     }
 
     /// Discards the input of the connections, and closes those that are over.
-    pub fn look(&mut self, now: Monotonic, buffer: &mut [u8]) {
+    pub fn drain(&mut self, now: Monotonic, buffer: &mut [u8]) {
         self.waiting.retain_mut(|(since, stream)| now.ms_since(*since) < WAIT_MS && stream.discard(buffer));
     }
 }
@@ -46,7 +46,7 @@ impl Farewells {
 impl Stream {
     /// Discards some input. Returns false if there will be no more.
     fn discard(&mut self, buffer: &mut [u8]) -> bool {
-        for _ in 0..READS_PER_LOOK {
+        for _ in 0..READS_PER_DRAIN {
             match self.read_raw(buffer) {
                 Ok(0) => return false,
                 Ok(_) => {}

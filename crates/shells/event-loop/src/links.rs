@@ -124,8 +124,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         host: &mut S::Host,
         index: usize,
     ) {
-        let Some(place) = self.opening.get_mut(index) else { return };
-        let Some(Opening { link, mut stream, address, others }) = place.take() else { return };
+        let Some(entry) = self.opening.get_mut(index) else { return };
+        let Some(Opening { link, mut stream, address, others }) = entry.take() else { return };
         let result = stream.check_connected().and_then(|()| stream.handshake());
         match &result {
             Ok(true) => {}
@@ -159,8 +159,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     /// Gives up connections to other servers that are not open yet. The service is not told.
     pub fn drop_opening(&mut self, is_dropped: impl Fn(L) -> bool) {
         self.named_links.forget(&is_dropped);
-        for place in &mut self.opening {
-            if let Some(mut opening) = place.take_if(|opening| is_dropped(opening.link)) {
+        for entry in &mut self.opening {
+            if let Some(mut opening) = entry.take_if(|opening| is_dropped(opening.link)) {
                 let _ = self.registry.deregister(opening.stream.source());
             }
         }
@@ -170,8 +170,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     /// The service has already forgotten them, so it is not told.
     pub fn drop_links(&mut self, is_dropped: impl Fn(L) -> bool) {
         self.drop_opening(&is_dropped);
-        for place in &mut self.connections {
-            if let Some(mut connection) = place.take_if(|connection| connection.link.is_some_and(&is_dropped))
+        for entry in &mut self.connections {
+            if let Some(mut connection) = entry.take_if(|connection| connection.link.is_some_and(&is_dropped))
             {
                 let _ = self.registry.deregister(connection.stream.source());
             }

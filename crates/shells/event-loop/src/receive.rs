@@ -15,7 +15,7 @@ use std::io::{self, Read};
 const READS_PER_TURN: usize = 1;
 /// A link shows its purpose within this number of commands, and then has other limits.
 const GREETING_COMMANDS: u64 = 4;
-/// The number of requests between two looks at the stopwatch, if the service does not measure them itself.
+/// The number of requests between two checks of the stopwatch, if the service does not measure them itself.
 const UNTIMED_REQUESTS: usize = 16;
 /// Reads in one turn from a connection that is in the middle of a large argument, which needs no copying.
 const LARGE_READS_PER_TURN: usize = 4;
@@ -348,7 +348,7 @@ fn run_requests<S: ClientService>(
         }
         match service.request_ended_us() {
             Some(ended_us) => slice.now_us = ended_us,
-            // Another look at the stopwatch would cost too much for each request.
+            // Another reading of the stopwatch would cost too much for each request.
             None if number % UNTIMED_REQUESTS == UNTIMED_REQUESTS - 1 => slice.now_us = host.stopwatch_us(),
             None => {}
         }

@@ -58,7 +58,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         self.accept(service, host);
         self.open_named(service, host);
         if !self.farewells.is_empty() {
-            self.farewells.look(self.clock.now().monotonic, &mut self.shared_buffer);
+            self.farewells.drain(self.clock.now().monotonic, &mut self.shared_buffer);
         }
     }
 

@@ -149,7 +149,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             turn.wake_at.map(|wake_at| wake_at.since(now) + LATENESS)
         };
         if !self.farewells.is_empty() {
-            timeout = timeout.or(Some(farewells::LOOK_INTERVAL)).min(Some(farewells::LOOK_INTERVAL));
+            timeout = timeout.or(Some(farewells::DRAIN_INTERVAL)).min(Some(farewells::DRAIN_INTERVAL));
         }
         let Some(events) = &mut self.events else { return Ok(()) };
         match self.poll.poll(events, timeout) {
@@ -264,8 +264,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         host: &mut S::Host,
         handle: Handle,
     ) {
-        let place = self.connections.get_mut(handle.0 as usize);
-        if let Some(mut connection) = place.and_then(Option::take) {
+        let entry = self.connections.get_mut(handle.0 as usize);
+        if let Some(mut connection) = entry.and_then(Option::take) {
             if connection.watched_by.is_some() {
                 self.crew.release(&mut connection);
             } else {

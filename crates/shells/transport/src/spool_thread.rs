@@ -1,7 +1,7 @@
 //! The thread that writes and reads the file of [`Spool`]. It lives as long as the file.
 
 use mio::Waker;
-use shoal_node::{Spool, SpoolOrder};
+use shoal_node::{Spool, SpoolRequest};
 use shoal_system::processors::{Work, run_as};
 use shoal_system::spool::SpoolFile;
 use std::io;
@@ -10,10 +10,10 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
 type Answer = io::Result<Vec<u8>>;
 
-/// The executor's side of the thread. The node limits the number of open orders.
+/// The executor's side of the thread. The node limits the number of open requests.
 #[derive(Debug)]
 pub struct SpoolThread {
-    channels: Option<(Sender<SpoolOrder>, Receiver<Answer>)>,
+    channels: Option<(Sender<SpoolRequest>, Receiver<Answer>)>,
     waker: Arc<Waker>,
 }
 
@@ -24,18 +24,18 @@ impl SpoolThread {
 }
 
 impl Spool for SpoolThread {
-    fn order(&mut self, order: SpoolOrder) {
+    fn submit(&mut self, request: SpoolRequest) {
         let (sender, _) = self.channels.get_or_insert_with(|| {
-            let (sender, orders) = channel();
+            let (sender, requests) = channel();
             let (answers, receiver) = channel();
             let waker = Arc::clone(&self.waker);
-            // Without a thread, the channels are closed, and each order fails.
+            // Without a thread, the channels are closed, and each request fails.
             let _ = std::thread::Builder::new()
                 .name("spool".to_owned())
-                .spawn(move || serve(&orders, &answers, &waker));
+                .spawn(move || serve(&requests, &answers, &waker));
             (sender, receiver)
         });
-        let _ = sender.send(order);
+        let _ = sender.send(request);
     }
 
     fn next_answer(&mut self) -> Option<Result<Vec<u8>, String>> {
@@ -51,21 +51,21 @@ impl Spool for SpoolThread {
     }
 }
 
-fn serve(orders: &Receiver<SpoolOrder>, answers: &Sender<Answer>, waker: &Waker) {
+fn serve(requests: &Receiver<SpoolRequest>, answers: &Sender<Answer>, waker: &Waker) {
     run_as(Work::Background);
     let mut file = SpoolFile::create();
     let mut has_failed = false;
-    for order in orders {
-        let answer = match (&mut file, order) {
+    for request in requests {
+        let answer = match (&mut file, request) {
             (Err(error), _) => Err(io::Error::other(error.to_string())),
             // A later write could extend a file that a failed sync has emptied.
-            (Ok(_), SpoolOrder::Write { .. }) if has_failed => {
+            (Ok(_), SpoolRequest::Write { .. }) if has_failed => {
                 Err(io::Error::other("an earlier write has failed"))
             }
-            (Ok(file), SpoolOrder::Write { position, bytes }) => {
+            (Ok(file), SpoolRequest::Write { position, bytes }) => {
                 file.write_at(position, &bytes).map(|()| Vec::new()).inspect_err(|_| has_failed = true)
             }
-            (Ok(file), SpoolOrder::Read { position, count }) => {
+            (Ok(file), SpoolRequest::Read { position, count }) => {
                 let mut bytes = vec![0; count];
                 file.read_at(position, &mut bytes).map(|()| bytes)
             }

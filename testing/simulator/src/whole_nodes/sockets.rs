@@ -138,7 +138,12 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
         }
 
         while let Ok(handle) = program.core_mut().connect(now, Identity::default()) {
-            if !program.core().clients.session(handle).is_some_and(|session| session.place().is_granted()) {
+            if !program
+                .core()
+                .clients
+                .session(handle)
+                .is_some_and(|session| session.admission().allows_all_commands())
+            {
                 return ClientService::disconnected(program, now, S::host_of(self.host), handle);
             }
             self.sockets.crowd.push(handle);

@@ -148,7 +148,7 @@ impl Feeds {
             let mut former = std::mem::take(&mut self.feeds);
             for primary in primaries {
                 let feed = match former.iter().position(|feed| feed.address == primary.address) {
-                    Some(place) => former.swap_remove(place),
+                    Some(index) => former.swap_remove(index),
                     None => Feed::new(now, primary.address.clone(), self.topics.keys().cloned().collect()),
                 };
                 self.feeds.push(Feed { is_failing: primary.is_failing, ..feed });

@@ -13,11 +13,11 @@
 //! its waiting commands move with their slots like all others. The ordinary port never forwards, so no
 //! request is forwarded twice.
 
+mod blocking_checks;
 mod confirmations;
 mod feeds;
 mod held_messages;
 mod known_scripts;
-mod looks;
 mod older_nodes;
 mod peers;
 mod pipelines;
@@ -36,16 +36,16 @@ pub use peers::endpoint;
 pub(crate) use pipelines::Pipeline;
 pub use questions::Question;
 pub use requests::{Arrival, Placement};
-pub use spans::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
-pub(crate) use spans::{OrderReply, SpanInput};
+pub use spans::{Operation, OperationKind, Origin, SCRIPTS_MAX, ShippedResults};
+pub(crate) use spans::{OperationReply, SpanInput};
 
 use crate::surroundings::{Action, Base, Below};
+use blocking_checks::BlockingChecks;
 use confirmations::Confirmations;
 use feeds::Feeds;
 use held_messages::HeldMessages;
 pub use held_messages::Majority;
 use known_scripts::KnownScripts;
-use looks::BlockingChecks;
 use peers::Peers;
 use pipelines::Pipelines;
 use shoal_config::Config;
@@ -91,7 +91,7 @@ pub struct Forwarding {
     held_messages: HeldMessages,
     known_scripts: KnownScripts,
     /// The checks whether a forwarded blocking command really blocks.
-    looks: BlockingChecks,
+    blocking_checks: BlockingChecks,
     /// The running script or transaction has published a message.
     has_published: bool,
     /// Replies wait for the majority of this node's shard.
@@ -122,7 +122,7 @@ impl Forwarding {
                 confirmations: Confirmations::default(),
                 held_messages: HeldMessages::default(),
                 known_scripts: KnownScripts::default(),
-                looks: BlockingChecks::default(),
+                blocking_checks: BlockingChecks::default(),
                 has_published: false,
                 is_holding: false,
                 spare_output: OutputBuffer::new(),
@@ -147,7 +147,7 @@ impl Forwarding {
             self.feeds.wake_at(),
             self.surveys.wake_at(),
             self.confirmations.wake_at(),
-            self.looks.wake_at(),
+            self.blocking_checks.wake_at(),
         ])
     }
 
@@ -167,7 +167,7 @@ impl Forwarding {
         self.upstream.send_due(below.core_mut(), now);
         self.feeds.work(below, &mut self.upstream);
         self.surveys.work(below, &mut self.upstream);
-        self.looks.work(below, &mut self.upstream, &mut self.surveys);
+        self.blocking_checks.work(below, &mut self.upstream, &mut self.surveys);
         self.settle(below);
         self.end_confirmations(below);
         let upstream = &self.upstream;

@@ -152,7 +152,7 @@ pub(super) fn settings(config: &Config) -> Settings {
 pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
     let checks = ["READWRITE", "MULTI", "DISCARD"].map(|name| vec![name.as_bytes()]);
     let needed = |words: Vec<&[u8]>| (encoded(&words), Task::Usual);
-    // The user may lack this right.
+    // The user may lack this permission.
     let name = (encoded(&["CLIENT", "SETNAME", LINK_NAME]), Task::Ignored);
     let trials = (encoded(&["CLIENT", "CAPA", "trials"]), Task::Ignored);
     login(config).map(needed).into_iter().chain([name, trials]).chain(checks.map(needed)).collect()

@@ -29,7 +29,7 @@ const CLIENT_MAX_BYTES: usize = 1024 * 1024;
 /// A larger request is not collected, because its commit would copy it.
 pub(super) const REQUEST_MAX_BYTES: usize = 32 * 1024;
 
-/// Requests of one client that have their places among its replies, and were not sent yet.
+/// Requests of one client that have their positions among its replies, and were not sent yet.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     client: Handle,

@@ -78,7 +78,7 @@ impl Forwarding {
         }
     }
 
-    /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in
+    /// Sends the most frequent kind of request with few checks: a client with all permissions uses one key in
     /// `slot`. Returns `None` if the request needs [`Forwarding::take_request`].
     #[inline]
     pub fn send_plain(
@@ -372,7 +372,7 @@ impl Forwarding {
         })
     }
 
-    /// Checks the command and the rights. Returns the command, its route and [`Call::restriction`].
+    /// Checks the command and the permissions. Returns the command, its route and [`Call::restriction`].
     fn check(
         &self,
         core: &mut ClientCore,
@@ -388,7 +388,7 @@ impl Forwarding {
         let allowed = core
             .check_connection_limit(&mut session, command, request)
             .and_then(|()| core.check_login(&session, command.flags))
-            .and_then(|()| core.check_rights(now, &session, command, request))
+            .and_then(|()| core.check_permissions(now, &session, command, request))
             .and_then(|()| check_subscriber(&session, command));
         let may_run_scripts = command.has(Properties::SCRIPT) || command.id == CommandId::Exec;
         let restriction = if may_run_scripts { restriction_of(core, &session) } else { Vec::new() };
@@ -426,14 +426,15 @@ impl Forwarding {
     }
 }
 
-/// The request that limits scripts on another node to the rights of a client.
-/// Empty if the client has all rights.
+/// The request that limits scripts on another node to the permissions of a client.
+/// Empty if the client has all permissions.
 fn restriction_of(core: &ClientCore, session: &Session) -> Vec<u8> {
     let mut bytes = Vec::new();
     if !core.is_unrestricted(session) {
-        let rights = core.users.user(session.user).map_or(vec![b"-@all".to_vec()], |user| user.rights());
+        let permissions =
+            core.users.user(session.user).map_or(vec![b"-@all".to_vec()], |user| user.permissions());
         let start = vec![b"RESTRICT".to_vec(), core.users.name(session.user).to_vec()];
-        encode_request(&[start, rights].concat(), &mut bytes);
+        encode_request(&[start, permissions].concat(), &mut bytes);
     }
     bytes
 }

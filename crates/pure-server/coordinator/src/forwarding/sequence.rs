@@ -131,7 +131,7 @@ impl Forwarding {
             // A client that waits often gets its requests collected. Older nodes could not commit them.
             Wait::Overtaking if !has_older_nodes(below.base) => self.pipelines.record_wait(client),
             // The request may wait behind a blocking command.
-            Wait::Relay => self.looks.allow(below.now.monotonic, &mut self.upstream, client),
+            Wait::Relay => self.blocking_checks.allow(below.now.monotonic, &mut self.upstream, client),
             _ => {}
         }
         self.context(below.core_mut()).pause(client, wait.cause())

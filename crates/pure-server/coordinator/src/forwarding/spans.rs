@@ -1,12 +1,12 @@
 //! The requests on the forwarding port that have keys of several slots.
 //! The node's coordinator takes them from here.
 //!
-//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait
-//! for it. Only further scripts on the same keys can join it.
+//! Each has its position in the replies of its client. It begins after all earlier requests, and later ones
+//! wait for it. Only further scripts on the same keys can join it.
 
 use super::older_nodes::{all_keep_order, has_older_nodes};
 use super::sequence::is_unpredictable_script;
-use super::{Forwarding, Pipeline, looks};
+use super::{Forwarding, Pipeline, blocking_checks};
 use crate::requests::has_one_key;
 use crate::surroundings::{Base, Below};
 use shoal_protocol::command::Properties;
@@ -33,9 +33,9 @@ use std::rc::Rc;
 /// The maximum number of scripts that run together.
 pub const SCRIPTS_MAX: usize = 64;
 
-/// The kind of work that a [`CrossShardOrder`] needs.
+/// The kind of work that a [`Operation`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OrderKind {
+pub enum OperationKind {
     Command,
     Transaction,
     /// WATCH for other keys than those of the relay's connection.
@@ -48,27 +48,27 @@ pub enum OrderKind {
     Search,
 }
 
-/// The receiver of the reply to an order.
+/// The receiver of the reply to an operation.
 #[derive(Debug)]
 pub enum Origin {
     /// A client of the forwarding port.
     Client(Expected),
     /// A client of the ordinary port. It is blocked until the reply.
-    Blocked,
+    OrdinaryPort,
     /// Another node has sent scripts of its client, and waits on its connection for all their replies.
-    Node { database: usize, is_resp3: bool, place: usize, results: Rc<RefCell<ShippedResults>> },
+    Node { database: usize, is_resp3: bool, index: usize, results: Rc<RefCell<ShippedResults>> },
 }
 
-/// The encoded reply to an order, or to a request of a pipeline.
+/// The encoded reply to an operation, or to a request of a pipeline.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum OrderReply<'a> {
+pub(crate) enum OperationReply<'a> {
     /// A single server could send it too. It can be any error of a script.
     Usual(&'a [u8]),
     /// The error for an outage. Most clients of a forwarding port lose their connection instead.
     Outage(&'a [u8]),
 }
 
-impl<'a> OrderReply<'a> {
+impl<'a> OperationReply<'a> {
     /// Reads the kind from a reply that no script has made up.
     pub fn of(reply: &'a [u8]) -> Self {
         if reply.strip_prefix(b"-").is_some_and(is_outage) { Self::Outage(reply) } else { Self::Usual(reply) }
@@ -99,10 +99,10 @@ pub struct ShippedResults {
 
 /// The requests of one client that need several shards, and get one reply.
 #[derive(Debug)]
-pub struct CrossShardOrder {
+pub struct Operation {
     pub client: Handle,
     pub client_id: u64,
-    pub kind: OrderKind,
+    pub kind: OperationKind,
     pub requests: Vec<(&'static Command, Words)>,
     /// The slot of the keys that the relay watches for the transaction.
     pub watched_slot: Option<u16>,
@@ -115,12 +115,12 @@ pub struct CrossShardOrder {
     pub origin: Origin,
 }
 
-impl CrossShardOrder {
-    /// An order whose client neither watches nor caches keys.
+impl Operation {
+    /// An operation whose client neither watches nor caches keys.
     pub fn new(
         client: Handle,
         client_id: u64,
-        kind: OrderKind,
+        kind: OperationKind,
         requests: Vec<(&'static Command, Words)>,
         origin: Origin,
     ) -> Self {
@@ -146,23 +146,23 @@ impl CrossShardOrder {
         !matches!(&self.origin, Origin::Client(expected) if !upstream.clients().is_next(core, expected))
     }
 
-    /// The slots that the order declares, if it is one script.
+    /// The slots that the operation declares, if it is one script.
     pub(crate) fn slots_of_script(&self) -> Option<SlotRanges> {
         let [(command, words)] = self.requests.as_slice() else { return None };
-        (self.kind == OrderKind::Command && command.has(Properties::SCRIPT))
+        (self.kind == OperationKind::Command && command.has(Properties::SCRIPT))
             .then(|| slots_of(command, &words.request()))
     }
 
     pub(crate) fn is_transaction(&self) -> bool {
-        self.kind == OrderKind::Transaction
+        self.kind == OperationKind::Transaction
     }
 }
 
 /// Work for the coordinator.
 #[derive(Debug)]
 pub(crate) enum SpanInput {
-    /// One order, or scripts that a client has sent one after another.
-    Orders(Vec<CrossShardOrder>),
+    /// One operation, or scripts that a client has sent one after another.
+    Operations(Vec<Operation>),
     /// The watches of a client have ended.
     Unwatch(Handle),
     /// The reply to `Forwarding::check_watch`.
@@ -170,16 +170,16 @@ pub(crate) enum SpanInput {
     Pipeline(Pipeline),
     /// The other nodes have the messages of this job.
     Published(u64),
-    /// A client has disconnected while its order waited.
+    /// A client has disconnected while its operation waited.
     Left(Handle),
     UsersChanged,
 }
 
-/// Each client has at most one list of orders, and one input of each other kind for each of its requests.
+/// Each client has at most one list of operations, and one input of each other kind for each of its requests.
 #[derive(Debug, Default)]
 pub(super) struct Spans {
-    /// The orders that wait for earlier replies.
-    waiting: Vec<Vec<CrossShardOrder>>,
+    /// The operations that wait for earlier replies.
+    waiting: Vec<Vec<Operation>>,
     inputs: Vec<SpanInput>,
     /// The clients for which the coordinator watches keys.
     watchers: BTreeSet<Handle>,
@@ -196,7 +196,7 @@ impl Forwarding {
     #[inline]
     pub fn has_span_inputs(&self, core: &ClientCore) -> bool {
         !self.spans.inputs.is_empty()
-            || self.spans.waiting.iter().any(|orders| orders[0].is_due(core, &self.upstream))
+            || self.spans.waiting.iter().any(|operations| operations[0].is_due(core, &self.upstream))
             || self.pipelines.has_due(core, &self.upstream)
     }
 
@@ -210,8 +210,11 @@ impl Forwarding {
             .inputs
             .extend(self.pipelines.start(&mut context, now).into_iter().map(SpanInput::Pipeline));
         self.settle(below);
-        let due = self.spans.waiting.extract_if(.., |orders| orders[0].is_due(below.core(), &self.upstream));
-        self.spans.inputs.extend(due.map(SpanInput::Orders));
+        let due = self
+            .spans
+            .waiting
+            .extract_if(.., |operations| operations[0].is_due(below.core(), &self.upstream));
+        self.spans.inputs.extend(due.map(SpanInput::Operations));
         std::mem::take(&mut self.spans.inputs)
     }
 
@@ -220,7 +223,7 @@ impl Forwarding {
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
         pipeline: &Pipeline,
-        replies: impl Iterator<Item = OrderReply<'a>>,
+        replies: impl Iterator<Item = OperationReply<'a>>,
     ) {
         for (request, reply) in pipeline.requests().zip(replies) {
             reply.give(&mut self.upstream, below.core_mut(), &request.expected);
@@ -234,21 +237,21 @@ impl Forwarding {
         self.pipelines.take_back(pipeline);
     }
 
-    /// Records that an order may have written to the shards of these slots. `None` means all shards.
+    /// Records that an operation may have written to the shards of these slots. `None` means all shards.
     pub(crate) fn record_writes(
         &mut self,
         below: &Below<'_, impl Base + ?Sized>,
-        order: &CrossShardOrder,
+        operation: &Operation,
         slots: Option<&[u16]>,
     ) {
-        if matches!(order.origin, Origin::Client(_)) && order.session(below.base).is_some() {
+        if matches!(operation.origin, Origin::Client(_)) && operation.session(below.base).is_some() {
             let servers = match slots {
                 Some(slots) => {
                     slots.iter().filter_map(|&slot| self.upstream.primary_at(slot.into())).collect()
                 }
                 None => self.upstream.pool().primaries(),
             };
-            self.upstream.record_writes(below.now, order.client, servers);
+            self.upstream.record_writes(below.now, operation.client, servers);
         }
     }
 
@@ -279,14 +282,14 @@ impl Forwarding {
         Some((homes.map(|home| home as u16).collect(), since))
     }
 
-    /// Records that an order has found no data, or too few replicas.
+    /// Records that an operation has found no data, or too few replicas.
     pub(crate) fn record_blocked(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) {
-        if order.session(below.base).is_some() {
-            looks::end(below, &mut self.upstream, order.client, FirstAttempt::Running);
+        if operation.session(below.base).is_some() {
+            blocking_checks::end(below, &mut self.upstream, operation.client, FirstAttempt::Running);
         }
     }
 
@@ -298,7 +301,7 @@ impl Forwarding {
         self.upstream.record_wait(client, is_in_doubt);
     }
 
-    /// Asks the node of [`CrossShardOrder::watched_slot`] whether the keys are unchanged.
+    /// Asks the node of [`Operation::watched_slot`] whether the keys are unchanged.
     pub(crate) fn check_watch(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
@@ -309,19 +312,19 @@ impl Forwarding {
         self.context(below.core_mut()).check_watch(now, client, request)
     }
 
-    /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache
-    /// them.
-    pub(crate) fn end_order(
+    /// Gives a client the reply to its operation. No node tracks the keys that it has read, so it must not
+    /// cache them.
+    pub(crate) fn end_operation(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,
-        order: &CrossShardOrder,
-        reply: OrderReply<'_>,
+        operation: &Operation,
+        reply: OperationReply<'_>,
         read_keys: &[Vec<u8>],
     ) {
-        let client = order.client;
+        let client = operation.client;
         let now = below.now;
-        let Some(session) = order.session(below.base) else { return };
-        let Origin::Client(expected) = &order.origin else { return };
+        let Some(session) = operation.session(below.base) else { return };
+        let Origin::Client(expected) = &operation.origin else { return };
         let database = session.database;
         let is_resp3 = session.is_resp3;
         reply.give(&mut self.upstream, below.core_mut(), expected);
@@ -329,7 +332,7 @@ impl Forwarding {
         if is_resp3 && !read_keys.is_empty() {
             self.upstream.enqueue(below.core_mut(), client, &invalidation(read_keys));
         }
-        if order.kind == OrderKind::Transaction {
+        if operation.kind == OperationKind::Transaction {
             self.context(below.core_mut()).discard(now, client);
             self.upstream.client_mut(client).select(database as u32);
             self.upstream.follow_session(below.core_mut(), now, client);
@@ -348,12 +351,12 @@ impl Forwarding {
         request: &Request<'_>,
         verdict: &[u8],
     ) {
-        self.order_request(below.now, below.base.core_mut(), client, OrderKind::Command, command, request);
+        self.submit(below.now, below.base.core_mut(), client, OperationKind::Command, command, request);
         self.spans
             .waiting
             .last_mut()
             .into_iter()
-            .for_each(|orders| orders[0].lacks_script = verdict == MISSING_SCRIPT);
+            .for_each(|operations| operations[0].lacks_script = verdict == MISSING_SCRIPT);
     }
 
     /// Returns `None` unless a request outside of a transaction needs several shards.
@@ -362,7 +365,7 @@ impl Forwarding {
         base: &(impl Base + ?Sized),
         call: &Call<'_>,
         command: &'static Command,
-    ) -> Option<OrderKind> {
+    ) -> Option<OperationKind> {
         let Call { client, route, request, .. } = *call;
         if self.relay.is_collecting(client) {
             return None;
@@ -384,7 +387,7 @@ impl Forwarding {
         if !is_split || matches!(route, Route::Split(_)) && self.splits(base, client) {
             return None;
         }
-        Some(if is_watch { OrderKind::Watch } else { OrderKind::Command })
+        Some(if is_watch { OperationKind::Watch } else { OperationKind::Command })
     }
 
     /// Passes a request to the coordinator. `kind` is that of [`Forwarding::kind_of_span`].
@@ -393,20 +396,20 @@ impl Forwarding {
         core: &mut ClientCore,
         call: &Call<'_>,
         command: &'static Command,
-        kind: OrderKind,
+        kind: OperationKind,
     ) -> RequestStatus {
-        if kind == OrderKind::Watch {
+        if kind == OperationKind::Watch {
             self.relay.keep_for_owner(call.client);
             self.spans.watchers.insert(call.client);
         }
-        self.order_request(call.now, core, call.client, kind, command, &call.request);
+        self.submit(call.now, core, call.client, kind, command, &call.request);
         RequestStatus::Done
     }
 
     /// The slots that the first waiting script of a client declares, if a further one can join it.
     pub(super) fn slots_of_last_scripts(&self, core: &ClientCore, client: Handle) -> Option<SlotRanges> {
-        let orders = self.spans.waiting.last().filter(|orders| orders.len() < SCRIPTS_MAX)?;
-        let first = &orders[0];
+        let operations = self.spans.waiting.last().filter(|operations| operations.len() < SCRIPTS_MAX)?;
+        let first = &operations[0];
         (first.client == client && first.client_id == client_id(core, client))
             .then(|| first.slots_of_script())?
     }
@@ -415,10 +418,15 @@ impl Forwarding {
     pub(super) fn add_to_scripts(&mut self, core: &ClientCore, call: &Call<'_>, command: &'static Command) {
         let Call { now, client, request, .. } = *call;
         let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
-        let order =
-            self.new_order(core, client, OrderKind::Command, expected, vec![(command, request.into())]);
-        if let Some(orders) = self.spans.waiting.last_mut() {
-            orders.push(order);
+        let operation = self.new_operation(
+            core,
+            client,
+            OperationKind::Command,
+            expected,
+            vec![(command, request.into())],
+        );
+        if let Some(operations) = self.spans.waiting.last_mut() {
+            operations.push(operation);
         }
     }
 
@@ -435,11 +443,11 @@ impl Forwarding {
             let command = core.names.find(&request).ok().filter(|command| !is_frame(command));
             requests.extend(command.map(|command| (command, request.into())));
         }
-        let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
+        let kind = if is_transaction { OperationKind::Transaction } else { OperationKind::Command };
         let watched_slot =
             if is_transaction { self.relay.watched_home(client).map(|home| home as u16) } else { None };
-        let order = self.new_order(core, client, kind, expected, requests);
-        self.spans.waiting.push(vec![CrossShardOrder { watched_slot, lacks_script, ..order }]);
+        let operation = self.new_operation(core, client, kind, expected, requests);
+        self.spans.waiting.push(vec![Operation { watched_slot, lacks_script, ..operation }]);
     }
 
     /// Tells the coordinator if the transaction of a client has ended.
@@ -473,41 +481,41 @@ impl Forwarding {
             || has_older_nodes(base)
     }
 
-    fn order_request(
+    fn submit(
         &mut self,
         now: Now,
         core: &mut ClientCore,
         client: Handle,
-        kind: OrderKind,
+        kind: OperationKind,
         command: &'static Command,
         request: &Request<'_>,
     ) {
         let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
         self.upstream.client_mut(client).wait_for_replies();
-        if self.routes.find(command, request) == Some(Route::Waiting) || kind == OrderKind::Replicas {
+        if self.routes.find(command, request) == Some(Route::Waiting) || kind == OperationKind::Replicas {
             self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
             self.upstream
                 .client_mut(client)
-                .look()
+                .first_attempt()
                 .into_iter()
-                .for_each(|look| *look = FirstAttempt::Running);
+                .for_each(|first_attempt| *first_attempt = FirstAttempt::Running);
         }
-        let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
-        self.spans.waiting.push(vec![order]);
+        let operation = self.new_operation(core, client, kind, expected, vec![(command, (*request).into())]);
+        self.spans.waiting.push(vec![operation]);
     }
 
-    fn new_order(
+    fn new_operation(
         &self,
         core: &ClientCore,
         client: Handle,
-        kind: OrderKind,
+        kind: OperationKind,
         expected: Expected,
         requests: Vec<(&'static Command, Words)>,
-    ) -> CrossShardOrder {
+    ) -> Operation {
         let is_tracking = self.upstream.clients().is_tracking(client);
-        CrossShardOrder {
+        Operation {
             is_tracking,
-            ..CrossShardOrder::new(client, client_id(core, client), kind, requests, Origin::Client(expected))
+            ..Operation::new(client, client_id(core, client), kind, requests, Origin::Client(expected))
         }
     }
 }
@@ -522,16 +530,16 @@ pub(super) fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
     slots
 }
 
-/// The order for a command without keys, if it needs the coordinator.
+/// The operation for a command without keys, if it needs the coordinator.
 /// In this way, KEYS, DBSIZE and FLUSHALL act on all shards at the same moment.
-fn kind_for_all_shards(base: &(impl Base + ?Sized), command: &Command) -> Option<OrderKind> {
+fn kind_for_all_shards(base: &(impl Base + ?Sized), command: &Command) -> Option<OperationKind> {
     match (command.id, command.targets) {
-        (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),
+        (CommandId::Wait | CommandId::Waitaof, _) => Some(OperationKind::Replicas),
         (CommandId::Randomkey, _) => None,
-        _ if command.has(Properties::LABELLED) => Some(OrderKind::Query),
-        _ if uses_indexes(command) || command.id == CommandId::FtCursorRead => Some(OrderKind::Search),
+        _ if command.has(Properties::LABELLED) => Some(OperationKind::Query),
+        _ if uses_indexes(command) || command.id == CommandId::FtCursorRead => Some(OperationKind::Search),
         (_, Targets::Database(_)) if !base.config().cluster_forwarding_split && all_keep_order(base) => {
-            Some(OrderKind::Command)
+            Some(OperationKind::Command)
         }
         _ => None,
     }

@@ -288,7 +288,7 @@ impl Surveys {
         for ClusterPeer { address, .. } in self.members.iter() {
             self.connections.push(
                 match former.iter().position(|connection| connection.address == *address) {
-                    Some(place) => former.swap_remove(place),
+                    Some(index) => former.swap_remove(index),
                     None => PeerConnection {
                         address: address.clone(),
                         link: None,

@@ -6,7 +6,7 @@
 //!
 //! These rules are pure. `sequence.rs` collects their facts.
 
-use super::OrderKind;
+use super::OperationKind;
 use shoal_upstream::PauseCause;
 
 /// The reason why a request waits.
@@ -40,7 +40,7 @@ pub(super) enum Wait {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
     /// The request needs several shards. It begins after all open requests, so it need not wait here.
-    Span(OrderKind),
+    Span(OperationKind),
     /// The request begins or ends a transaction, or is queued in one.
     Transaction,
     /// PUBLISH, which runs on this node.
@@ -151,7 +151,7 @@ impl Wait {
 mod tests {
     use super::*;
 
-    const SPAN: Way = Way::Span(OrderKind::Command);
+    const SPAN: Way = Way::Span(OperationKind::Command);
 
     fn primaries() -> Way {
         Way::Primaries(Pipelining::default())

@@ -7,7 +7,7 @@
 use super::carrier::{Carrier, delivery_of};
 use super::links::Owner;
 use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, error_reply};
-use crate::forwarding::{OrderReply, Pipeline};
+use crate::forwarding::{OperationReply, Pipeline};
 use crate::surroundings::Below;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_spanning::{CodedError, Failure, Progress, UNREACHABLE};
@@ -118,9 +118,9 @@ impl Batches {
             None | Some(Failure::RepliesLost) => {
                 below.stats_mut().span_pipelines += 1;
                 let replies = carrier.attempt.take_replies();
-                for (index, (pipeline, places)) in with_places(&pipelines).enumerate() {
+                for (index, (pipeline, range)) in with_ranges(&pipelines).enumerate() {
                     if !answered.contains(&index) {
-                        answer(node, pipeline, replies[places].iter().map(Vec::as_slice), &REPLIES_LOST);
+                        answer(node, pipeline, replies[range].iter().map(Vec::as_slice), &REPLIES_LOST);
                     }
                 }
             }
@@ -166,16 +166,16 @@ impl Batch {
     /// Answers the pipelines whose nodes have all committed.
     fn answer_complete(&mut self, node: &mut dyn Surroundings) {
         let Some(replies) = self.carrier.attempt.committed_replies() else { return };
-        for (index, (pipeline, places)) in with_places(&self.pipelines).enumerate() {
-            if !replies[places.clone()].contains(&None) && self.answered.insert(index) {
-                answer(node, pipeline, replies[places].iter().flatten().map(Vec::as_slice), &REPLIES_LOST);
+        for (index, (pipeline, range)) in with_ranges(&self.pipelines).enumerate() {
+            if !replies[range.clone()].contains(&None) && self.answered.insert(index) {
+                answer(node, pipeline, replies[range].iter().flatten().map(Vec::as_slice), &REPLIES_LOST);
             }
         }
     }
 }
 
 /// Each pipeline, with the indexes of its replies.
-fn with_places(pipelines: &[Pipeline]) -> impl Iterator<Item = (&Pipeline, Range<usize>)> {
+fn with_ranges(pipelines: &[Pipeline]) -> impl Iterator<Item = (&Pipeline, Range<usize>)> {
     pipelines.iter().scan(0, |end, pipeline| {
         let start = std::mem::replace(end, *end + pipeline.requests().len());
         Some((pipeline, start..*end))
@@ -191,8 +191,8 @@ fn answer<'a>(
 ) {
     let Some((forwarding, mut below)) = node.forwarding() else { return };
     let error = error_reply(error);
-    let lost = OrderReply::Outage(&error);
-    let next = || Some(replies.next().filter(|reply| !reply.is_empty()).map_or(lost, OrderReply::Usual));
+    let lost = OperationReply::Outage(&error);
+    let next = || Some(replies.next().filter(|reply| !reply.is_empty()).map_or(lost, OperationReply::Usual));
     forwarding.end_pipeline(&mut below, pipeline, std::iter::from_fn(next));
 }
 

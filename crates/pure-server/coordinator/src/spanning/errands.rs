@@ -9,7 +9,7 @@ use super::replica_wait::ReplicaWait;
 use super::search::Search;
 use super::shipment::{Arrived, Shipment};
 use super::{Surroundings, Tools, UNKNOWN, error_reply, record_blocked};
-use crate::forwarding::{CrossShardOrder, OrderKind, OrderReply};
+use crate::forwarding::{Operation, OperationKind, OperationReply};
 use crate::surroundings::Below;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::partners::needs_partners;
@@ -46,7 +46,7 @@ enum Kind {
 pub(super) enum Ending {
     /// An attempt can begin.
     Ready,
-    /// The order needs no attempt, and has this reply. No script has made it up.
+    /// The operation needs no attempt, and has this reply. No script has made it up.
     Answered(Vec<u8>),
     /// Another node has run the scripts. `outages` is that of [`crate::ShippedResults`].
     Shipped { replies: Vec<Vec<u8>>, outages: u64 },
@@ -56,29 +56,30 @@ pub(super) enum Ending {
 
 impl Errand {
     /// Begins the errand that precedes or replaces the first attempt, if there is one.
-    /// `site` should coordinate the scripts.
+    /// `coordinator` should coordinate the scripts.
     pub fn first(
         node: &mut dyn Surroundings,
         tools: &mut Tools,
         owner: Owner,
-        orders: &[CrossShardOrder],
-        site: Option<Peer>,
+        operations: &[Operation],
+        coordinator: Option<Peer>,
     ) -> Option<Self> {
-        let order = orders.first().filter(|order| order.session(node.below().base).is_some())?;
-        let kind = if order.kind == OrderKind::Replicas {
-            Kind::Replicating(ReplicaWait::begin(node, tools, owner, order))
-        } else if order.kind == OrderKind::Query {
+        let operation =
+            operations.first().filter(|operation| operation.session(node.below().base).is_some())?;
+        let kind = if operation.kind == OperationKind::Replicas {
+            Kind::Replicating(ReplicaWait::begin(node, tools, owner, operation))
+        } else if operation.kind == OperationKind::Query {
             Kind::Querying(Box::new(Query::new(node.below().base)))
-        } else if order.kind == OrderKind::Search {
-            Kind::Searching(Box::new(Search::new(&node.below(), owner, order)?))
+        } else if operation.kind == OperationKind::Search {
+            Kind::Searching(Box::new(Search::new(&node.below(), owner, operation)?))
         } else {
             let below = &mut node.below();
-            let missing = missing_scripts(below, orders);
-            if order.kind == OrderKind::Watch {
-                let keys = order.requests.iter().flat_map(|(_, words)| words.iter().skip(1));
-                Kind::Watching(tools.watches.add(below, &mut tools.links, owner, order.client, keys))
+            let missing = missing_scripts(below, operations);
+            if operation.kind == OperationKind::Watch {
+                let keys = operation.requests.iter().flat_map(|(_, words)| words.iter().skip(1));
+                Kind::Watching(tools.watches.add(below, &mut tools.links, owner, operation.client, keys))
             } else if missing.is_empty() {
-                Kind::Shipped(Shipment::send(below, tools, owner, orders, site?)?)
+                Kind::Shipped(Shipment::send(below, tools, owner, operations, coordinator?)?)
             } else {
                 Kind::Finding(Finding::begin(below, &mut tools.links, owner, &missing))
             }
@@ -115,38 +116,38 @@ impl Errand {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[CrossShardOrder],
+        operations: &[Operation],
     ) -> Option<Ending> {
         let owner = self.owner;
         let now = node.below().now.monotonic;
         let is_late = self.wake_at <= now;
         match &mut self.kind {
-            Kind::Watching(open) => watch(&node.below(), tools, owner, &orders[0], open, is_late),
+            Kind::Watching(open) => watch(&node.below(), tools, owner, &operations[0], open, is_late),
             Kind::Replicating(wait) => {
                 if is_late && now.ms_since(self.began_at) >= ALIVE_MS && wait.has_reached_all() {
-                    record_blocked(node, &orders[0]);
+                    record_blocked(node, &operations[0]);
                 }
                 self.wake_at = now.plus_ms(ALIVE_MS);
-                Some(Ending::Answered(wait.advance(node, &mut tools.links, owner, &orders[0])?))
+                Some(Ending::Answered(wait.advance(node, &mut tools.links, owner, &operations[0])?))
             }
             Kind::Shipped(shipment) => {
                 self.wake_at = now.plus_ms(ALIVE_MS);
-                await_shipment(node, tools, owner, orders, shipment)
+                await_shipment(node, tools, owner, operations, shipment)
             }
             Kind::Querying(query) => {
-                let reply = query.advance(&mut node.below(), &mut tools.links, owner, &orders[0]);
+                let reply = query.advance(&mut node.below(), &mut tools.links, owner, &operations[0]);
                 self.wake_at = query.retry_at().unwrap_or(now.plus_ms(ALIVE_MS));
                 let reply = reply?;
                 Some(if needs_partners(&reply) {
                     Ending::Ready
                 } else {
-                    self.end_query(node, &orders[0], reply)
+                    self.end_query(node, &operations[0], reply)
                 })
             }
             Kind::Searching(search) => {
-                let reply = search.advance(&mut node.below(), tools, &orders[0]);
+                let reply = search.advance(&mut node.below(), tools, &operations[0]);
                 self.wake_at = search.wake_at(now);
-                Some(self.end_query(node, &orders[0], reply?))
+                Some(self.end_query(node, &operations[0], reply?))
             }
             Kind::Finding(finding) => {
                 finding.advance(&mut node.below(), &mut tools.links, owner, is_late).then_some(Ending::Ready)
@@ -167,8 +168,8 @@ impl Errand {
         }
     }
 
-    fn end_query(&self, node: &mut dyn Surroundings, order: &CrossShardOrder, reply: Vec<u8>) -> Ending {
-        super::slow_log::record_query(&mut node.below(), order, self.began_at, &reply);
+    fn end_query(&self, node: &mut dyn Surroundings, operation: &Operation, reply: Vec<u8>) -> Ending {
+        super::slow_log::record_query(&mut node.below(), operation, self.began_at, &reply);
         Ending::Answered(reply)
     }
 
@@ -182,7 +183,7 @@ fn watch(
     below: &Below<'_>,
     tools: &mut Tools,
     owner: Owner,
-    order: &CrossShardOrder,
+    operation: &Operation,
     open: &mut Vec<LinkId>,
     is_late: bool,
 ) -> Option<Ending> {
@@ -193,8 +194,8 @@ fn watch(
         is_broken |= received.as_ref().is_some_and(|reply| !reply.as_ref().is_ok_and(|reply| reply == OK));
         received.is_none()
     });
-    if let Some(watch) = tools.watches.of(order.client)
-        && order.session(below.base).is_some()
+    if let Some(watch) = tools.watches.of(operation.client)
+        && operation.session(below.base).is_some()
     {
         watch.is_broken |= is_broken || is_late && !open.is_empty();
     }
@@ -205,27 +206,28 @@ fn await_shipment(
     node: &mut dyn Surroundings,
     tools: &mut Tools,
     owner: Owner,
-    orders: &[CrossShardOrder],
+    operations: &[Operation],
     shipment: &Shipment,
 ) -> Option<Ending> {
     let below = &mut node.below();
-    let is_abandoned = orders[0].session(below.base).is_none();
+    let is_abandoned = operations[0].session(below.base).is_none();
     let (ending, written) = match shipment.advance(below, &mut tools.links, owner, is_abandoned)? {
         Arrived::Nothing(delivery) if may_send_again(delivery, Effect::Possible) => {
             return Some(Ending::Ready);
         }
-        Arrived::Replies(mut replies) if replies.len() >= orders.len() => {
-            let written = replies.get(orders.len()).and_then(|slots| SlotRanges::parse(bulk(slots)?));
-            let outages = outages_in(&replies, orders.len());
-            replies.truncate(orders.len());
+        Arrived::Replies(mut replies) if replies.len() >= operations.len() => {
+            let written = replies.get(operations.len()).and_then(|slots| SlotRanges::parse(bulk(slots)?));
+            let outages = outages_in(&replies, operations.len());
+            replies.truncate(operations.len());
             (Ending::Shipped { replies, outages }, written.map(|slots| Vec::from_iter(slots.iter())))
         }
-        _ => {
-            (Ending::Shipped { replies: vec![error_reply(&UNKNOWN); orders.len()], outages: u64::MAX }, None)
-        }
+        _ => (
+            Ending::Shipped { replies: vec![error_reply(&UNKNOWN); operations.len()], outages: u64::MAX },
+            None,
+        ),
     };
     if let Some((forwarding, below)) = node.forwarding() {
-        forwarding.record_writes(&below, &orders[0], written.as_deref());
+        forwarding.record_writes(&below, &operations[0], written.as_deref());
     }
     Some(ending)
 }
@@ -234,7 +236,7 @@ fn await_shipment(
 /// that element, the errors must tell.
 fn outages_in(answer: &[Vec<u8>], count: usize) -> u64 {
     let sent = answer.get(count + 1).and_then(|element| str::from_utf8(bulk(element)?).ok()?.parse().ok());
-    let is_outage = |reply: &[u8]| matches!(OrderReply::of(reply), OrderReply::Outage(_));
+    let is_outage = |reply: &[u8]| matches!(OperationReply::of(reply), OperationReply::Outage(_));
     sent.unwrap_or_else(|| {
         answer[..count].iter().rev().fold(0, |bits, reply| bits << 1 | u64::from(is_outage(reply)))
     })

@@ -1,7 +1,7 @@
 //! Asks all nodes for the scripts of EVALSHA. A client can use a script if one node has it.
 
 use super::links::{LinkId, Links, Owner};
-use crate::forwarding::CrossShardOrder;
+use crate::forwarding::Operation;
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::CommandId;
@@ -21,13 +21,13 @@ struct Question {
     reply: Option<Vec<u8>>,
 }
 
-/// The scripts of orders that this node or the node of their keys lacks.
-pub(super) fn missing_scripts(below: &Below<'_>, orders: &[CrossShardOrder]) -> BTreeSet<Digest> {
-    let requests = orders.iter().flat_map(|order| &order.requests);
+/// The scripts of operations that this node or the node of their keys lacks.
+pub(super) fn missing_scripts(below: &Below<'_>, operations: &[Operation]) -> BTreeSet<Digest> {
+    let requests = operations.iter().flat_map(|operation| &operation.requests);
     let calls =
         requests.filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));
     let digests = calls.filter_map(|(_, words)| parse_digest(words.get(1)));
-    digests.filter(|digest| orders[0].lacks_script || below.scripts().text(digest).is_none()).collect()
+    digests.filter(|digest| operations[0].lacks_script || below.scripts().text(digest).is_none()).collect()
 }
 
 impl Finding {

@@ -22,9 +22,9 @@ const UNSENT_MAX: usize = 1024;
 const UNSENT_MAX_BYTES: usize = 1024 * 1024;
 const REPLY_MAX_BYTES: usize = 32;
 
-/// A place in a script that calls a command. Two places in a script can share a site.
+/// A call of a command in a script. Calls with the same command and number of words share a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Site {
+pub(super) struct CallSite {
     script: u64,
     command: usize,
     words: usize,
@@ -32,7 +32,7 @@ pub(super) struct Site {
 
 /// The replies that scripts have got at this node.
 #[derive(Default)]
-pub(super) struct Habits(BTreeMap<Site, Habit>);
+pub(super) struct Habits(BTreeMap<CallSite, Habit>);
 
 struct Habit {
     reply: Vec<u8>,
@@ -45,7 +45,7 @@ struct Habit {
 #[derive(Default)]
 pub(super) struct Guesses {
     /// The sites whose guesses were wrong, also in earlier attempts.
-    wrong: Vec<Site>,
+    wrong: Vec<CallSite>,
     unsent: Vec<(Guess, Call)>,
     unsent_bytes: usize,
     /// The guesses whose calls were sent.
@@ -53,12 +53,12 @@ pub(super) struct Guesses {
 }
 
 struct Guess {
-    site: Site,
+    site: CallSite,
     /// `None` means any reply but an error.
     reply: Option<Vec<u8>>,
 }
 
-impl Site {
+impl CallSite {
     pub fn new(script: &ScriptName, command: CommandId, request: &Request<'_>) -> Self {
         let mut hasher = DefaultHasher::new();
         script.hash(&mut hasher);
@@ -67,12 +67,12 @@ impl Site {
 }
 
 impl Habits {
-    pub fn probable_reply(&self, site: Site) -> Option<&[u8]> {
+    pub fn probable_reply(&self, site: CallSite) -> Option<&[u8]> {
         self.0.get(&site).filter(|habit| habit.count >= habit.needed).map(|habit| habit.reply.as_slice())
     }
 
     /// Takes the real reply to a call without a guess.
-    pub fn learn(&mut self, site: Site, reply: &[u8]) {
+    pub fn learn(&mut self, site: CallSite, reply: &[u8]) {
         if self.0.len() > SITES_MAX {
             self.0.clear();
         }
@@ -89,7 +89,7 @@ impl Habits {
     }
 
     /// Records a wrong guess.
-    pub fn doubt(&mut self, site: Site) {
+    pub fn doubt(&mut self, site: CallSite) {
         if let Some(habit) = self.0.get_mut(&site).filter(|habit| habit.count >= habit.needed) {
             habit.count = 0;
             habit.needed = habit.needed.saturating_mul(DOUBT_FACTOR);
@@ -98,11 +98,11 @@ impl Habits {
 }
 
 impl Guesses {
-    pub fn except(wrong: Vec<Site>) -> Self {
+    pub fn except(wrong: Vec<CallSite>) -> Self {
         Self { wrong, ..Self::default() }
     }
 
-    pub fn wrong(&self) -> &[Site] {
+    pub fn wrong(&self) -> &[CallSite] {
         &self.wrong
     }
 
@@ -110,12 +110,12 @@ impl Guesses {
         !self.unsent.is_empty()
     }
 
-    pub fn may_guess(&self, site: Site) -> bool {
+    pub fn may_guess(&self, site: CallSite) -> bool {
         self.has_room() && !self.wrong.contains(&site)
     }
 
     /// Keeps a call for later. Without a `reply`, only an error makes the guess wrong.
-    pub fn put_off(&mut self, site: Site, call: Call, reply: Option<Vec<u8>>) {
+    pub fn put_off(&mut self, site: CallSite, call: Call, reply: Option<Vec<u8>>) {
         self.unsent_bytes += call.step.size_bytes();
         self.unsent.push((Guess { site, reply }, call));
     }
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_site_needs_more_equal_replies_after_each_wrong_guess() {
         let mut habits = Habits::default();
-        let site = Site { script: 1, command: 2, words: 2 };
+        let site = CallSite { script: 1, command: 2, words: 2 };
         for needed in [16, 128, 1024] {
             let learned = (1..2000).find(|_| {
                 habits.learn(site, b":1\r\n");

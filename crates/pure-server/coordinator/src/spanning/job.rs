@@ -1,7 +1,7 @@
 //! Runs requests across shards until they have their replies. It repeats failed attempts.
 //!
-//! An *order* is a command, script or transaction of one client that needs several shards. A *job* has one
-//! order, or several scripts with common slots, which run one after another under the same locks.
+//! An *operation* is a command, script or transaction of one client that needs several shards. A *job* has
+//! one operation, or several scripts with common slots, which run one after another under the same locks.
 //!
 //! ```text
 //!  New ─▶ Errand ─▶ Due ─▶ Running ─┬─ commit ─▶ Publishing ─▶ Ended ─▶ the queued scripts, if any
@@ -33,7 +33,7 @@ use super::run::Run;
 use super::{
     REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
 };
-use crate::forwarding::{CrossShardOrder, OrderReply, Origin, SCRIPTS_MAX, all_keep_order};
+use crate::forwarding::{Operation, OperationReply, Origin, SCRIPTS_MAX, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::{ErrorCode, SlotRanges};
@@ -58,13 +58,13 @@ enum State {
         coordinator: Option<Peer>,
     },
     /// The job waits for other nodes outside of an attempt, for example for the text of a script. Some
-    /// orders, such as WATCH or a search, need only their errand.
+    /// operations, such as WATCH or a search, need only their errand.
     Errand(Errand),
     /// The next attempt begins at `wake_at`.
     Due,
     Running(Box<Run>),
     /// The committed attempt keeps its locks until the other nodes have its Pub/Sub messages.
-    /// Then the orders get these replies. `None` is one that was lost with a node.
+    /// Then the operations get these replies. `None` is one that was lost with a node.
     Publishing(Box<Run>, Vec<Option<Vec<u8>>>),
     /// A blocking command has found no data, and waits for a change of its keys.
     Blocked,
@@ -73,10 +73,11 @@ enum State {
 
 pub(super) struct Job {
     number: u64,
-    /// Only scripts share a job, so any other order is `orders[0]`. A refused order leaves the list.
-    orders: Vec<CrossShardOrder>,
+    /// Only scripts share a job, so any other operation is `operations[0]`. A refused operation leaves the
+    /// list.
+    operations: Vec<Operation>,
     /// The scripts that run after the present ones. Each client has at most [`SCRIPTS_MAX`].
-    queued_scripts: VecDeque<CrossShardOrder>,
+    queued_scripts: VecDeque<Operation>,
     state: State,
     wake_at: Monotonic,
     began_at: Monotonic,
@@ -91,10 +92,10 @@ pub(super) struct Job {
 
 impl Job {
     /// `coordinator` is the node that should run the scripts instead of this one.
-    pub fn new(now: Monotonic, number: u64, orders: Vec<CrossShardOrder>, coordinator: Option<Peer>) -> Self {
+    pub fn new(now: Monotonic, number: u64, operations: Vec<Operation>, coordinator: Option<Peer>) -> Self {
         Self {
             number,
-            orders,
+            operations,
             queued_scripts: VecDeque::new(),
             state: State::New { coordinator },
             wake_at: now,
@@ -113,16 +114,16 @@ impl Job {
     }
 
     /// Lets a script run after the present ones, or with them if they have not begun.
-    pub fn add_script(&mut self, order: CrossShardOrder) {
-        if matches!(self.state, State::New { .. }) && self.orders.len() < SCRIPTS_MAX {
-            self.orders.push(order);
+    pub fn add_script(&mut self, operation: Operation) {
+        if matches!(self.state, State::New { .. }) && self.operations.len() < SCRIPTS_MAX {
+            self.operations.push(operation);
         } else {
-            self.queued_scripts.push_back(order);
+            self.queued_scripts.push_back(operation);
         }
     }
 
     pub fn is_for(&self, client: Handle) -> bool {
-        self.orders.iter().any(|order| order.client == client)
+        self.operations.iter().any(|operation| operation.client == client)
     }
 
     /// Takes the answer to whether the watched keys of a client are unchanged.
@@ -137,7 +138,7 @@ impl Job {
 
     /// Whether it is a blocking command that has found no data at least once.
     pub fn has_waited(&self) -> bool {
-        self.orders.iter().any(|order| order.has_waited)
+        self.operations.iter().any(|operation| operation.has_waited)
     }
 
     /// The blocking command, while it waits for a change of its keys.
@@ -168,7 +169,7 @@ impl Job {
     fn step(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, state: State, is_due: bool) -> State {
         match state {
             State::New { coordinator } => {
-                let errand = Errand::first(node, tools, self.owner(), &self.orders, coordinator);
+                let errand = Errand::first(node, tools, self.owner(), &self.operations, coordinator);
                 errand.map_or(State::Due, State::Errand)
             }
             State::Errand(errand) => self.await_errand(node, tools, errand),
@@ -183,18 +184,19 @@ impl Job {
 
     fn await_errand(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut errand: Errand) -> State {
         let now = node.below().now.monotonic;
-        let Some(ending) = errand.advance(node, tools, &self.orders) else {
+        let Some(ending) = errand.advance(node, tools, &self.operations) else {
             self.wake_at = errand.wake_at();
             return State::Errand(errand);
         };
         match ending {
             Ending::Ready => self.due_at(now),
-            Ending::Answered(reply) => self.end(node, OrderReply::of(&reply)),
+            Ending::Answered(reply) => self.end(node, OperationReply::of(&reply)),
             Ending::Shipped { replies, outages } => {
-                for (index, (order, reply)) in (0..).zip(self.orders.iter().zip(&replies)) {
+                for (index, (operation, reply)) in (0..).zip(self.operations.iter().zip(&replies)) {
                     let is_outage = outages.unbounded_shr(index) & 1 == 1;
-                    let reply = if is_outage { OrderReply::Outage(reply) } else { OrderReply::Usual(reply) };
-                    answer(node, order, reply, &[]);
+                    let reply =
+                        if is_outage { OperationReply::Outage(reply) } else { OperationReply::Usual(reply) };
+                    answer(node, operation, reply, &[]);
                 }
                 State::Ended
             }
@@ -210,7 +212,7 @@ impl Job {
     fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
         let mut below = node.below();
         let now = below.now.monotonic;
-        if self.libraries.is_none() && libraries::are_needed(&below, &self.orders) {
+        if self.libraries.is_none() && libraries::are_needed(&below, &self.operations) {
             return match Errand::fetch_libraries(&mut below, tools, self.owner()) {
                 Some(errand) => State::Errand(errand),
                 None => self.retry_later(node, now, NO_LIBRARIES),
@@ -221,7 +223,7 @@ impl Job {
         if programs.is_empty() {
             return State::Ended;
         }
-        let workload = workload_of(tools, &self.orders, &programs, named_slots);
+        let workload = workload_of(tools, &self.operations, &programs, named_slots);
         let plan = LockPlan::choose(&workload, &self.locks, self.retries.failing_ms(now));
         let below = node.below();
         let slots = match plan.slots {
@@ -237,49 +239,49 @@ impl Job {
             carrier.links = blocking.take_links(&mut tools.links);
         }
         let mut run = Box::new(Run::new(now, self.owner(), carrier, programs, slots));
-        run.begin(node, tools, &self.orders, plan.mode == LockMode::Wait);
+        run.begin(node, tools, &self.operations, plan.mode == LockMode::Wait);
         State::Running(run)
     }
 
-    /// Returns one program for each order, and the slots of all keys that they name. An order is removed if
-    /// its client has disconnected, or has lost the permission for it.
+    /// Returns one program for each operation, and the slots of all keys that they name. An operation is
+    /// removed if its client has disconnected, or has lost the permission for it.
     fn make_programs(&mut self, node: &mut dyn Surroundings) -> (Vec<Program>, SlotRanges) {
         let mut programs = Vec::new();
         let mut slots = SlotRanges::default();
-        for order in std::mem::take(&mut self.orders) {
+        for operation in std::mem::take(&mut self.operations) {
             let mut below = node.below();
-            let Some(client) = self.client_of(&below, &order, !programs.is_empty()) else { continue };
-            match Program::new(&mut below, &order, client) {
+            let Some(client) = self.client_of(&below, &operation, !programs.is_empty()) else { continue };
+            match Program::new(&mut below, &operation, client) {
                 Ok((program, named)) => {
                     programs.push(program);
                     slots.add(&named);
-                    self.orders.push(order);
+                    self.operations.push(operation);
                 }
-                Err(error) => refuse(node, &order, &error.into()),
+                Err(error) => refuse(node, &operation, &error.into()),
             }
         }
         (programs, slots)
     }
 
     /// Returns `None` if the client has disconnected.
-    fn client_of(&self, below: &Below<'_>, order: &CrossShardOrder, follows_script: bool) -> Option<Client> {
-        let own = order.session(below.base)?;
+    fn client_of(&self, below: &Below<'_>, operation: &Operation, follows_script: bool) -> Option<Client> {
+        let own = operation.session(below.base)?;
         let mut session = Box::new(Session::new(own.id, own.identity.clone(), below.now));
         session.user = own.user;
         session.is_authenticated = true;
-        (session.database, session.is_resp3) = match order.origin {
-            Origin::Client(_) | Origin::Blocked => (own.database, own.is_resp3),
+        (session.database, session.is_resp3) = match operation.origin {
+            Origin::Client(_) | Origin::OrdinaryPort => (own.database, own.is_resp3),
             Origin::Node { database, is_resp3, .. } => (database, is_resp3),
         };
         // On the ordinary port, partners are the usual reason why a request becomes a span.
-        let is_of_ordinary_port = matches!(order.origin, Origin::Blocked);
+        let is_of_ordinary_port = matches!(operation.origin, Origin::OrdinaryPort);
         Some(Client {
             session,
             first_view: below.view().cloned(),
             now: below.now,
             follows_script,
             libraries: self.libraries.clone(),
-            is_full: self.precautions.is_out_of_memory(order.client),
+            is_full: self.precautions.is_out_of_memory(operation.client),
             expects_partners: self.precautions.expects_partners() || is_of_ordinary_port,
             guesses: self.precautions.guesses(),
             catalogue: None,
@@ -293,11 +295,11 @@ impl Job {
         mut run: Box<Run>,
     ) -> State {
         // Among several scripts, only the running one can be refused without the others.
-        let current = if self.orders.len() == 1 { Some(0) } else { run.running_script() };
-        if current.is_some_and(|index| self.orders[index].session(node.below().base).is_none()) {
+        let current = if self.operations.len() == 1 { Some(0) } else { run.running_script() };
+        if current.is_some_and(|index| self.operations[index].session(node.below().base).is_none()) {
             run.carrier.attempt.abort(Failure::Refused(CodedError::new(CLIENT_LEFT)));
         }
-        let Some(result) = run.advance(node, tools, &self.orders) else {
+        let Some(result) = run.advance(node, tools, &self.operations) else {
             self.wake_at = run.wake_at;
             return State::Running(run);
         };
@@ -328,8 +330,8 @@ impl Job {
             return self.block(node, tools, *run);
         }
         let has_messages = run.has_messages();
-        let finish = |(program, order): (&mut Program, &CrossShardOrder)| program.finish(node, order);
-        let replies: Vec<_> = run.programs.iter_mut().zip(&self.orders).map(finish).collect();
+        let finish = |(program, operation): (&mut Program, &Operation)| program.finish(node, operation);
+        let replies: Vec<_> = run.programs.iter_mut().zip(&self.operations).map(finish).collect();
         if has_messages
             && let Some((forwarding, below)) = node.forwarding()
             && forwarding.await_messages(below.now, self.number)
@@ -340,7 +342,7 @@ impl Job {
         self.reply(node, tools, *run, &replies)
     }
 
-    /// Ends a committed attempt, and answers its orders.
+    /// Ends a committed attempt, and answers its operations.
     fn reply(
         &mut self,
         node: &mut dyn Surroundings,
@@ -350,27 +352,27 @@ impl Job {
     ) -> State {
         let mut below = node.below();
         self.end_attempt(&mut below, tools, &mut run);
-        below.stats_mut().span_commits += self.orders.len() as u64;
+        below.stats_mut().span_commits += self.operations.len() as u64;
         // `stops_time` excludes most single commands. The advice on hash tags is for scripts and
         // transactions.
         if run.stops_time {
-            tools.prefixes.count(below.now.monotonic, &run.prefix, self.orders.len() as u64);
+            tools.prefixes.count(below.now.monotonic, &run.prefix, self.operations.len() as u64);
         }
         // The time for which a command was blocked does not count for the slow log.
         let since = if run.wait.is_some() { run.began_at } else { self.began_at };
         let shards = run.carrier.attempt.participants().count();
-        for ((order, program), reply) in self.orders.iter().zip(&run.programs).zip(replies) {
-            slow_log::record_if_slow(&mut node.below(), order, since, shards);
+        for ((operation, program), reply) in self.operations.iter().zip(&run.programs).zip(replies) {
+            slow_log::record_if_slow(&mut node.below(), operation, since, shards);
             // A later WAIT of the client asks the shards of these slots.
             let written = run.carrier.attempt.written_slots();
-            if let Origin::Node { results, .. } = &order.origin {
+            if let Origin::Node { results, .. } = &operation.origin {
                 results.borrow_mut().written.extend(written);
             } else if let Some((forwarding, below)) = node.forwarding() {
-                forwarding.record_writes(&below, order, Some(&written));
+                forwarding.record_writes(&below, operation, Some(&written));
             }
             match reply {
-                Some(reply) => answer(node, order, OrderReply::Usual(reply), &program.results.keys),
-                None => answer(node, order, OrderReply::Outage(&error_reply(&REPLIES_LOST)), &[]),
+                Some(reply) => answer(node, operation, OperationReply::Usual(reply), &program.results.keys),
+                None => answer(node, operation, OperationReply::Outage(&error_reply(&REPLIES_LOST)), &[]),
             }
         }
         State::Ended
@@ -384,14 +386,14 @@ impl Job {
         let Some(blocking) = self.blocking.as_mut().filter(|blocking| !blocking.has_timed_out(now)) else {
             return self.end_with_null(node);
         };
-        let order = &mut self.orders[0];
+        let operation = &mut self.operations[0];
         let retry = std::mem::take(&mut run.programs[0].results.retry);
         // For example, XREAD replaces `$` with the present end of the stream.
-        if let (Some(new_words), [(_, words)]) = (retry.words, order.requests.as_mut_slice()) {
+        if let (Some(new_words), [(_, words)]) = (retry.words, operation.requests.as_mut_slice()) {
             *words = new_words;
         }
-        order.has_waited = true;
-        record_blocked(node, order);
+        operation.has_waited = true;
+        record_blocked(node, operation);
         // In these cases, it is not certain that all primaries would report a change.
         if run.carrier.attempt.leaves_branches() || run.observers.is_empty() {
             return self.due_at(now.plus_ms(PAUSES.first_ms()));
@@ -418,7 +420,7 @@ impl Job {
     ) -> State {
         let only_reads = run.programs.iter().all(Program::only_reads);
         if !may_send_again(delivery_of(&failure), if only_reads { Effect::None } else { Effect::Possible }) {
-            return self.end(node, OrderReply::Outage(&error_reply(&UNKNOWN)));
+            return self.end(node, OperationReply::Outage(&error_reply(&UNKNOWN)));
         }
 
         let below = &mut node.below();
@@ -427,7 +429,7 @@ impl Job {
         let state = match failure {
             // A client that has waited does not yield, because it has its own position among the blocked
             // ones.
-            Failure::Reserved(peer) if !self.orders[0].has_waited && self.locks.may_yield() => {
+            Failure::Reserved(peer) if !self.operations[0].has_waited && self.locks.may_yield() => {
                 self.locks.record_yield();
                 let slots = run.carrier.attempt.participants().find(|(other, _)| *other == peer);
                 let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
@@ -475,27 +477,30 @@ impl Job {
     /// A script that lacks memory runs again too, and finds a full server.
     fn after_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, error: &CodedError) -> State {
         let Some(index) = run.running_script() else {
-            self.orders.iter().for_each(|order| refuse(node, order, error));
+            self.operations.iter().for_each(|operation| refuse(node, operation, error));
             return State::Ended;
         };
-        let client = self.orders[index].client;
+        let client = self.operations[index].client;
         match error.code() {
             ErrorCode::OutOfMemory if self.precautions.expect_out_of_memory(client) => {}
             code if index > 0 && needs_own_commit(code) => {
-                self.orders.drain(index..).rev().for_each(|order| self.queued_scripts.push_front(order));
+                self.operations
+                    .drain(index..)
+                    .rev()
+                    .for_each(|operation| self.queued_scripts.push_front(operation));
             }
-            _ => refuse(node, &self.orders.remove(index), error),
+            _ => refuse(node, &self.operations.remove(index), error),
         }
         self.due_at(node.below().now.monotonic)
     }
 
     /// Pauses after a temporary failure of an attempt that began at `began_at`. If the failures have lasted
-    /// too long, the orders get the error with this text instead.
+    /// too long, the operations get the error with this text instead.
     fn retry_later(&mut self, node: &mut dyn Surroundings, began_at: Monotonic, text: &[u8]) -> State {
         let now = node.below().now.monotonic;
         let mut limit_ms = failover_ms(&node.below());
         if let Some(blocking) = &self.blocking {
-            record_blocked(node, &self.orders[0]);
+            record_blocked(node, &self.operations[0]);
             // Its client expects to wait, so the command outlasts even a slow failover.
             if !blocking.has_timed_out(now) {
                 limit_ms = limit_ms.max(FAILOVER_MS);
@@ -504,8 +509,8 @@ impl Job {
         if let Some(at) = self.retries.record_failure(now, began_at, limit_ms) {
             return self.due_at(at);
         }
-        node.below().stats_mut().forwarding_errors += self.orders.len() as u64;
-        self.end(node, OrderReply::Outage(&[b"-", text, b"\r\n"].concat()))
+        node.below().stats_mut().forwarding_errors += self.operations.len() as u64;
+        self.end(node, OperationReply::Outage(&[b"-", text, b"\r\n"].concat()))
     }
 
     /// Cleans up after the last reply, and continues with the queued scripts if there are any.
@@ -514,7 +519,7 @@ impl Job {
         if self.queued_scripts.is_empty() {
             return State::Ended;
         }
-        self.orders = self.queued_scripts.drain(..self.queued_scripts.len().min(SCRIPTS_MAX)).collect();
+        self.operations = self.queued_scripts.drain(..self.queued_scripts.len().min(SCRIPTS_MAX)).collect();
         // `retries` stays, because these scripts have waited for the same failed node.
         self.forget_attempts();
         self.began_at = below.now.monotonic;
@@ -536,12 +541,12 @@ impl Job {
 
     /// The reply for a timeout, or for EXEC after a change of a watched key.
     fn end_with_null(&self, node: &mut dyn Surroundings) -> State {
-        let is_resp3 = self.orders[0].session(node.below().base).is_some_and(|session| session.is_resp3);
-        self.end(node, OrderReply::Usual(if is_resp3 { b"_\r\n" } else { b"*-1\r\n" }))
+        let is_resp3 = self.operations[0].session(node.below().base).is_some_and(|session| session.is_resp3);
+        self.end(node, OperationReply::Usual(if is_resp3 { b"_\r\n" } else { b"*-1\r\n" }))
     }
 
-    fn end(&self, node: &mut dyn Surroundings, reply: OrderReply<'_>) -> State {
-        self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
+    fn end(&self, node: &mut dyn Surroundings, reply: OperationReply<'_>) -> State {
+        self.operations.iter().for_each(|operation| answer(node, operation, reply, &[]));
         State::Ended
     }
 
@@ -556,29 +561,29 @@ impl Job {
     }
 }
 
-/// Describes an attempt for [`LockPlan::choose`]. `programs` has one element for each order, and is not
+/// Describes an attempt for [`LockPlan::choose`]. `programs` has one element for each operation, and is not
 /// empty.
 fn workload_of(
     tools: &mut Tools,
-    orders: &[CrossShardOrder],
+    operations: &[Operation],
     programs: &[Program],
     mut slots: SlotRanges,
 ) -> Workload {
-    let order = &orders[0];
+    let operation = &operations[0];
     // The keys that a transaction watches must not change between their check and the commit.
-    slots.extend(order.watched_slot);
-    if order.is_transaction()
-        && let Some(watch) = tools.watches.of(order.client)
+    slots.extend(operation.watched_slot);
+    if operation.is_transaction()
+        && let Some(watch) = tools.watches.of(operation.client)
     {
         slots.add(&watch.slots);
     }
     let kind = match programs {
-        _ if order.is_transaction() => WorkloadKind::Other,
+        _ if operation.is_transaction() => WorkloadKind::Other,
         [only] if only.is_one_script() => WorkloadKind::OneScript,
         [only] if only.only_reads() && !only.has_scripts() => WorkloadKind::OneRead,
         _ => WorkloadKind::Other,
     };
-    let requests = orders.iter().flat_map(|order| &order.requests);
+    let requests = operations.iter().flat_map(|operation| &operation.requests);
     let size_bytes = requests.map(|(_, words)| words.size_bytes()).sum();
     Workload { kind, slots, may_block: programs[0].wait().is_some(), size_bytes }
 }
@@ -589,13 +594,14 @@ fn needs_own_commit(refusal: ErrorCode) -> bool {
     matches!(refusal, ErrorCode::SpanTooSlow | ErrorCode::SpanTooLarge | ErrorCode::ServeFirst)
 }
 
-/// Answers an order of which nothing was applied.
-fn refuse(node: &mut dyn Surroundings, order: &CrossShardOrder, error: &CodedError) {
+/// Answers an operation of which nothing was applied.
+fn refuse(node: &mut dyn Surroundings, operation: &Operation, error: &CodedError) {
     let is_discarded =
-        order.is_transaction() && matches!(error.code(), ErrorCode::NoPerm | ErrorCode::OutOfMemory);
+        operation.is_transaction() && matches!(error.code(), ErrorCode::NoPerm | ErrorCode::OutOfMemory);
     let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
     node.below().stats_mut().forwarding_errors += 1;
     let reply = [start, error, b"\r\n"].concat();
-    let reply = if error.is_outage() { OrderReply::Outage(&reply) } else { OrderReply::Usual(&reply) };
-    answer(node, order, reply, &[]);
+    let reply =
+        if error.is_outage() { OperationReply::Outage(&reply) } else { OperationReply::Usual(&reply) };
+    answer(node, operation, reply, &[]);
 }

@@ -11,7 +11,7 @@ use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 
 /// The time between two checks of the owner of a slot.
-const LOOK_MS: u64 = 50;
+const ASK_MS: u64 = 50;
 /// The limits of the replies that a successor keeps.
 const KEPT_MS: u64 = 10_000;
 const KEPT_MAX: usize = 4096;
@@ -21,7 +21,7 @@ const KEPT_MAX_BYTES: usize = 16 * 1024 * 1024;
 pub(super) struct Inquiry {
     /// Each slot, with the node that has got the message.
     open: Vec<(u16, Option<(Peer, LinkId)>)>,
-    look_at: Monotonic,
+    ask_at: Monotonic,
     ends_at: Monotonic,
 }
 
@@ -35,11 +35,11 @@ pub struct KeptReplies {
 
 impl Inquiry {
     pub fn new(now: Monotonic, ends_at: Monotonic, attempt: &Attempt) -> Self {
-        Self { open: attempt.unanswered_slots().map(|slot| (slot, None)).collect(), look_at: now, ends_at }
+        Self { open: attempt.unanswered_slots().map(|slot| (slot, None)).collect(), ask_at: now, ends_at }
     }
 
     pub fn wake_at(&self) -> Monotonic {
-        self.look_at
+        self.ask_at
     }
 
     /// Gives the attempt the replies that have arrived. Returns true at the end.
@@ -51,10 +51,10 @@ impl Inquiry {
         attempt: &mut Attempt,
     ) -> bool {
         let now = below.now.monotonic;
-        let is_due = self.look_at <= now;
+        let is_due = self.ask_at <= now;
         let is_over = self.ends_at <= now;
         if is_due {
-            self.look_at = now.plus_ms(LOOK_MS);
+            self.ask_at = now.plus_ms(ASK_MS);
         }
         self.open.retain_mut(|(slot, asked)| {
             let present = if is_over { None } else { owner_of(below.view().map(AsRef::as_ref), *slot) };

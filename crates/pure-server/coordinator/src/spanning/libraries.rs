@@ -1,7 +1,7 @@
 //! Fetches the libraries of a primary for FCALL. Those of a node without slots can be older.
 
 use super::links::{LinkId, Links, Owner};
-use crate::forwarding::CrossShardOrder;
+use crate::forwarding::Operation;
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::CommandId;
@@ -12,9 +12,9 @@ use std::rc::Rc;
 /// The code of each library.
 pub(super) type Codes = Rc<Vec<Vec<u8>>>;
 
-/// Whether this node needs the libraries of another one for these orders.
-pub(super) fn are_needed(below: &Below<'_>, orders: &[CrossShardOrder]) -> bool {
-    let mut requests = orders.iter().flat_map(|order| &order.requests);
+/// Whether this node needs the libraries of another one for these operations.
+pub(super) fn are_needed(below: &Below<'_>, operations: &[Operation]) -> bool {
+    let mut requests = operations.iter().flat_map(|operation| &operation.requests);
     requests.any(|(command, _)| matches!(command.id, CommandId::Fcall | CommandId::FcallRo))
         && below.view().and_then(|view| view.my_facts()).is_some_and(|myself| myself.slots.is_empty())
 }

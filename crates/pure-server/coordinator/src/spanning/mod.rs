@@ -1,9 +1,9 @@
 //! The coordinator of transactions across shards. `docs/development/spanning.md` has the protocol.
 //!
 //! ```text
-//!  CrossShardOrder ─▶ Job: attempts, waits ─▶ Run: Programs, Scripts ─┬▶ Carrier: Attempt ─▶ Links ─▶ SPAN
-//!  Pipeline ─▶ Batches ───────────────────────────────────────────────┘                        ▲
-//!  records without a coordinator ─▶ Recovery ──────────────────────────────────────────────────┘
+//!  Operation ─▶ Job: attempts, waits ─▶ Run: Programs, Scripts ─┬▶ Carrier: Attempt ─▶ Links ─▶ SPAN
+//!  Pipeline ─▶ Batches ─────────────────────────────────────────┘                        ▲
+//!  records without a coordinator ─▶ Recovery ────────────────────────────────────────────┘
 //! ```
 //!
 //! Each node of a cluster has this part, because a participant needs the links for its recoveries.
@@ -39,7 +39,7 @@ mod watches;
 pub use query::{FORBIDDEN_SERIES, begin_shard_reply};
 
 use crate::forwarding::{
-    CrossShardOrder, Forwarding, OrderKind, OrderReply, Origin, ShippedResults, SpanInput,
+    Forwarding, Operation, OperationKind, OperationReply, Origin, ShippedResults, SpanInput,
 };
 use crate::surroundings::{Action, Base, Below};
 use batches::Batches;
@@ -78,10 +78,10 @@ pub trait Surroundings {
     fn below(&mut self) -> Below<'_>;
     /// `None` if the node does not forward.
     fn forwarding(&mut self) -> Option<(&mut Forwarding, Below<'_>)>;
-    /// Runs a command without keys for the client of an order. Returns its reply.
+    /// Runs a command without keys for the client of an operation. Returns its reply.
     fn run_here(
         &mut self,
-        order: &CrossShardOrder,
+        operation: &Operation,
         now: Now,
         command: &'static Command,
         step: &SlotCommand,
@@ -98,15 +98,16 @@ struct Tools {
     last_id: SpanId,
 }
 
-/// A client has at most one job. Its orders end with it, or as soon as their commit allows.
+/// A client has at most one job. Its operations end with it, or as soon as their commit allows.
 pub struct Spanning {
     jobs: BTreeMap<u64, Job>,
     last_job: u64,
     timers: BTreeSet<(Monotonic, u64)>,
     /// The jobs that run scripts, each with the slots that its first one has declared.
     scripts: BTreeMap<u64, SlotRanges>,
-    /// The new orders from the ordinary port: those of its clients, and the scripts that other nodes ship.
-    orders: Vec<Vec<CrossShardOrder>>,
+    /// The new operations from the ordinary port: those of its clients, and the scripts that other nodes
+    /// ship.
+    operations: Vec<Vec<Operation>>,
     /// The jobs that must stop waiting for data, or for the delivery of their Pub/Sub messages.
     prompted: BTreeSet<u64>,
     batches: Batches,
@@ -143,7 +144,7 @@ impl Spanning {
             last_job: 0,
             timers: BTreeSet::new(),
             scripts: BTreeMap::new(),
-            orders: Vec::new(),
+            operations: Vec::new(),
             prompted: BTreeSet::new(),
             batches: Batches::default(),
             recoveries: Recoveries::default(),
@@ -159,7 +160,7 @@ impl Spanning {
     /// Whether [`Spanning::work`] must run at once.
     #[inline]
     pub fn has_work(&self) -> bool {
-        self.tools.links.has_news() || !self.orders.is_empty() || !self.prompted.is_empty()
+        self.tools.links.has_news() || !self.operations.is_empty() || !self.prompted.is_empty()
     }
 
     /// The time at which [`Spanning::work`] must run again.
@@ -179,26 +180,26 @@ impl Spanning {
     }
 
     /// Takes requests from the ordinary port. Their client waits for the reply.
-    pub fn order_for(
+    pub fn submit_for(
         &mut self,
         handle: Handle,
         session: &mut Session,
-        kind: OrderKind,
+        kind: OperationKind,
         requests: Vec<(&'static Command, Words)>,
     ) {
         let is_tracking = session.is_resp3 && session.tracking != TrackingSummary::OFF;
-        self.add_orders(vec![CrossShardOrder {
+        self.add_operations(vec![Operation {
             is_tracking,
-            ..CrossShardOrder::new(handle, session.id, kind, requests, Origin::Blocked)
+            ..Operation::new(handle, session.id, kind, requests, Origin::OrdinaryPort)
         }]);
         session.is_blocked = true;
         session.is_asking = false;
     }
 
-    /// Takes the scripts of another node, or the order of [`Spanning::order_for`]. The list must not be
-    /// empty. Its orders begin in the next [`Spanning::work`].
-    pub fn add_orders(&mut self, orders: Vec<CrossShardOrder>) {
-        self.orders.push(orders);
+    /// Takes the scripts of another node, or the operation of [`Spanning::submit_for`]. The list must not be
+    /// empty. Its operations begin in the next [`Spanning::work`].
+    pub fn add_operations(&mut self, operations: Vec<Operation>) {
+        self.operations.push(operations);
     }
 
     /// The connections whose requests the node must run.
@@ -217,8 +218,8 @@ impl Spanning {
     pub fn work(&mut self, node: &mut dyn Surroundings) {
         let mut due = self.tools.links.take_news();
         let inputs = node.forwarding().map(|(forwarding, mut below)| forwarding.take_span_inputs(&mut below));
-        let orders = std::mem::take(&mut self.orders).into_iter().map(SpanInput::Orders);
-        for input in orders.chain(inputs.into_iter().flatten()) {
+        let operations = std::mem::take(&mut self.operations).into_iter().map(SpanInput::Operations);
+        for input in operations.chain(inputs.into_iter().flatten()) {
             due.extend(self.take_input(&mut node.below(), input).map(Owner::Job));
         }
         let now = node.below().now.monotonic;
@@ -317,14 +318,14 @@ impl Spanning {
 
     /// Scripts join a job whose first one has declared one of their slots.
     /// They would have to wait for that job anyway.
-    fn take_orders(&mut self, below: &Below<'_>, orders: Vec<CrossShardOrder>) -> u64 {
-        let mut site = None;
+    fn take_operations(&mut self, below: &Below<'_>, operations: Vec<Operation>) -> u64 {
+        let mut coordinator = None;
         let mut slots = None;
-        if let Some(declared) = orders[0].slots_of_script()
-            && finding::missing_scripts(below, &orders).is_empty()
+        if let Some(declared) = operations[0].slots_of_script()
+            && finding::missing_scripts(below, &operations).is_empty()
         {
-            site = shipment::better_site(below, &orders);
-            if site.is_none() && !libraries::are_needed(below, &orders) {
+            coordinator = shipment::better_coordinator(below, &operations);
+            if coordinator.is_none() && !libraries::are_needed(below, &operations) {
                 slots = Some(declared);
             }
         }
@@ -333,19 +334,20 @@ impl Spanning {
         if let Some((number, job)) =
             leader.and_then(|(number, _)| Some((*number, self.jobs.get_mut(number)?)))
         {
-            orders.into_iter().for_each(|order| job.add_script(order));
+            operations.into_iter().for_each(|operation| job.add_script(operation));
             return number;
         }
         self.last_job += 1;
         self.scripts.extend(slots.map(|slots| (self.last_job, slots)));
-        self.jobs.insert(self.last_job, Job::new(below.now.monotonic, self.last_job, orders, site));
+        self.jobs
+            .insert(self.last_job, Job::new(below.now.monotonic, self.last_job, operations, coordinator));
         self.last_job
     }
 
     /// Returns the job that must continue.
     fn take_input(&mut self, below: &mut Below<'_>, input: SpanInput) -> Option<u64> {
         match input {
-            SpanInput::Orders(orders) => Some(self.take_orders(below, orders)),
+            SpanInput::Operations(operations) => Some(self.take_operations(below, operations)),
             SpanInput::Pipeline(pipeline) => {
                 self.batches.add(pipeline);
                 None
@@ -414,33 +416,33 @@ fn shard_slots(view: Option<&ClusterView>) -> Vec<u16> {
     slots
 }
 
-/// Records that an order has found no data, or too few replicas.
-fn record_blocked(node: &mut dyn Surroundings, order: &CrossShardOrder) {
+/// Records that an operation has found no data, or too few replicas.
+fn record_blocked(node: &mut dyn Surroundings, operation: &Operation) {
     if let Some((forwarding, mut below)) = node.forwarding() {
-        forwarding.record_blocked(&mut below, order);
+        forwarding.record_blocked(&mut below, operation);
     }
 }
 
-/// Gives an order its reply. `read_keys` are those that a client with a cache has read.
+/// Gives an operation its reply. `read_keys` are those that a client with a cache has read.
 fn answer(
     node: &mut dyn Surroundings,
-    order: &CrossShardOrder,
-    reply: OrderReply<'_>,
+    operation: &Operation,
+    reply: OperationReply<'_>,
     read_keys: &[Vec<u8>],
 ) {
-    let output = match &order.origin {
+    let output = match &operation.origin {
         Origin::Client(_) => {
             return node.forwarding().into_iter().for_each(|(forwarding, mut below)| {
-                forwarding.end_order(&mut below, order, reply, read_keys);
+                forwarding.end_operation(&mut below, operation, reply, read_keys);
             });
         }
-        Origin::Blocked if read_keys.is_empty() => reply.bytes(),
-        Origin::Blocked => &[reply.bytes(), &invalidation(read_keys)].concat(),
-        Origin::Node { place, results, .. } => {
+        Origin::OrdinaryPort if read_keys.is_empty() => reply.bytes(),
+        Origin::OrdinaryPort => &[reply.bytes(), &invalidation(read_keys)].concat(),
+        Origin::Node { index, results, .. } => {
             let ShippedResults { replies, written, outages } = &mut *results.borrow_mut();
-            replies[*place] = reply.bytes().to_vec();
-            if matches!(reply, OrderReply::Outage(_)) {
-                *outages |= 1_u64.unbounded_shl(*place as u32);
+            replies[*index] = reply.bytes().to_vec();
+            if matches!(reply, OperationReply::Outage(_)) {
+                *outages |= 1_u64.unbounded_shl(*index as u32);
             }
             if replies.iter().any(Vec::is_empty) {
                 return;
@@ -454,18 +456,20 @@ fn answer(
     };
     let mut below = node.below();
     let positions = below.log_positions();
-    if let Some(session) = below.session_mut(order.client).filter(|session| session.id == order.client_id) {
+    if let Some(session) =
+        below.session_mut(operation.client).filter(|session| session.id == operation.client_id)
+    {
         // WAIT must cover this shard's part of the span.
-        if matches!(order.origin, Origin::Blocked)
-            && order.requests.iter().any(|(command, _)| may_write(command))
+        if matches!(operation.origin, Origin::OrdinaryPort)
+            && operation.requests.iter().any(|(command, _)| may_write(command))
         {
             (session.last_write.offset, session.last_write.aof_position) = positions;
         }
         session.is_blocked = false;
         session.output.extend(output);
-        below.core_mut().record_client_memory(order.client);
-        below.core_mut().clients.mark_pending(order.client);
-        below.ask(Action::Resume(order.client));
+        below.core_mut().record_client_memory(operation.client);
+        below.core_mut().clients.mark_pending(operation.client);
+        below.ask(Action::Resume(operation.client));
     }
 }
 
@@ -474,7 +478,7 @@ pub fn error_reply(error: &ErrorReply) -> Vec<u8> {
     [b"-", error.as_bytes(), b"\r\n"].concat()
 }
 
-/// Whether a client waits after [`Spanning::order_for`]. These commands block for no other reason.
+/// Whether a client waits after [`Spanning::submit_for`]. These commands block for no other reason.
 pub fn awaits_shards(session: &Session) -> bool {
     session.is_blocked
         && session

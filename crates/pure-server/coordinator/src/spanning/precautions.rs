@@ -1,7 +1,7 @@
 //! The measures that a first attempt leaves out, because they cost time and are rarely needed. If an attempt
 //! fails for the lack of one, the further attempts of its job take it.
 
-use super::guesses::{Guesses, Habits, Site};
+use super::guesses::{CallSite, Guesses, Habits};
 use shoal_server_core::Handle;
 
 #[derive(Default)]
@@ -11,7 +11,7 @@ pub(super) struct Precautions {
     /// Commands first ask for the keys in other slots that are linked with theirs.
     expects_partners: bool,
     /// The calls in scripts that wait for their real replies, because a guess was wrong.
-    wrong_guesses: Vec<Site>,
+    wrong_guesses: Vec<CallSite>,
     /// The further time for which the participants wait while this node sends nothing.
     silence_ms: u64,
 }
@@ -40,7 +40,7 @@ impl Precautions {
     }
 
     /// Also makes all jobs of this node more careful with this call.
-    pub fn stop_guessing(&mut self, site: Site, habits: &mut Habits) {
+    pub fn stop_guessing(&mut self, site: CallSite, habits: &mut Habits) {
         if !self.wrong_guesses.contains(&site) {
             self.wrong_guesses.push(site);
             habits.doubt(site);

@@ -69,13 +69,13 @@ impl Prefixes {
         let Some(prefix) = span.text() else { return };
         let keys = span.first.iter().map(|words| words.get(1));
         self.0.retain(|counted| now.ms_since(counted.used_at) < UNUSED_MS);
-        let place = self.0.iter().position(|counted| counted.prefix == prefix).unwrap_or_else(|| {
+        let index = self.0.iter().position(|counted| counted.prefix == prefix).unwrap_or_else(|| {
             self.0.sort_by_key(|counted| std::cmp::Reverse(counted.commits));
             self.0.truncate(COUNTED_MAX - 1);
             self.0.push(Counted { prefix: prefix.to_vec(), keys: Vec::new(), commits: 0, used_at: now });
             self.0.len() - 1
         });
-        let counted = &mut self.0[place];
+        let counted = &mut self.0[index];
         if keys.clone().any(|key| counted.keys.iter().any(|earlier| earlier == key)) {
             counted.commits += commits;
             counted.used_at = now;

@@ -3,11 +3,11 @@
 //! Commands that do not need the replies of earlier ones go to the participants in the same round.
 //! Those without keys run on this node after the commit, so an attempt that fails leaves no trace.
 
-use super::guesses::{Guesses, Site};
+use super::guesses::{CallSite, Guesses};
 use super::libraries::Codes;
 use super::script::{Interpreters, Script, Turned};
 use super::{Surroundings, error_reply, find_command, owner_of, replica_wait, shard_slots};
-use crate::forwarding::{CrossShardOrder, OrderKind, all_keep_order};
+use crate::forwarding::{Operation, OperationKind, all_keep_order};
 use crate::requests::selected_by;
 use crate::surroundings::{Base, Below};
 use shoal_cluster::ClusterView;
@@ -60,7 +60,7 @@ pub(super) struct Program {
     open: Vec<(usize, usize)>,
     script: Option<Box<Script>>,
     client: Client,
-    kind: OrderKind,
+    kind: OperationKind,
     moved_bytes: u64,
     is_misled: bool,
     /// Each of its scripts is refused if it writes.
@@ -70,7 +70,7 @@ pub(super) struct Program {
 
 /// The client, as the commands of one attempt see it.
 pub(super) struct Client {
-    /// A copy, for the checks of rights.
+    /// A copy, for the checks of permissions.
     pub session: Box<Session>,
     /// The view by which the attempt has chosen its participants. A command for all shards must follow this
     /// view, because a newer one can name two slots that the attempt has locked at the same node, and none of
@@ -94,7 +94,7 @@ pub(super) struct Client {
 /// The results of commands and scripts that are used after the commit.
 #[derive(Default)]
 pub(super) struct Results {
-    /// The PUBLISH commands of scripts, with the place of the script.
+    /// The PUBLISH commands of scripts, with the index of the script.
     pub messages: Vec<(usize, SlotCommand)>,
     /// The keys, if the client caches them.
     pub keys: Vec<Vec<u8>>,
@@ -108,7 +108,7 @@ impl Program {
     /// The client may not use one of the commands any more.
     pub fn new(
         below: &mut Below<'_>,
-        order: &CrossShardOrder,
+        operation: &Operation,
         mut client: Client,
     ) -> Result<(Self, SlotRanges), ErrorReply> {
         let session = &mut client.session;
@@ -116,9 +116,9 @@ impl Program {
         let mut results = Results::default();
         let mut items = Vec::new();
         let mut has_only_reading_scripts = true;
-        for (command, words) in &order.requests {
+        for (command, words) in &operation.requests {
             let request = words.request();
-            below.base.core_mut().check_rights(below.now, session, command, &request)?;
+            below.base.core_mut().check_permissions(below.now, session, command, &request)?;
             check_labelled(below.base, session, command, &request)?;
             let step = SlotCommand {
                 is_resp3: session.is_resp3,
@@ -136,17 +136,17 @@ impl Program {
                 Item::Script(command, step)
             } else if let Some(plan) = Plan::new(command, step.clone()) {
                 slots.add(&plan.slots());
-                if order.is_tracking {
+                if operation.is_tracking {
                     results.keys.extend(plan.keys().map(<[u8]>::to_vec));
                 }
-                Item::Data(Box::new(plan.after_wait(order.has_waited)))
+                Item::Data(Box::new(plan.after_wait(operation.has_waited)))
             } else if matches!(command.id, CommandId::Wait | CommandId::Waitaof) {
                 Item::Done(replica_wait::in_transaction(command, &request))
             } else {
                 Item::Here(command, step)
             });
         }
-        let kind = order.kind;
+        let kind = operation.kind;
         let program = Self {
             items,
             next: 0,
@@ -165,7 +165,7 @@ impl Program {
     /// The wait of a blocking command outside of a transaction.
     pub fn wait(&self) -> Option<Wait> {
         match self.items.as_slice() {
-            [Item::Data(plan)] if self.kind == OrderKind::Command => plan.wait(),
+            [Item::Data(plan)] if self.kind == OperationKind::Command => plan.wait(),
             _ => None,
         }
     }
@@ -207,7 +207,7 @@ impl Program {
         self.moved_bytes.max(self.script.as_ref().map_or(0, |script| script.moved_bytes()))
     }
 
-    pub fn wrong_guesses(&self) -> &[Site] {
+    pub fn wrong_guesses(&self) -> &[CallSite] {
         self.client.guesses.wrong()
     }
 
@@ -221,10 +221,10 @@ impl Program {
     }
 
     /// Takes the replies to the last calls.
-    pub fn feed(&mut self, below: &mut Below<'_>, mut replies: Vec<Vec<u8>>) {
+    pub fn take_replies(&mut self, below: &mut Below<'_>, mut replies: Vec<Vec<u8>>) {
         self.is_misled |= !self.client.guesses.check(&mut replies);
         if let Some(script) = &mut self.script {
-            return script.feed(replies);
+            return script.take_replies(replies);
         }
         let mut replies = replies.into_iter();
         for (index, count) in std::mem::take(&mut self.open) {
@@ -246,20 +246,20 @@ impl Program {
         &mut self,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
-        order: &CrossShardOrder,
+        operation: &Operation,
         locked: Option<&SlotRanges>,
     ) -> Want {
         if self.is_misled {
             return Want::Repetition;
         }
-        let mut batch = Vec::new();
+        let mut round = Vec::new();
         while let Some(item) = self.items.get(self.next) {
             if let Item::Script(..) = item {
-                if !batch.is_empty() {
-                    return Want::Calls { calls: batch, is_last: false };
+                if !round.is_empty() {
+                    return Want::Calls { calls: round, is_last: false };
                 }
                 let Some(locked) = locked else { return Want::Locks };
-                if let Some(want) = self.run_script(node, interpreters, order, locked) {
+                if let Some(want) = self.run_script(node, interpreters, operation, locked) {
                     return want;
                 }
                 if self.client.guesses.has_unsent() {
@@ -271,34 +271,34 @@ impl Program {
                 }
             } else if let Some((calls, is_last)) = self.follow_plan(&mut node.below(), self.next) {
                 self.open.push((self.next, calls.len()));
-                batch.extend(calls);
+                round.extend(calls);
                 if !is_last {
-                    return Want::Calls { calls: batch, is_last };
+                    return Want::Calls { calls: round, is_last };
                 }
             }
             self.next += 1;
         }
-        Want::Calls { calls: batch, is_last: true }
+        Want::Calls { calls: round, is_last: true }
     }
 
     /// Runs the commands without keys, after the commit.
     /// Returns the reply for the client, unless a part of it was lost.
-    pub fn finish(&mut self, node: &mut dyn Surroundings, order: &CrossShardOrder) -> Option<Vec<u8>> {
+    pub fn finish(&mut self, node: &mut dyn Surroundings, operation: &Operation) -> Option<Vec<u8>> {
         let mut messages = std::mem::take(&mut self.results.messages).into_iter().peekable();
         let mut replies = Vec::new();
         for (index, item) in std::mem::take(&mut self.items).into_iter().enumerate() {
-            while let Some((_, message)) = messages.next_if(|(place, _)| *place == index) {
-                node.run_here(order, self.client.now, CommandId::Publish.row(), &message);
+            while let Some((_, message)) = messages.next_if(|(script, _)| *script == index) {
+                node.run_here(operation, self.client.now, CommandId::Publish.row(), &message);
             }
             replies.push(match item {
                 Item::Done(reply) => reply,
-                Item::Here(command, step) => node.run_here(order, self.client.now, command, &step),
+                Item::Here(command, step) => node.run_here(operation, self.client.now, command, &step),
                 // Their replies were lost.
                 Item::Data(_) | Item::Script(..) => Vec::new(),
             });
         }
         let is_complete = !replies.iter().any(Vec::is_empty);
-        is_complete.then(|| if order.is_transaction() { array_reply(&replies) } else { replies.concat() })
+        is_complete.then(|| if operation.is_transaction() { array_reply(&replies) } else { replies.concat() })
     }
 
     pub fn script_name(&self) -> Option<&ScriptName> {
@@ -330,7 +330,7 @@ impl Program {
         &mut self,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
-        order: &CrossShardOrder,
+        operation: &Operation,
         locked: &SlotRanges,
     ) -> Option<Want> {
         let Item::Script(command, step) = &self.items[self.next] else { return None };
@@ -339,8 +339,9 @@ impl Program {
             None if interpreters.are_taken() => return Some(Want::Pause),
             None => Script::begin(&mut node.below(), interpreters, command, step, self.next, &self.client),
         };
-        let turned = script
-            .map(|script| script.run(node, interpreters, order, &mut self.client, locked, &mut self.results));
+        let turned = script.map(|script| {
+            script.run(node, interpreters, operation, &mut self.client, locked, &mut self.results)
+        });
         self.items[self.next] = Item::Done(match turned {
             Ok(Turned::Waits(script, want)) => {
                 self.script = Some(script);
@@ -353,8 +354,8 @@ impl Program {
     }
 }
 
-/// The shards do not know the user of a transaction, so a query by labels needs the right to read all keys
-/// there.
+/// The shards do not know the user of a transaction, so a query by labels needs the permission to read all
+/// keys there.
 pub(super) fn check_labelled(
     base: &dyn Base,
     session: &Session,
@@ -422,7 +423,8 @@ impl Scratch for EmptyKeys<'_> {
             .get_or_insert_with(|| Keyspace::new(own.database_count(), Layout::Single, own.hasher()));
         let reads_other_keys = plans::reads_other_keys(command, &request);
         let denies_other_keys = reads_other_keys && !core.allows_every_key(self.session, command, &request);
-        // Only patterns can make a reply far larger than the fetched values. Other replies feed later steps.
+        // Only patterns can make a reply far larger than the fetched values. Later steps use the other
+        // replies.
         let reply_room = if reads_other_keys { self.base.copied_reply_room() } else { ReplyRoom::UNLIMITED };
         let in_script = self.session.is_script;
         let access = Access { denies_other_keys, in_script, reply_room, ..Access::default() };

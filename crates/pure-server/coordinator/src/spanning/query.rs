@@ -12,7 +12,7 @@ use super::calls::{CallContext, DAY_MS, is_failing, is_passing};
 use super::error_reply;
 use super::links::{Links, Owner};
 use super::sweep::{Assignment, Share, Sweep};
-use crate::forwarding::CrossShardOrder;
+use crate::forwarding::Operation;
 use crate::surroundings::{Base, Below};
 use shoal_cluster::NodeFlags;
 use shoal_protocol::encoded::integer;
@@ -67,12 +67,15 @@ impl Query {
         below: &mut Below<'_>,
         links: &mut Links,
         owner: Owner,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Option<Vec<u8>> {
-        let database = order.session(below.base).map(|session| session.database);
+        let database = operation.session(below.base).map(|session| session.database);
         let context = &mut CallContext { below, links, owner, database: database.unwrap_or(0) };
-        let reply =
-            if database.is_some() { self.follow(context, order).unwrap_or_else(Some)? } else { Vec::new() };
+        let reply = if database.is_some() {
+            self.follow(context, operation).unwrap_or_else(Some)?
+        } else {
+            Vec::new()
+        };
         self.sweep.cancel(context);
         Some(reply)
     }
@@ -81,7 +84,7 @@ impl Query {
     fn follow(
         &mut self,
         context: &mut CallContext<'_, '_>,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Result<Option<Vec<u8>>, Vec<u8>> {
         while let Some((assignment, reply)) = self.sweep.next_reply(context, is_passing) {
             self.take(context.below.base, assignment.share, &ShardReply::read(&reply)?);
@@ -91,17 +94,17 @@ impl Query {
             assignments.extend(primaries_without_slots(context.below.base));
         }
         for assignment in assignments {
-            self.ask(context, order, assignment);
+            self.ask(context, operation, assignment);
         }
         if !self.sweep.has_ended(context).map_err(failure_reply)? {
             return Ok(None);
         }
-        join(context.below.base, order, &self.answers).map(Some).map_err(|error| error_reply(&error))
+        join(context.below.base, operation, &self.answers).map(Some).map_err(|error| error_reply(&error))
     }
 
-    fn ask(&mut self, context: &mut CallContext<'_, '_>, order: &CrossShardOrder, assignment: Assignment) {
-        let is_resp3 = order.session(context.below.base).is_some_and(|session| session.is_resp3);
-        let words = series::part_words(&Vec::from_iter(order.requests[0].1.iter()));
+    fn ask(&mut self, context: &mut CallContext<'_, '_>, operation: &Operation, assignment: Assignment) {
+        let is_resp3 = operation.session(context.below.base).is_some_and(|session| session.is_resp3);
+        let words = series::part_words(&Vec::from_iter(operation.requests[0].1.iter()));
         let link = context.links.take(context.below, assignment.peer);
         context.links.send_words(context.below, link, None, &["CLIENT", "CAPA", "shard"]);
         if is_resp3 {
@@ -189,12 +192,12 @@ fn failure_reply(error: GatherError) -> Vec<u8> {
     error_reply(&ErrorReply::with_words(SHARD_REFUSES, &[text]))
 }
 
-fn join(base: &dyn Base, order: &CrossShardOrder, answers: &[Vec<u8>]) -> Result<Vec<u8>, ErrorReply> {
-    let session: &Session = order.session(base).ok_or(SHARD_MISSING)?;
+fn join(base: &dyn Base, operation: &Operation, answers: &[Vec<u8>]) -> Result<Vec<u8>, ErrorReply> {
+    let session: &Session = operation.session(base).ok_or(SHARD_MISSING)?;
     // The join keeps the first copy of a series, which should be the newest.
     let replies = Vec::from_iter(answers.iter().rev().map(Vec::as_slice));
-    let words = Vec::from_iter(order.requests[0].1.iter());
-    let (command, request) = &order.requests[0];
+    let words = Vec::from_iter(operation.requests[0].1.iter());
+    let (command, request) = &operation.requests[0];
     if command.id == CommandId::TsQuerylabels {
         // The replies do not tell which series they come from.
         base.core()

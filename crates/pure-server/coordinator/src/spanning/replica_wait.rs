@@ -3,7 +3,7 @@
 
 use super::links::{LinkId, Links, Owner};
 use super::{Surroundings, Tools, error_reply, owner_of};
-use crate::forwarding::CrossShardOrder;
+use crate::forwarding::Operation;
 use crate::surroundings::Below;
 use shoal_protocol::encoded::{array_reply, integer, integer_reply};
 use shoal_protocol::join::{Join, JoinKind, PartErrors};
@@ -36,14 +36,14 @@ impl ReplicaWait {
         node: &mut dyn Surroundings,
         tools: &mut Tools,
         owner: Owner,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Self {
         let unconfirmed = node
             .forwarding()
-            .and_then(|(forwarding, mut below)| forwarding.unconfirmed(&mut below, order.client));
+            .and_then(|(forwarding, mut below)| forwarding.unconfirmed(&mut below, operation.client));
         let below = &mut node.below();
         let now = below.now.monotonic;
-        let words = Vec::from_iter(order.requests.iter().flat_map(|(_, words)| words.iter()));
+        let words = Vec::from_iter(operation.requests.iter().flat_map(|(_, words)| words.iter()));
         let timeout_ms = words.last().and_then(|word| parse_i64(word)).and_then(|ms| u32::try_from(ms).ok());
         let ends_at = timeout_ms.filter(|ms| *ms > 0).map(|ms| now.plus_ms(u64::from(ms) + SLACK_MS));
         let has_writes = unconfirmed.as_ref().is_none_or(|(_, since)| since.is_some());
@@ -74,12 +74,12 @@ impl ReplicaWait {
         node: &mut dyn Surroundings,
         links: &mut Links,
         owner: Owner,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Option<Vec<u8>> {
         let below = &mut node.below();
         self.shards.iter_mut().for_each(|shard| self.is_in_doubt |= !shard.receive(below, links, owner));
         let is_complete = self.shards.iter().all(|shard| shard.replies.len() == 2);
-        let is_gone = order.session(below.base).is_none();
+        let is_gone = operation.session(below.base).is_none();
         if !(is_complete
             || self.is_in_doubt
             || is_gone
@@ -94,7 +94,7 @@ impl ReplicaWait {
                 links.close(below, shard.link);
             }
         }
-        let (command, words) = order.requests.first()?;
+        let (command, words) = operation.requests.first()?;
         let is_aof = command.id == CommandId::Waitaof;
         let reply = if is_complete && !self.is_in_doubt {
             let mut join = Join::of_whole(
@@ -115,7 +115,7 @@ impl ReplicaWait {
             && !is_gone
             && (is_met || self.is_in_doubt)
         {
-            forwarding.record_wait(below.base, order.client, self.is_in_doubt && self.has_writes);
+            forwarding.record_wait(below.base, operation.client, self.is_in_doubt && self.has_writes);
         }
         Some(reply)
     }

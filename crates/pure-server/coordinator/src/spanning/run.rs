@@ -1,12 +1,12 @@
-//! One attempt of a job: runs the [`Program`] of each of its orders under the same locks, and commits them
-//! together.
+//! One attempt of a job: runs the [`Program`] of each of its operations under the same locks, and commits
+//! them together.
 
 use super::carrier::{Carrier, LOCK_WAIT_MS};
 use super::links::{LinkId, Links, Owner};
 use super::prefixes::CommonPrefix;
 use super::program::{Program, Want};
 use super::{Surroundings, Tools};
-use crate::forwarding::{CrossShardOrder, all_keep_order};
+use crate::forwarding::{Operation, all_keep_order};
 use crate::surroundings::Below;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::slot::key_slot;
@@ -40,7 +40,7 @@ enum Stage {
 
 pub(super) struct Run {
     pub carrier: Carrier,
-    /// One for each order.
+    /// One for each operation.
     pub programs: Vec<Program>,
     /// The slots that the attempt locks first. A conflict adds others for the next attempt.
     pub slots: SlotRanges,
@@ -92,17 +92,17 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[CrossShardOrder],
+        operations: &[Operation],
         waits: bool,
     ) {
-        let has_watches = orders
-            .iter()
-            .any(|order| order.watched_slot.is_some() || tools.watches.of(order.client).is_some());
+        let has_watches = operations.iter().any(|operation| {
+            operation.watched_slot.is_some() || tools.watches.of(operation.client).is_some()
+        });
         if self.programs.iter().all(Program::only_reads) {
             self.carrier.attempt.only_read();
         }
         if !(waits && self.stops_time) {
-            self.begin_programs(node, tools, orders, false);
+            self.begin_programs(node, tools, operations, false);
         }
         if matches!(self.stage, Stage::Complete)
             && !has_watches
@@ -120,7 +120,7 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[CrossShardOrder],
+        operations: &[Operation],
     ) -> Option<Result<(), Failure>> {
         self.receive(&mut node.below(), tools);
         loop {
@@ -129,7 +129,7 @@ impl Run {
             match (progress, &self.stage) {
                 (Progress::Committed, _) => return Some(Ok(())),
                 (Progress::Failed(failure), _) => return Some(Err(failure)),
-                (Progress::Ready, Stage::Locking) => self.begin_programs(node, tools, orders, true),
+                (Progress::Ready, Stage::Locking) => self.begin_programs(node, tools, operations, true),
                 (Progress::Ready, Stage::Paused) => {
                     self.stage = Stage::Running;
                     self.wake_at = Monotonic(node.below().now.monotonic.0 + PAUSE_US);
@@ -137,11 +137,11 @@ impl Run {
                 }
                 (Progress::Ready, Stage::Running) => {
                     self.pass_replies(&mut node.below());
-                    self.advance_programs(node, tools, orders, true);
+                    self.advance_programs(node, tools, operations, true);
                 }
-                (Progress::Ready, Stage::Complete) => self.check_watches(node, tools, &orders[0]),
+                (Progress::Ready, Stage::Complete) => self.check_watches(node, tools, &operations[0]),
                 (Progress::Ready, Stage::Checking(open)) if open.is_empty() => {
-                    self.observe(&mut node.below(), &mut tools.links, &orders[0]);
+                    self.observe(&mut node.below(), &mut tools.links, &operations[0]);
                     self.stage = Stage::Committing;
                     self.carrier.attempt.commit();
                 }
@@ -152,10 +152,10 @@ impl Run {
 
     /// Gives the running program the replies so far.
     pub fn pass_replies(&mut self, below: &mut Below<'_>) {
-        self.programs[self.current].feed(below, self.carrier.attempt.take_replies());
+        self.programs[self.current].take_replies(below, self.carrier.attempt.take_replies());
     }
 
-    /// The index of the order whose script is running. A refusal concerns only that one.
+    /// The index of the operation whose script is running. A refusal concerns only that one.
     pub fn running_script(&self) -> Option<usize> {
         matches!(self.stage, Stage::Running | Stage::Paused).then_some(self.current)
     }
@@ -178,12 +178,12 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[CrossShardOrder],
+        operations: &[Operation],
         is_locked: bool,
     ) {
         self.set_time(&mut node.below());
         self.stage = Stage::Running;
-        self.advance_programs(node, tools, orders, is_locked);
+        self.advance_programs(node, tools, operations, is_locked);
     }
 
     /// Gives the next program the present time, on all nodes.
@@ -199,7 +199,7 @@ impl Run {
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        orders: &[CrossShardOrder],
+        operations: &[Operation],
         is_locked: bool,
     ) {
         loop {
@@ -209,7 +209,7 @@ impl Run {
             let want = program.advance(
                 node,
                 &mut tools.interpreters,
-                &orders[self.current],
+                &operations[self.current],
                 is_locked.then_some(&self.slots),
             );
             let mut below = node.below();
@@ -249,15 +249,15 @@ impl Run {
 
     /// Asks for the watches of a transaction. Its locks keep their keys from changing afterwards.
     /// A span with messages also keeps its locks until the other nodes have these.
-    fn check_watches(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, order: &CrossShardOrder) {
+    fn check_watches(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, operation: &Operation) {
         if self.has_messages() && all_keep_order(node.below().base) {
             self.carrier.attempt.hold();
         }
         let message = Message { id: self.carrier.attempt.id(), verb: Verb::Watched };
         let mut open = Vec::new();
         let mut is_broken = false;
-        if let Some(watch) = tools.watches.of(order.client)
-            && order.is_transaction()
+        if let Some(watch) = tools.watches.of(operation.client)
+            && operation.is_transaction()
         {
             is_broken = watch.is_broken;
             for &link in watch.links.values() {
@@ -267,12 +267,12 @@ impl Run {
             }
         }
         if let Some((forwarding, mut below)) = node.forwarding()
-            && order.watched_slot.is_some()
+            && operation.watched_slot.is_some()
         {
             let mut request = OutputBuffer::new();
             message.encode(&mut request);
             is_broken |=
-                forwarding.check_watch(&mut below, order.client, &request.to_vec()) == WatchCheck::Lost;
+                forwarding.check_watch(&mut below, operation.client, &request.to_vec()) == WatchCheck::Lost;
             open.push(None);
         }
         self.stage = Stage::Checking(open);
@@ -282,13 +282,13 @@ impl Run {
     }
 
     /// Lets the command wait at the participants, if it blocks and may have found nothing.
-    fn observe(&mut self, below: &mut Below<'_>, links: &mut Links, order: &CrossShardOrder) {
+    fn observe(&mut self, below: &mut Below<'_>, links: &mut Links, operation: &Operation) {
         let Some(wait) = &self.wait else { return };
         let is_for_streams = matches!(wait.wanted, Wanted::Change | Wanted::Group(_));
         if !self.programs[0].only_reply().map_or(is_for_streams, is_null) {
             return;
         }
-        let database = below.session(order.client).map_or(0, |session| session.database);
+        let database = below.session(operation.client).map_or(0, |session| session.database);
         let wanted =
             if all_keep_order(below.base) { wait.wanted.clone() } else { wait.wanted.for_older_nodes() };
         for (peer, slots) in self.carrier.attempt.participants() {

@@ -1,11 +1,11 @@
 //! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter
 //! of its own.
 
-use super::guesses::{Habits, Site};
+use super::guesses::{CallSite, Habits};
 use super::libraries::Codes;
 use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply, owner_of};
-use crate::forwarding::CrossShardOrder;
+use crate::forwarding::Operation;
 use crate::requests::{has_one_key, selected_by};
 use crate::surroundings::Below;
 use shoal_protocol::command::{Flags, Properties};
@@ -55,8 +55,8 @@ pub(super) struct Script {
 }
 
 struct State {
-    /// The place of the script in its transaction.
-    place: usize,
+    /// The index of the script in its transaction.
+    index: usize,
     database: usize,
     is_read_only: bool,
     /// How the commands of the script are treated if a node is out of memory.
@@ -68,9 +68,9 @@ struct State {
 
 enum Open {
     /// A command on one key, and its reply.
-    Single(Site, Option<Vec<u8>>),
+    Single(CallSite, Option<Vec<u8>>),
     /// It has a site if the script drops its reply.
-    Planned(Box<Plan>, Option<Site>),
+    Planned(Box<Plan>, Option<CallSite>),
 }
 
 pub(super) enum Turned {
@@ -104,7 +104,7 @@ impl Script {
         interpreters: &mut Interpreters,
         command: &Command,
         step: &SlotCommand,
-        place: usize,
+        index: usize,
         client: &Client,
     ) -> Result<Box<Self>, ErrorReply> {
         let version = || below.config().reported_redis_version.clone();
@@ -116,7 +116,7 @@ impl Script {
                 interpreter.scatter_random(|| below.rng().next_u64());
                 let is_declared = !flags.contains(ScriptFlags::UNDECLARED);
                 let state = State {
-                    place,
+                    index,
                     database: step.database,
                     is_read_only: command.flags.contains(Flags::READONLY)
                         || is_declared && flags.contains(ScriptFlags::NO_WRITES),
@@ -141,7 +141,7 @@ impl Script {
         if let Some(Open::Planned(plan, _)) = &self.state.open { plan.moved_bytes() } else { 0 }
     }
 
-    pub fn feed(&mut self, mut replies: Vec<Vec<u8>>) {
+    pub fn take_replies(&mut self, mut replies: Vec<Vec<u8>>) {
         match &mut self.state.open {
             Some(Open::Single(_, reply)) => *reply = replies.pop(),
             // A script that has paused waits for no replies.
@@ -155,7 +155,7 @@ impl Script {
         mut self: Box<Self>,
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
-        order: &CrossShardOrder,
+        operation: &Operation,
         client: &mut Client,
         locked: &SlotRanges,
         results: &mut Results,
@@ -166,7 +166,7 @@ impl Script {
         let habits = &mut interpreters.habits;
         let mut server = Serving {
             node,
-            order,
+            operation,
             client,
             locked,
             results,
@@ -307,7 +307,7 @@ fn memory_of(flags: ScriptFlags) -> Option<Memory> {
 /// Serves a running script.
 struct Serving<'a> {
     node: &'a mut dyn Surroundings,
-    order: &'a CrossShardOrder,
+    operation: &'a Operation,
     client: &'a mut Client,
     locked: &'a SlotRanges,
     results: &'a mut Results,
@@ -363,23 +363,23 @@ impl Serving<'_> {
             return Ok(Some(b"+OK\r\n".to_vec()));
         }
         if command.id == CommandId::Publish {
-            self.results.messages.push((self.state.place, step));
+            self.results.messages.push((self.state.index, step));
             return Ok(Some(integer_reply(base.core().count_receivers(request.argument(1), false) as i64)));
         }
         if matches!(command.id, CommandId::Wait | CommandId::Waitaof) {
             return Ok(Some(super::replica_wait::in_transaction(command, &request)));
         }
-        let site = Site::new(self.name, command.id, &request);
+        let site = CallSite::new(self.name, command.id, &request);
         let needs_plan = self.client.expects_partners && command.has(Properties::FOLLOWS_LINKS);
         if !needs_plan && has_one_key(command, &request) && shoal_commands::handler(command.id).is_some() {
-            self.results.keys.extend(self.order.is_tracking.then(|| request.argument(1).to_vec()));
+            self.results.keys.extend(self.operation.is_tracking.then(|| request.argument(1).to_vec()));
             let call = Call { slot: key_slot(request.argument(1)), may_write: may_write(command), step };
             return Ok(self.guess_or_ask(site, call, asked.drops_reply));
         }
         let Some(plan) = Plan::new(command, step.clone()) else {
-            return Ok(Some(self.node.run_here(self.order, self.client.now, command, &step)));
+            return Ok(Some(self.node.run_here(self.operation, self.client.now, command, &step)));
         };
-        if self.order.is_tracking {
+        if self.operation.is_tracking {
             self.results.keys.extend(plan.keys().map(<[u8]>::to_vec));
         }
         self.state.open = Some(Open::Planned(Box::new(plan), asked.drops_reply.then_some(site)));
@@ -387,7 +387,7 @@ impl Serving<'_> {
     }
 
     /// Returns the reply with which the script can continue at once.
-    fn guess_or_ask(&mut self, site: Site, call: Call, drops_reply: bool) -> Option<Vec<u8>> {
+    fn guess_or_ask(&mut self, site: CallSite, call: Call, drops_reply: bool) -> Option<Vec<u8>> {
         let guess = if drops_reply { None } else { self.habits.probable_reply(site).map(<[u8]>::to_vec) };
         if (drops_reply || guess.is_some()) && self.client.guesses.may_guess(site) {
             self.client.guesses.put_off(site, call, guess.clone());

@@ -5,7 +5,7 @@ use super::carrier::failover_ms;
 use super::links::{LinkId, Links, Owner};
 use super::run::SCRIPT_MAX_MS;
 use super::{Tools, myself, owner_of};
-use crate::forwarding::{CrossShardOrder, Origin, all_keep_order};
+use crate::forwarding::{Operation, Origin, all_keep_order};
 use crate::surroundings::Below;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::keys;
@@ -17,7 +17,7 @@ use shoal_upstream::resending::Delivery;
 use std::collections::BTreeMap;
 
 pub(super) struct Shipment {
-    site: Peer,
+    coordinator: Peer,
     link: LinkId,
     sent_at: Monotonic,
 }
@@ -30,9 +30,9 @@ pub(super) enum Arrived {
 }
 
 /// The node that should coordinate the scripts of one client, unless it is this one.
-pub(super) fn better_site(below: &Below<'_>, orders: &[CrossShardOrder]) -> Option<Peer> {
-    let order = orders.first()?;
-    let [(command, words)] = order.requests.as_slice() else { return None };
+pub(super) fn better_coordinator(below: &Below<'_>, operations: &[Operation]) -> Option<Peer> {
+    let operation = operations.first()?;
+    let [(command, words)] = operation.requests.as_slice() else { return None };
     let mut counts: BTreeMap<Peer, usize> = BTreeMap::new();
     let mut owners = Vec::new();
     keys::for_each(command, &words.request(), |key| {
@@ -43,23 +43,23 @@ pub(super) fn better_site(below: &Below<'_>, orders: &[CrossShardOrder]) -> Opti
     // Its weight lets them agree if the others are spread evenly.
     *counts.entry(*owners.first()?).or_default() += owners.len().saturating_sub(1) / 2;
     let myself = myself(below.base);
-    let (site, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
+    let (coordinator, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
     // Only this node knows the user and the cache of the client.
     // PUBLISH in a script counts the subscribers of its coordinator.
-    let is_bound = order.is_tracking
-        || order.session(below.base).is_none_or(|session| !below.core().is_unrestricted(session))
+    let is_bound = operation.is_tracking
+        || operation.session(below.base).is_none_or(|session| !below.core().is_unrestricted(session))
         || below.core().has_subscribers()
-            && orders
+            && operations
                 .iter()
-                .flat_map(|order| &order.requests)
+                .flat_map(|operation| &operation.requests)
                 .any(|(_, words)| may_publish(below, words.get(1)));
-    let is_of_client = matches!(order.origin, Origin::Client(_));
-    (Some(site) != myself
+    let is_of_client = matches!(operation.origin, Origin::Client(_));
+    (Some(coordinator) != myself
         && is_of_client
         && !is_bound
         && all_keep_order(below.base)
-        && is_healthy(below, site))
-    .then_some(site)
+        && is_healthy(below, coordinator))
+    .then_some(coordinator)
 }
 
 impl Shipment {
@@ -67,19 +67,19 @@ impl Shipment {
         below: &mut Below<'_>,
         tools: &mut Tools,
         owner: Owner,
-        orders: &[CrossShardOrder],
-        site: Peer,
+        operations: &[Operation],
+        coordinator: Peer,
     ) -> Option<Self> {
-        let session = orders.first()?.session(below.base)?;
+        let session = operations.first()?.session(below.base)?;
         let step = |(_, words): &(_, Words)| SlotCommand {
             is_resp3: session.is_resp3,
             ..SlotCommand::of(session.database, words.clone())
         };
-        let steps = orders.iter().flat_map(|order| &order.requests).map(step).collect();
+        let steps = operations.iter().flat_map(|operation| &operation.requests).map(step).collect();
         let message = Message { id: tools.new_id(), verb: Verb::Coordinate(steps) };
-        let link = tools.links.take(below, site);
+        let link = tools.links.take(below, coordinator);
         tools.links.send(below, link, owner, &message);
-        Some(Self { site, link, sent_at: below.now.monotonic })
+        Some(Self { coordinator, link, sent_at: below.now.monotonic })
     }
 
     /// Returns `None` while the other node works.
@@ -101,7 +101,7 @@ impl Shipment {
                     Arrived::Nothing(Delivery::Refused)
                 })
             }
-            Ok(None) if !is_abandoned && is_healthy(below, self.site) && !is_late() => None,
+            Ok(None) if !is_abandoned && is_healthy(below, self.coordinator) && !is_late() => None,
             _ => {
                 let delivery = Delivery::on_lost_connection(links.was_open(self.link));
                 links.close(below, self.link);

@@ -39,7 +39,7 @@ const OVERFLOW_SLICE_US: u64 = 25_000;
 #[derive(Debug, Default)]
 pub(crate) struct Defragmentation {
     run: Option<Run>,
-    next_look_at: Monotonic,
+    next_check_at: Monotonic,
     /// The waste that the last run could not remove.
     stubborn_bytes: u64,
     /// The time that slices can take until the next check.
@@ -83,8 +83,8 @@ impl Defragmentation {
             self.stubborn_bytes = 0;
             return self.end(below);
         }
-        if self.run.is_some() || now >= self.next_look_at {
-            self.look(below, period_us);
+        if self.run.is_some() || now >= self.next_check_at {
+            self.check(below, period_us);
         }
     }
 
@@ -103,11 +103,11 @@ impl Defragmentation {
             && below.core.config.activedefrag
             && below.host.used_memory_bytes() > limit_bytes / 2;
         if self.has_writers {
-            self.look(below, elapsed_us.min(2 * OVERFLOW_SLICE_US));
+            self.check(below, elapsed_us.min(2 * OVERFLOW_SLICE_US));
         }
     }
 
-    fn look(&mut self, below: &mut Below<'_>, period_us: u64) {
+    fn check(&mut self, below: &mut Below<'_>, period_us: u64) {
         let now = below.now.monotonic;
         let config = &below.base.core.config;
         let Pages { active_bytes, empty_bytes } = below.host.process().pages();
@@ -124,7 +124,7 @@ impl Defragmentation {
             u64::MAX
         });
         let is_calm = waste_bytes < ignore_bytes / CALM_SHARE;
-        self.next_look_at = now.plus_ms(if is_calm { CALM_INTERVAL_MS } else { 0 });
+        self.next_check_at = now.plus_ms(if is_calm { CALM_INTERVAL_MS } else { 0 });
         self.stubborn_bytes = self.stubborn_bytes.min(waste_bytes);
 
         let overflow = overflow_percent(config, used_bytes, active_bytes);

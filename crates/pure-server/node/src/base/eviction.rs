@@ -25,7 +25,7 @@ use shoal_store::eviction::{EvictionPolicy, EvictionPool, Ranking, Victim};
 use shoal_store::tier::State;
 
 /// The node checks the time and the used memory after this number of keys.
-const KEYS_PER_LOOK: usize = 16;
+const KEYS_PER_CHECK: usize = 16;
 
 /// The node frees this part of `maxmemory` more than it must, but at most [`AHEAD_MAX_BYTES`].
 /// Then most commands on a full cache need no eviction, and several keys share the cost of one.
@@ -186,8 +186,8 @@ impl Eviction {
     }
 
     /// Notes if a full server has room again. A client can empty it and fill it again between two ticks.
-    pub fn look_for_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
-        self.reliever.look_for_room(below, housekeeping);
+    pub fn seek_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+        self.reliever.seek_room(below, housekeeping);
     }
 
     pub fn tick(&mut self, base: &mut Base) {
@@ -364,7 +364,7 @@ impl Eviction {
             evict_key(below, &victim, reborrow(&mut own));
             freed_bytes += victim.size_bytes as u64;
             keys += 1;
-            if keys % KEYS_PER_LOOK != 0 {
+            if keys % KEYS_PER_CHECK != 0 {
                 continue;
             }
             free_evicted_documents(below);

@@ -184,13 +184,13 @@ fn expire_stream_records(below: &mut Below<'_>) -> bool {
 
 /// Deletes some of the own keys of a writable replica that have expired.
 fn expire_own_keys(below: &mut Below<'_>) {
-    for place in below.dataset.own_keys().next_step() {
-        match below.dataset.expiry_ms(place.0, &place.1) {
+    for database_key in below.dataset.own_keys().next_step() {
+        match below.dataset.expiry_ms(database_key.0, &database_key.1) {
             Some(at) if at > below.now.unix_ms() => continue,
-            Some(_) => delete_expired(below, place.0, &place.1),
+            Some(_) => delete_expired(below, database_key.0, &database_key.1),
             None => {}
         }
-        below.dataset.own_keys().remove(&place);
+        below.dataset.own_keys().remove(&database_key);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The one place that records changes of keys: in the counters, for the observers of keys, and in the change
+//! The only code that records changes of keys: in the counters, for the observers of keys, and in the change
 //! log.
 
 use super::{Base, Withheld};
@@ -242,9 +242,9 @@ impl Base {
                 self.changes.stream.lineage.set_own_writes(true);
                 self.changes.add_own(0, ["ECHO", &LineageRecord::Writable.to_string()]);
             }
-            for place in &self.effects.changed_keys {
-                if self.dataset.expiry_ms(place.0, &place.1).is_some() {
-                    self.dataset.own_keys().add(place);
+            for database_key in &self.effects.changed_keys {
+                if self.dataset.expiry_ms(database_key.0, &database_key.1).is_some() {
+                    self.dataset.own_keys().add(database_key);
                 }
             }
         }
@@ -260,10 +260,10 @@ impl Base {
         let mut own = own;
         let audience = &mut Audience { core, own: reborrow(&mut own), dataset, rng };
         if !(blocking.is_empty() && watchers.is_empty() && remote_waiters.is_empty()) {
-            for place in &effects.changed_keys {
-                blocking.record(place.0, &place.1);
-                watchers.touch(audience, place);
-                remote_waiters.touch(audience, place);
+            for database_key in &effects.changed_keys {
+                blocking.record(database_key.0, &database_key.1);
+                watchers.touch(audience, database_key);
+                remote_waiters.touch(audience, database_key);
             }
         }
         effects.changed_databases.iter().for_each(|&database| blocking.record_database(database));

@@ -16,7 +16,7 @@ use shoal_store::relief::{Awaited, Need, Relief};
 const SPARED_SHARE: u64 = 64;
 /// A full server has room again when this part of its limit is free, or can be freed.
 const ROOM_SHARE: u64 = 16;
-/// The time between two looks at a training or at the disk, for which writers wait.
+/// The time between two checks of a training or of the disk, for which writers wait.
 const POLL_MS: u64 = 2;
 
 /// The part of a relief that runs at once.
@@ -64,7 +64,7 @@ impl Reliever {
         self.is_full
     }
 
-    pub fn look_for_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
+    pub fn seek_room(&mut self, below: &mut Below<'_>, housekeeping: &Housekeeping) {
         if self.is_full {
             let limit_bytes = below.core.config.maxmemory_bytes;
             let freeable_bytes = below.dataset.keys().freeable_bytes();

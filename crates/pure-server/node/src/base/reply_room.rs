@@ -23,7 +23,7 @@ impl Base {
     pub fn reply_room(&self, session: &Session) -> ReplyRoom {
         if is_obeyed(session) {
             ReplyRoom::UNLIMITED
-        } else if session.is_script || session.place() == Admission::Link {
+        } else if session.is_script || session.admission() == Admission::Link {
             self.copied_reply_room()
         } else {
             ReplyRoom { bytes: self.room_bytes(1), is_copied: false }

@@ -1,4 +1,4 @@
-//! Users and their rights: in single commands, transactions and scripts, and for clients that wait or
+//! Users and their permissions: in single commands, transactions and scripts, and for clients that wait or
 //! subscribe.
 
 use crate::testing::Fixture;
@@ -277,7 +277,7 @@ fn users_are_limited_to_their_databases() {
 }
 
 #[test]
-fn a_waiting_client_loses_a_right_at_once() {
+fn a_waiting_client_loses_a_permission_at_once() {
     let mut fixture = Fixture::new();
     let worker = fixture.connect();
     fixture.check_as(worker, "BLPOP jobs 0", "");

@@ -52,7 +52,7 @@ fn endless_replies_are_stopped() {
 }
 
 #[test]
-fn administrators_have_further_places() {
+fn administrators_have_further_connections() {
     const FULL: &str = "-ERR max number of clients reached";
     let mut fixture = Fixture::with_configuration(&[
         ("maxclients", "2"),
@@ -78,7 +78,7 @@ fn administrators_have_further_places() {
 }
 
 #[test]
-fn unused_places_of_administrators_are_freed() {
+fn unused_connections_of_administrators_are_closed() {
     let mut fixture = Fixture::with_configuration(&[("maxclients", "1")]);
     let administrator = fixture.connect();
     let silent = fixture.connect();

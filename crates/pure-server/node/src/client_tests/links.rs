@@ -15,11 +15,11 @@ fn a_full_server_accepts_links_after_their_login() {
     fixture.check("ACL SETUSER app on >word +@all -@dangerous", "+OK");
     let mut links = Vec::new();
     for line in ["REPLCONF listening-port 1", "CLIENT SETNAME sentinel-1-cmd", "CLIENT SETNAME shoal-node"] {
-        let [link, stranger, program] = [(); 3].map(|()| fixture.connect());
-        fixture.check_as(stranger, line, FULL);
+        let [link, anonymous, program] = [(); 3].map(|()| fixture.connect());
+        fixture.check_as(anonymous, line, FULL);
         fixture.check_as(program, "AUTH app word", "+OK");
         fixture.check_as(program, line, FULL);
-        assert!(!fixture.is_connected(stranger) && !fixture.is_connected(program));
+        assert!(!fixture.is_connected(anonymous) && !fixture.is_connected(program));
         fixture.check_start_as(link, "PING", "-NOAUTH");
         fixture.check_as(link, "AUTH word", "+OK");
         fixture.check_as(link, line, "+OK");

@@ -275,7 +275,7 @@ fn only_nodes_of_the_cluster_get_the_password() {
 }
 
 #[test]
-fn scripts_carry_the_rights_of_their_user() {
+fn scripts_carry_the_permissions_of_their_user() {
     let mut peers = Peers::new(&[("user", "app on nopass ~k* +eval +get")]);
     peers.ask("AUTH app any");
     assert!(peers.ask("SET k1 a").starts_with("-NOPERM User app has no permissions to run the 'set'"));
@@ -294,7 +294,7 @@ fn scripts_carry_the_rights_of_their_user() {
 }
 
 #[test]
-fn exec_checks_the_rights_again() {
+fn exec_checks_the_permissions_again() {
     let mut peers = Peers::new(&[("user", "app on nopass ~* +@all")]);
     peers.fixture.check_all(&[("AUTH app any", "+OK"), ("MULTI", "+OK"), ("DEL k1", "+QUEUED")]);
     let operator = peers.fixture.connect();
@@ -320,7 +320,7 @@ fn forwarded_replies_count_for_the_output_limit() {
 }
 
 #[test]
-fn a_restriction_only_takes_rights_away() {
+fn a_restriction_only_takes_permissions_away() {
     let mut fixture = Fixture::with_configuration(&[("user", "app on nopass ~a* +@all")]);
     let mut run = |rules: &str, call: &str| {
         fixture.check_all(&[("MULTI", "+OK"), (&format!("RESTRICT other {rules}"), "+OK")]);
@@ -345,7 +345,7 @@ fn a_restriction_only_takes_rights_away() {
 }
 
 #[test]
-fn a_waiting_command_ends_with_its_right() {
+fn a_waiting_command_ends_with_its_permission() {
     for (line, rule) in
         [("BLPOP a 0", "resetkeys"), ("BZPOPMIN b 0", "-@blocking"), ("XREAD BLOCK 0 STREAMS a $", "db=1")]
     {

@@ -4,7 +4,7 @@
 //! replica has the last copy of its keys.
 
 use crate::base::{Base, Below};
-use crate::persistence::{Class, Endangered, Persistence, Risk, Saving, Selection, dataset_tag};
+use crate::persistence::{Class, Endangered, Persistence, Risk, Saving, Selection, dataset_fingerprint};
 use crate::replication::{PrimaryConnection, Replication};
 use shoal_change_log::StreamLog;
 use shoal_cluster::SlotRanges;
@@ -31,16 +31,16 @@ pub(super) fn permit_for_healing(
     if below.config().set_aside_files_max == 0 {
         return Ok(Some(Permit::given_up("set-aside-files 0")));
     }
-    let tag = dataset_tag(below);
+    let fingerprint = dataset_fingerprint(below);
     let reason = format!(
         "This replica leaves its shard, and nothing shows that another node has its {} keys.",
         below.keys().len()
     );
-    match persistence.set_aside.poll(below, tag) {
+    match persistence.set_aside.poll(below, fingerprint) {
         Saving::Running => Ok(None),
         Saving::Unrequested => {
             record_situation("healing releases a replica that may have the last copy", || true);
-            let data = endangered(below, tag, slots, reason);
+            let data = endangered(below, fingerprint, slots, reason);
             persistence.set_aside.request(below, data);
             Ok(None)
         }
@@ -88,12 +88,20 @@ fn has_original(base: &Base, replication: &Replication, slots: &SlotRanges) -> b
         || base.is_durable() && slots.iter().all(is_of_shard)
 }
 
-fn endangered(below: &Below<'_>, tag: u64, slots: SlotRanges, reason: String) -> Endangered {
+fn endangered(below: &Below<'_>, fingerprint: u64, slots: SlotRanges, reason: String) -> Endangered {
     let stream = below.stream();
     let last_change = stream.has_backlog().then(|| (stream.id(), stream.last_change()));
     let head =
         KeyListHead { is_compared: false, slots, lineage: Some(stream.recorded_lineage()), last_change };
     let risk = Risk::Unknown.unless_cache(below.config());
     let since_unix_s = below.now.unix_s();
-    Endangered { tag, selection: Selection::All, class: Class::Counted, risk, since_unix_s, head, reason }
+    Endangered {
+        fingerprint,
+        selection: Selection::All,
+        class: Class::Counted,
+        risk,
+        since_unix_s,
+        head,
+        reason,
+    }
 }

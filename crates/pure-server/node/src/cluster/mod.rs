@@ -15,12 +15,12 @@ mod fences;
 mod forwarding_tests;
 #[cfg(test)]
 mod guess_tests;
-mod handovers;
 mod healing;
 mod leaving;
 mod leftovers;
 mod routing;
 mod shared;
+mod slot_lineages;
 mod slot_migration;
 mod slot_stats;
 mod stray_copies;
@@ -43,7 +43,6 @@ use claims::Claims;
 use events::ClusterEvents;
 use failover_pause::FailoverPause;
 use fences::Fences;
-use handovers::Handovers;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
@@ -58,6 +57,7 @@ use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_replication::Permit;
 use shoal_server_core::{Channel, ClientCore};
 use shoal_state_machine::Monotonic;
+use slot_lineages::SlotLineages;
 use slot_migration::Migrations;
 use std::sync::Arc;
 use taken_slots::TakenSlots;
@@ -82,8 +82,8 @@ pub(crate) struct ClusterState {
     claims: Claims,
     /// Moves the slots that this node has kept after a failover to its successor.
     leftovers: Leftovers,
-    /// Passes the lineage of a slot to its next owner. It is unrelated to the handover of a failover.
-    handovers: Handovers,
+    /// Passes the lineage of a slot to its next owner.
+    slot_lineages: SlotLineages,
     /// Saves the keys of slots that this node has lost without a migration, before it deletes them.
     taken_slots: TakenSlots,
     /// The permit for the order that follows the last command to leave the shard.
@@ -205,7 +205,7 @@ impl ClusterState {
                     healing.coordination.receive(below.now.monotonic, from, &bytes);
                 }
             }
-            MachineMessage::Handover(bytes) => self.handovers.receive(below, &self.migrations, &bytes),
+            MachineMessage::Handover(bytes) => self.slot_lineages.receive(below, &self.migrations, &bytes),
             MachineMessage::Visited { from, has_other_list } => {
                 if let Some(healing) = &mut self.healing {
                     healing.coordination.record_visit(below.now.monotonic, &from, has_other_list);
@@ -390,7 +390,7 @@ impl ClusterState {
         self.router.see_view(&view);
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
-            self.handovers.see_view(below, &self.migrations, &old, &view);
+            self.slot_lineages.see_view(below, &self.migrations, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);
             if let Some(stats) = self.slot_stats.as_mut()
                 && !Arc::ptr_eq(&old.owners, &view.owners)

@@ -165,8 +165,8 @@ impl Misroute {
                 let has_address = |node: &&NodeFacts| {
                     !node.flags.has(NodeFlags::NO_ADDRESS) && (node.port != 0 || node.other_port != 0)
                 };
-                let place = base.view().and_then(|view| Some((view, view.node(node).filter(has_address)?)));
-                let Some((view, node)) = place else { return errors::CLUSTER_DOWN_UNBOUND };
+                let known = base.view().and_then(|view| Some((view, view.node(node).filter(has_address)?)));
+                let Some((view, node)) = known else { return errors::CLUSTER_DOWN_UNBOUND };
                 let word = if is_ask { "ASK" } else { "MOVED" };
                 let network = client_network(session);
                 let port = node.port_for(network, view.config.tls_cluster);

@@ -12,8 +12,8 @@ use std::sync::Arc;
 const ME: NodeKey = NodeKey(0);
 const OTHER: NodeKey = NodeKey(1);
 
-fn slot(tag: &str) -> u16 {
-    key_slot(tag.as_bytes())
+fn slot(hash_tag: &str) -> u16 {
+    key_slot(hash_tag.as_bytes())
 }
 
 fn view() -> ClusterView {

@@ -9,10 +9,12 @@
 //! A loop of commands can take many slots, one after the other. So the keys also stay hidden while
 //! `set-aside-files` is reached, instead of displacing an earlier file. The list of losses shows them.
 
-use super::handovers::record;
+use super::slot_lineages::record;
 use super::slot_migration::Migrations;
 use crate::base::Below;
-use crate::persistence::{Class, Endangered, Persistence, Risk, Saved, Saving, Selection, dataset_tag};
+use crate::persistence::{
+    Class, Endangered, Persistence, Risk, Saved, Saving, Selection, dataset_fingerprint,
+};
 use shoal_cluster::{ClusterView, SlotRanges};
 use shoal_formats::crc64::crc64;
 use shoal_loss::KeyListHead;
@@ -45,7 +47,7 @@ enum Attempt {
     DueAt(Monotonic),
     /// The file gets these slots. Others that are taken meanwhile wait for the next one.
     Running {
-        tag: u64,
+        fingerprint: u64,
         slots: SlotRanges,
     },
 }
@@ -93,7 +95,7 @@ impl TakenSlots {
         }
         let loss = unsaved.loss(below, &used, LastCopy::None);
         if !self.save_now(below, persistence, migrations) {
-            let id = LossId::new(dataset_tag(below));
+            let id = LossId::new(dataset_fingerprint(below));
             persistence.set_aside.list.report(below, Loss { id, ..loss });
         }
     }
@@ -128,18 +130,20 @@ impl TakenSlots {
             }
             Attempt::DueAt(_) => {
                 let data = unsaved.endangered(below, &taken, Class::Counted);
-                unsaved.attempt = Attempt::Running { tag: data.tag, slots: taken };
+                unsaved.attempt = Attempt::Running { fingerprint: data.fingerprint, slots: taken };
                 persistence.set_aside.request(below, data);
             }
-            Attempt::Running { tag, slots } => match persistence.set_aside.poll(below, *tag) {
-                Saving::Running => {}
-                Saving::Saved(saved) => {
-                    let slots = slots.intersection(&taken);
-                    self.finish(below, persistence, migrations, &slots, saved);
+            Attempt::Running { fingerprint, slots } => {
+                match persistence.set_aside.poll(below, *fingerprint) {
+                    Saving::Running => {}
+                    Saving::Saved(saved) => {
+                        let slots = slots.intersection(&taken);
+                        self.finish(below, persistence, migrations, &slots, saved);
+                    }
+                    Saving::Failed(error) => unsaved.postpone(below, persistence, &taken, &error),
+                    Saving::Unrequested => unsaved.attempt = Attempt::DueAt(below.now.monotonic),
                 }
-                Saving::Failed(error) => unsaved.postpone(below, persistence, &taken, &error),
-                Saving::Unrequested => unsaved.attempt = Attempt::DueAt(below.now.monotonic),
-            },
+            }
         }
     }
 
@@ -218,8 +222,8 @@ impl TakenSlots {
         if !left.is_empty() {
             self.unsaved =
                 Some(Unsaved { slots: left, attempt: Attempt::DueAt(below.now.monotonic), ..unsaved });
-        } else if let Attempt::Running { tag, .. } = unsaved.attempt
-            && persistence.set_aside.is_saving(tag)
+        } else if let Attempt::Running { fingerprint, .. } = unsaved.attempt
+            && persistence.set_aside.is_saving(fingerprint)
         {
             persistence.set_aside.cancel(below);
         }
@@ -261,7 +265,7 @@ impl Unsaved {
     fn endangered(&self, below: &Below<'_>, slots: &SlotRanges, class: Class) -> Endangered {
         let lineage = Some(self.lineage.clone());
         Endangered {
-            tag: dataset_tag(below) ^ crc64(slots.with_commas().as_bytes()),
+            fingerprint: dataset_fingerprint(below) ^ crc64(slots.with_commas().as_bytes()),
             selection: Selection::Slots(slots.clone()),
             class,
             risk: Risk::Unknown.unless_cache(below.config()),

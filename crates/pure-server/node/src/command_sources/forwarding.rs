@@ -39,7 +39,7 @@ impl Node {
         let core = self.base.core_mut();
         let known = self.requests.fast_path_command(&core.names, &request);
         let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
-            && session.place().is_granted()
+            && session.admission().allows_all_commands()
             && session.subscriptions.is_empty()
             && core.is_admitted(&session)
             && core.is_unrestricted(&session)
@@ -77,7 +77,7 @@ impl Node {
     ) -> RequestStatus {
         let knowledge = self.cluster.knowledge();
         let mut lacks_settings = false;
-        // This node checks the rights, so it needs the current users even while it loads.
+        // This node checks the permissions, so it needs the current users even while it loads.
         if knowledge != Knowledge::Informed
             && let (Ok(command), Some(session)) =
                 (self.base.core().names.find(&request), self.base.session(handle))

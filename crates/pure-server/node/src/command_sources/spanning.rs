@@ -5,7 +5,7 @@ use crate::clients::NOBODY;
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use shoal_coordinator::{Below, CrossShardOrder, Forwarding, Surroundings};
+use shoal_coordinator::{Below, Forwarding, Operation, Surroundings};
 use shoal_protocol::Command;
 use shoal_protocol::request::Limits;
 use shoal_server_core::{ClientService, Close, Identity, RequestStatus, Session};
@@ -96,15 +96,15 @@ impl Surroundings for Coordinating<'_> {
 
     fn run_here(
         &mut self,
-        order: &CrossShardOrder,
+        operation: &Operation,
         now: Now,
         command: &'static Command,
         step: &SlotCommand,
     ) -> Vec<u8> {
         let Self { node, host, .. } = self;
-        let is_connected = order.session(&node.base).is_some();
+        let is_connected = operation.session(&node.base).is_some();
         let clients = &mut node.base.core_mut().clients;
-        let handle = if is_connected { order.client } else { NOBODY };
+        let handle = if is_connected { operation.client } else { NOBODY };
         // The messages of a committed transaction go out even if its client has left.
         let mut session =
             clients.take(handle).unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));

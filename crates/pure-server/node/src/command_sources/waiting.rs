@@ -22,49 +22,53 @@ impl Node {
         // These keys have clients that a pause or a lock holds. The keys are processed again later.
         let mut held: Vec<(usize, Vec<u8>)> = Vec::new();
         while let observers = self.base.observers_mut()
-            && let Some(place) =
+            && let Some(database_key) =
                 observers.blocking.take_ready().or_else(|| observers.remote_waiters.take_ready())
         {
-            let is_served = self.serve_key(now, host, &place);
-            held.extend((!is_served).then_some(place));
+            let is_served = self.serve_key(now, host, &database_key);
+            held.extend((!is_served).then_some(database_key));
         }
-        for place in held {
-            self.base.observers_mut().blocking.record(place.0, &place.1);
-            self.base.observers_mut().remote_waiters.put_off(&place);
+        for database_key in held {
+            self.base.observers_mut().blocking.record(database_key.0, &database_key.1);
+            self.base.observers_mut().remote_waiters.put_off(&database_key);
         }
     }
 
     /// Serves the clients of one key in their order, up to the first one of another node.
     /// Returns false if one is held.
-    fn serve_key(&mut self, now: Now, host: &mut dyn Host, place: &(usize, Vec<u8>)) -> bool {
-        let all = self.base.observers().blocking.places();
+    fn serve_key(&mut self, now: Now, host: &mut dyn Host, database_key: &(usize, Vec<u8>)) -> bool {
+        let all = self.base.observers().blocking.turns();
         let mut first = all.start;
         let mut is_served = true;
-        while !self.base.observers().remote_waiters.is_reserved(place) {
+        while !self.base.observers().remote_waiters.is_reserved(database_key) {
             let observers = self.base.observers();
             let remote = if self.base.is_replica() {
                 None
             } else {
-                observers.remote_waiters.next_to_serve(self.keyspace(), place)
+                observers.remote_waiters.next_to_serve(self.keyspace(), database_key)
             };
-            let mut places = first..remote.map_or(all.end, |(turn, _)| turn.clamp(first, all.end));
-            if let Some(handle) =
-                observers.blocking.next_to_serve(self.keyspace(), now, place.0, &place.1, &mut places)
-            {
-                first = places.start;
-                if self.keyspace().database(place.0).find(&place.1).is_none() {
+            let mut turns = first..remote.map_or(all.end, |(turn, _)| turn.clamp(first, all.end));
+            if let Some(handle) = observers.blocking.next_to_serve(
+                self.keyspace(),
+                now,
+                database_key.0,
+                &database_key.1,
+                &mut turns,
+            ) {
+                first = turns.start;
+                if self.keyspace().database(database_key.0).find(&database_key.1).is_none() {
                     self.base.observers_mut().blocking.use_last_try(handle);
                 }
                 is_served &= self.retry(now, host, handle);
                 continue;
             }
             let Some((_, connection)) = remote else { break };
-            if !is_served || self.base.dataset().is_taken(&place.1, false) {
+            if !is_served || self.base.dataset().is_taken(&database_key.1, false) {
                 return false;
             }
-            self.base.dataset_mut().spans.reserve(now.monotonic, connection.0, key_slot(&place.1));
+            self.base.dataset_mut().spans.reserve(now.monotonic, connection.0, key_slot(&database_key.1));
             let (observers, mut audience) = self.base.observers_with(None);
-            observers.remote_waiters.reserve(&mut audience, connection, place);
+            observers.remote_waiters.reserve(&mut audience, connection, database_key);
         }
         is_served
     }
@@ -78,7 +82,7 @@ impl Node {
         }
     }
 
-    /// Refuses the waiting commands whose users have lost a right.
+    /// Refuses the waiting commands whose users have lost a permission.
     #[cold]
     pub(super) fn end_forbidden_waits(&mut self, now: Now, host: &mut dyn Host) {
         let core = self.base.core();

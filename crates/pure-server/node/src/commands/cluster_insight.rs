@@ -171,10 +171,10 @@ mod tests {
     use shoal_protocol::slot::key_slot;
     use std::sync::Arc;
 
-    /// A view of three nodes. Node 0 is the node under test. It owns the slots of these tags.
-    fn view(tags: &[&str]) -> ClusterView {
+    /// A view of three nodes. Node 0 is the node under test. It owns the slots of these hash tags.
+    fn view(hash_tags: &[&str]) -> ClusterView {
         let mut owners = SlotOwners::none();
-        tags.iter().for_each(|tag| owners.set(key_slot(tag.as_bytes()), Some(NodeKey(0))));
+        hash_tags.iter().for_each(|hash_tag| owners.set(key_slot(hash_tag.as_bytes()), Some(NodeKey(0))));
         cluster_view(3, owners)
     }
 

@@ -768,8 +768,8 @@ mod tests {
         let mut fixture = Fixture::with_configuration(&[("enable-debug-command", "local")]);
         fixture.check("DEBUG SLEEP 0", "+OK");
         fixture.configure(&["protected-mode", "no"]);
-        let stranger = fixture.connect_from("192.0.2.1:1", false).unwrap();
-        let refused = fixture.run_as(stranger, "DEBUG SLEEP 0");
+        let remote = fixture.connect_from("192.0.2.1:1", false).unwrap();
+        let refused = fixture.run_as(remote, "DEBUG SLEEP 0");
         assert!(refused.starts_with("-ERR DEBUG command not allowed."), "{refused}");
     }
 }

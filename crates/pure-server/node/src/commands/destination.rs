@@ -185,17 +185,17 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
 /// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of
 /// the file. The name is empty if the server has no keys, or if `set-aside-files` is 0.
 fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
-    let Some(tag) = tag_to_keep(&context.node.base, context.session)? else {
+    let Some(fingerprint) = fingerprint_to_keep(&context.node.base, context.session)? else {
         context.reply().bulk(b"");
         return Ok(());
     };
     let Parts { below, persistence, .. } = &mut context.parts();
-    let saved = match persistence.set_aside.poll(below, tag) {
+    let saved = match persistence.set_aside.poll(below, fingerprint) {
         Saving::Saved(saved) => Ok(saved),
         Saving::Failed(error) => Err(error),
         // A transaction cannot wait for the file.
         Saving::Unrequested | Saving::Running => {
-            let data = endangered(below, tag, reason);
+            let data = endangered(below, fingerprint, reason);
             persistence.set_aside.save_now(below, &data)
         }
     };
@@ -218,19 +218,19 @@ pub(crate) fn waits_for_file(
     if request.len() != 3 || !request.argument(1).eq_ignore_ascii_case(b"KEEP") {
         return false;
     }
-    let Ok(Some(tag)) = tag_to_keep(below, session) else { return false };
-    if !persistence.set_aside.knows(below, tag) {
+    let Ok(Some(fingerprint)) = fingerprint_to_keep(below, session) else { return false };
+    if !persistence.set_aside.knows(below, fingerprint) {
         if below.snapshots().is_saving() {
             below.cancel_snapshot();
         }
-        let data = endangered(below, tag, request.argument(2));
+        let data = endangered(below, fingerprint, request.argument(2));
         persistence.set_aside.request(below, data);
     }
-    persistence.set_aside.is_saving(tag)
+    persistence.set_aside.is_saving(fingerprint)
 }
 
 /// Returns `None` if there is nothing to save.
-fn tag_to_keep(base: &Base, session: &Session) -> Result<Option<u64>, ErrorReply> {
+fn fingerprint_to_keep(base: &Base, session: &Session) -> Result<Option<u64>, ErrorReply> {
     base.dataset().destination.check_writer(session)?;
     let record = base.dataset().destination.record().filter(|record| record.is_closed()).ok_or(NOT_CLOSED)?;
     let has_data = !base.dataset().is_empty() && base.config().set_aside_files_max > 0;
@@ -238,10 +238,10 @@ fn tag_to_keep(base: &Base, session: &Session) -> Result<Option<u64>, ErrorReply
 }
 
 /// The lineage of a destination says nothing about its source, so the key list gets none.
-fn endangered(below: &Below<'_>, tag: u64, reason: &[u8]) -> Endangered {
+fn endangered(below: &Below<'_>, fingerprint: u64, reason: &[u8]) -> Endangered {
     let slots = below.view().map_or_else(SlotRanges::all, |view| view.shard_slots().iter().collect());
     Endangered {
-        tag,
+        fingerprint,
         selection: Selection::All,
         class: Class::Counted,
         risk: Risk::Unknown.unless_cache(below.config()),

@@ -15,27 +15,27 @@ pub(super) fn start(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     if context.node.base.is_ranking_keys() {
         return Err(ErrorReply::new("ERR hotkey tracking session already in progress"));
     }
-    let mut order = take_metrics(&mut arguments)?;
+    let mut options = take_metrics(&mut arguments)?;
     while !arguments.is_empty() {
         if arguments.take_option("COUNT") {
-            order.count =
+            options.count =
                 take_positive(&mut arguments, COUNT_MAX, "ERR COUNT must be between 1 and 64")? as usize;
         } else if arguments.take_option("DURATION") {
             let text = "ERR DURATION must be between 1 and 1000000";
-            order.duration_ms = Some(take_positive(&mut arguments, DURATION_MAX_S, text)? * 1000);
+            options.duration_ms = Some(take_positive(&mut arguments, DURATION_MAX_S, text)? * 1000);
         } else if arguments.take_option("SAMPLE") {
-            order.sample_ratio =
+            options.sample_ratio =
                 take_positive(&mut arguments, i32::MAX.into(), "ERR SAMPLE ratio must be positive")?;
         } else if !arguments.take_option("SLOTS") {
             return Err(errors::SYNTAX);
-        } else if order.slots.is_some() {
+        } else if options.slots.is_some() {
             return Err(ErrorReply::new("ERR SLOTS parameter already specified"));
         } else {
-            order.slots = Some(take_slots(context, &mut arguments)?);
+            options.slots = Some(take_slots(context, &mut arguments)?);
         }
     }
     let start = context.parts().below.reading();
-    context.node.base.set_hot_keys(Some(HotKeys::new(order, start)));
+    context.node.base.set_hot_keys(Some(HotKeys::new(options, start)));
     context.reply_ok()
 }
 
@@ -45,21 +45,21 @@ fn take_metrics(arguments: &mut Arguments<'_>) -> Result<HotKeysOptions, ErrorRe
     }
     let count = take_positive(arguments, 2, "ERR METRICS count must be > 0 and <= 2")? as usize;
     let too_few = ErrorReply::new("ERR METRICS count does not match number of metric types provided");
-    let mut order = HotKeysOptions { count: COUNT_DEFAULT, sample_ratio: 1, ..HotKeysOptions::default() };
+    let mut options = HotKeysOptions { count: COUNT_DEFAULT, sample_ratio: 1, ..HotKeysOptions::default() };
     for word in arguments.take_many(count).map_err(|_| too_few)? {
         let (name, ranking) = match word.to_ascii_uppercase().as_slice() {
-            b"CPU" => ("CPU", &mut order.by_cpu),
-            b"NET" => ("NET", &mut order.by_network),
+            b"CPU" => ("CPU", &mut options.by_cpu),
+            b"NET" => ("NET", &mut options.by_network),
             _ => continue,
         };
         if ranking.replace(Ranking::default()).is_some() {
             return Err(format!("ERR METRICS {name} defined more than once!").into());
         }
     }
-    if order.by_cpu.is_none() && order.by_network.is_none() {
+    if options.by_cpu.is_none() && options.by_network.is_none() {
         return Err(ErrorReply::new("ERR METRICS no valid metrics passed. Supported: CPU|NET"));
     }
-    Ok(order)
+    Ok(options)
 }
 
 fn take_positive(arguments: &mut Arguments<'_>, max: i64, error: &'static str) -> Result<u64, ErrorReply> {
@@ -115,23 +115,24 @@ pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         reply.null();
         return Ok(());
     };
-    let order = &hot_keys.order;
+    let options = &hot_keys.options;
     let figures = figures(hot_keys, hot_keys.end.unwrap_or(reading));
-    let rankings = [("by-cpu-time-us", &order.by_cpu), ("by-net-bytes", &order.by_network)];
+    let rankings = [("by-cpu-time-us", &options.by_cpu), ("by-net-bytes", &options.by_network)];
     let rankings: Vec<_> =
         rankings.iter().filter_map(|(name, ranking)| Some((name, ranking.as_ref()?))).collect();
     reply.array(1);
     reply.map(3 + figures.len() + rankings.len());
     reply.field("tracking-active").integer(hot_keys.is_running().into());
-    reply.field("sample-ratio").integer(order.sample_ratio.cast_signed());
-    let slots = order.slots.as_ref().map(|slots| slots.ranges()).or_else(|| Some(base.view()?.shard_slots()));
+    reply.field("sample-ratio").integer(options.sample_ratio.cast_signed());
+    let slots =
+        options.slots.as_ref().map(|slots| slots.ranges()).or_else(|| Some(base.view()?.shard_slots()));
     let all_slots = [(0, SLOT_COUNT - 1)];
     write_ranges(reply.field("selected-slots"), slots.as_ref().map_or(&all_slots, |slots| slots.as_slice()));
     for (name, value) in figures {
         reply.field(name).integer(value.cast_signed());
     }
     for (name, ranking) in rankings {
-        let top = ranking.top(order.count);
+        let top = ranking.top(options.count);
         reply.field(name).array(2 * top.len());
         for (key, sum) in top {
             reply.bulk(key);
@@ -143,10 +144,10 @@ pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 /// The fields between the slots and the rankings.
 fn figures(hot_keys: &HotKeys, end: Reading) -> Vec<(&'static str, u64)> {
-    let HotKeys { order, start, all, chosen, sampled, .. } = hot_keys;
-    let has_slots = order.slots.is_some();
-    let has_samples = has_slots && order.sample_ratio > 1;
-    let has_cpu = order.by_cpu.is_some();
+    let HotKeys { options, start, all, chosen, sampled, .. } = hot_keys;
+    let has_slots = options.slots.is_some();
+    let has_samples = has_slots && options.sample_ratio > 1;
+    let has_cpu = options.by_cpu.is_some();
     let Cost { cpu_us, network_bytes } = *all;
     let fields = [
         (has_samples, "sampled-commands-selected-slots-us", sampled.cpu_us),
@@ -159,7 +160,7 @@ fn figures(hot_keys: &HotKeys, end: Reading) -> Vec<(&'static str, u64)> {
         (true, "collection-duration-ms", end.now.monotonic.ms_since(start.now.monotonic)),
         (has_cpu, "total-cpu-time-user-ms", end.user_us.saturating_sub(start.user_us) / 1000),
         (has_cpu, "total-cpu-time-sys-ms", end.system_us.saturating_sub(start.system_us) / 1000),
-        (order.by_network.is_some(), "total-net-bytes", sampled.network_bytes),
+        (options.by_network.is_some(), "total-net-bytes", sampled.network_bytes),
     ];
     fields.into_iter().filter_map(|(is_shown, name, value)| is_shown.then_some((name, value))).collect()
 }

@@ -9,7 +9,7 @@ const WIDTH_MAX: i64 = 1000;
 const HEIGHT_STANDARD: i64 = 12;
 const HEIGHT_MAX: i64 = 100;
 /// The picture has one fish for this number of characters.
-const PLACES_PER_FISH: usize = 40;
+const CELLS_PER_FISH: usize = 40;
 
 /// Fish that swim to the right, and the same to the left.
 const FISH: [[&[u8]; 3]; 2] = [[b"><>", b"><('>", b"><((\xc2\xba>"], [b"<><", b"<')><", b"<\xc2\xba))><"]];
@@ -37,7 +37,7 @@ pub(super) fn lolwut(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
 fn draw(rng: &mut Rng, width: usize, height: usize) -> Vec<u8> {
     let mut rows: Vec<Vec<(usize, &[u8])>> = vec![Vec::new(); height];
     let way = rng.below(2) as usize;
-    for _ in 0..(width * height / PLACES_PER_FISH).max(1) {
+    for _ in 0..(width * height / CELLS_PER_FISH).max(1) {
         let against = usize::from(rng.below(8) == 0);
         let fish = FISH[(way + against) % 2][rng.below(3) as usize];
         let row = rng.below(height as u64) as usize;

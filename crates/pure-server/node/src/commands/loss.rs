@@ -113,7 +113,7 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
         return Err(INVALID_REPORT);
     }
     let loss = str::from_utf8(text).ok().and_then(Loss::parse);
-    // Any other place would let a client name a file that LOSS READ sends, and that LOSS DISMISS deletes.
+    // Any other directory would let a client name a file that LOSS READ sends, and that LOSS DISMISS deletes.
     let loss = loss.filter(|loss| matches!(loss.last_copy, LastCopy::Backup(_))).ok_or(INVALID_REPORT)?;
     let Parts { below, persistence, .. } = &mut context.parts();
     below.warn(&format!("A backup has reported the loss {}. {}", loss.id, loss.reason));

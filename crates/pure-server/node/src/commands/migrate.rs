@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  source                                   target
-//!    │ AUTH …, SELECT n, RESTORE k … (×keys)  │      all in one batch
+//!    │ AUTH …, SELECT n, RESTORE k … (×keys)  │      all at once
 //!    │───────────────────────────────────────▶│
 //!    │◀────────────── a reply to each ────────│
 //!    │ DEL of the accepted keys               │
@@ -59,30 +59,31 @@ impl<'a> MigrateArguments<'a> {
         let key = arguments.take()?;
         let database = arguments.take()?;
         let timeout = arguments.take()?;
-        let mut order = Self { host, port, keys: vec![key], ..Self::default() };
+        let mut migration = Self { host, port, keys: vec![key], ..Self::default() };
         while !arguments.is_empty() {
             if arguments.take_keyword("COPY") {
-                order.copy = true;
+                migration.copy = true;
             } else if arguments.take_keyword("REPLACE") {
-                order.replace = true;
+                migration.replace = true;
             } else if arguments.take_keyword("AUTH") {
-                order.credentials = vec![b"AUTH", arguments.take()?];
+                migration.credentials = vec![b"AUTH", arguments.take()?];
             } else if arguments.take_keyword("AUTH2") {
-                order.credentials = vec![b"AUTH", arguments.take()?, arguments.take()?];
+                migration.credentials = vec![b"AUTH", arguments.take()?, arguments.take()?];
             } else if arguments.take_keyword("KEYS") {
                 if !key.is_empty() {
                     return Err(KEY_AND_KEYS);
                 }
-                order.keys = arguments.rest().collect();
+                migration.keys = arguments.rest().collect();
                 break;
             } else {
                 return Err(errors::SYNTAX);
             }
         }
         let timeout_ms = parse_i64(timeout).ok_or(errors::NOT_AN_INTEGER)?;
-        order.timeout_ms = u64::try_from(timeout_ms).ok().filter(|&ms| ms > 0).unwrap_or(DEFAULT_TIMEOUT_MS);
-        order.database = parse_i64(database).ok_or(errors::NOT_AN_INTEGER)?;
-        Ok(order)
+        migration.timeout_ms =
+            u64::try_from(timeout_ms).ok().filter(|&ms| ms > 0).unwrap_or(DEFAULT_TIMEOUT_MS);
+        migration.database = parse_i64(database).ok_or(errors::NOT_AN_INTEGER)?;
+        Ok(migration)
     }
 
     fn port_number(&self) -> Option<u16> {
@@ -105,7 +106,7 @@ impl<'a> MigrateArguments<'a> {
 }
 
 /// The requests that are sent together.
-struct Batch {
+struct Transfer {
     bytes: Vec<u8>,
     /// The number of replies before the replies to RESTORE.
     preamble_count: usize,
@@ -119,25 +120,26 @@ struct Batch {
 /// Whether MIGRATE must be deferred until the address of its target is known.
 /// In a transaction, it is queued afterwards.
 pub(crate) fn waits_for_name(host: &mut dyn Host, session: &Session, request: Request<'_>) -> bool {
-    let Ok(order) = MigrateArguments::parse(Arguments::new(request, 1)) else { return false };
-    let Some(port) = order.port_number() else { return false };
-    session.kind == ClientKind::Normal && host.remote().is_looking_up(&order.host, port, order.timeout_ms)
+    let Ok(migration) = MigrateArguments::parse(Arguments::new(request, 1)) else { return false };
+    let Some(port) = migration.port_number() else { return false };
+    session.kind == ClientKind::Normal
+        && host.remote().is_looking_up(&migration.host, port, migration.timeout_ms)
 }
 
 pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    let order = MigrateArguments::parse(arguments)?;
-    check_database(context, &order)?;
-    let wanted = order.keys.clone();
+    let migration = MigrateArguments::parse(arguments)?;
+    check_database(context, &migration)?;
+    let wanted = migration.keys.clone();
     let mut keys: Vec<&[u8]> = context
         .with_store(|store| wanted.into_iter().filter(|key| store.find_for_read(key).is_some()).collect());
     if keys.is_empty() {
         context.reply().simple("NOKEY");
         return Ok(());
     }
-    let linked = linked_keys(context, &order, &keys);
+    let linked = linked_keys(context, &migration, &keys);
     keys.extend(linked.iter().map(Vec::as_slice));
-    let versions = versions_to_try(context, &order, &keys);
-    let mut outcome = attempt_twice(context, &order, &keys, versions[0]);
+    let versions = versions_to_try(context, &migration, &keys);
+    let mut outcome = attempt_twice(context, &migration, &keys, versions[0]);
     for &version in &versions[1..] {
         let Err(Failed { unreadable, .. }) = &outcome else { break };
         if unreadable.is_empty() {
@@ -145,9 +147,9 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
         }
         let again: Vec<&[u8]> =
             keys.iter().copied().filter(|key| unreadable.iter().any(|other| other == key)).collect();
-        outcome = attempt_twice(context, &order, &again, version);
+        outcome = attempt_twice(context, &migration, &again, version);
         if outcome.is_ok() {
-            context.node.cluster.targets.accept(order.target(), version);
+            context.node.cluster.targets.accept(migration.target(), version);
         }
     }
     outcome.map_err(|failed| failed.error)?;
@@ -180,22 +182,31 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
 
 /// The further keys that must move to another node of the cluster.
 /// A compaction rule needs its two series on one node.
-fn linked_keys(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> BTreeSet<Vec<u8>> {
+fn linked_keys(
+    context: &NodeContext<'_>,
+    migration: &MigrateArguments<'_>,
+    keys: &[&[u8]],
+) -> BTreeSet<Vec<u8>> {
     let database = context.keys().database(context.session.database);
     let mut linked: BTreeSet<_> = keys.iter().flat_map(|key| database.linked_keys(key)).collect();
     keys.iter().for_each(|key| _ = linked.remove(*key));
-    if linked.is_empty() || order.copy || !order.is_for_node(context) { BTreeSet::new() } else { linked }
+    if linked.is_empty() || migration.copy || !migration.is_for_node(context) {
+        BTreeSet::new()
+    } else {
+        linked
+    }
 }
 
-/// A link with `cluster-secret` has all rights on the target. So this node applies the user's rule `db=`.
-fn check_database(context: &NodeContext<'_>, order: &MigrateArguments<'_>) -> Outcome {
+/// A link with `cluster-secret` has all permissions on the target. So this node applies the user's rule
+/// `db=`.
+fn check_database(context: &NodeContext<'_>, migration: &MigrateArguments<'_>) -> Outcome {
     let core = context.node.base.core();
-    if core.config.link_secrets().is_empty() || !order.is_for_node(context) {
+    if core.config.link_secrets().is_empty() || !migration.is_for_node(context) {
         return Ok(());
     }
-    let select = OwnedRequest::new(["SELECT", itoa::Buffer::new().format(order.database)]);
+    let select = OwnedRequest::new(["SELECT", itoa::Buffer::new().format(migration.database)]);
     match core.find_denial(context.session, CommandId::Select.row(), &select.as_request()) {
-        Some(_) if order.database != context.session.database as i64 => {
+        Some(_) if migration.database != context.session.database as i64 => {
             Err(ErrorReply::new("NOPERM No permissions to access database"))
         }
         _ => Ok(()),
@@ -203,7 +214,7 @@ fn check_database(context: &NodeContext<'_>, order: &MigrateArguments<'_>) -> Ou
 }
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
-fn versions_to_try(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys: &[&[u8]]) -> Vec<u16> {
+fn versions_to_try(context: &NodeContext<'_>, migration: &MigrateArguments<'_>, keys: &[&[u8]]) -> Vec<u16> {
     let usual = context.node.base.dataset().options().rdb_version;
     if usual < VERSION {
         return vec![usual];
@@ -219,7 +230,7 @@ fn versions_to_try(context: &NodeContext<'_>, order: &MigrateArguments<'_>, keys
     // Redis 7.0 does not support fields that expire.
     let others: &[u16] =
         if has_timed_hash { &[VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4] } else { &[VERSION_OF_REDIS_7_0] };
-    let accepted = context.node.cluster.targets.rdb_version(&order.target());
+    let accepted = context.node.cluster.targets.rdb_version(&migration.target());
     let first = accepted.filter(|version| !has_timed_hash || *version >= VERSION).unwrap_or(usual);
     let mut versions = vec![first];
     versions.extend(others.iter().copied().filter(|other| *other != first));
@@ -239,29 +250,29 @@ struct Failed {
 /// In this case a second attempt uses a new connection.
 fn attempt_twice(
     context: &mut NodeContext<'_>,
-    order: &MigrateArguments<'_>,
+    migration: &MigrateArguments<'_>,
     keys: &[&[u8]],
     rdb_version: u16,
 ) -> Result<(), Failed> {
-    match attempt(context, order, keys, rdb_version) {
-        Err(Failed { may_retry: true, .. }) => attempt(context, order, keys, rdb_version),
+    match attempt(context, migration, keys, rdb_version) {
+        Err(Failed { may_retry: true, .. }) => attempt(context, migration, keys, rdb_version),
         outcome => outcome,
     }
 }
 
 fn attempt(
     context: &mut NodeContext<'_>,
-    order: &MigrateArguments<'_>,
+    migration: &MigrateArguments<'_>,
     keys: &[&[u8]],
     rdb_version: u16,
 ) -> Result<(), Failed> {
     let final_error = |error| Failed { error, may_retry: false, unreadable: Vec::new() };
-    let target = order.target();
-    let port = order.port_number().ok_or(final_error(NOT_CONNECTED))?;
-    let is_new = if order.is_for_node(context) {
-        context.host.remote().open_to_node(&order.host, port, order.timeout_ms)
+    let target = migration.target();
+    let port = migration.port_number().ok_or(final_error(NOT_CONNECTED))?;
+    let is_new = if migration.is_for_node(context) {
+        context.host.remote().open_to_node(&migration.host, port, migration.timeout_ms)
     } else {
-        context.host.remote().open(&order.host, port, order.timeout_ms)
+        context.host.remote().open(&migration.host, port, migration.timeout_ms)
     };
     match is_new {
         Ok(true) => {
@@ -272,18 +283,18 @@ fn attempt(
     }
     // After a refused SELECT, the keys behind it would land in another database, and could replace keys
     // there. A node of the cluster must also accept the connection first, for its fences.
-    if (order.database != 0 || order.is_for_node(context))
+    if (migration.database != 0 || migration.is_for_node(context))
         && !keys.is_empty()
-        && !context.node.cluster.targets.is_selected(&target, order.database)
+        && !context.node.cluster.targets.is_selected(&target, migration.database)
     {
-        attempt(context, order, &[], rdb_version)?;
+        attempt(context, migration, &[], rdb_version)?;
     }
     // Connecting may have taken long, and the remaining time to live of the keys is now shorter.
     context.now = context.host.now();
-    let selects = !context.node.cluster.targets.is_selected(&target, order.database);
-    let batch = put_together(context, order, keys, selects, rdb_version);
-    let RemoteReplies { replies, failure } = send(context, order, port, &batch);
-    let (preamble, answers) = replies.split_at(batch.preamble_count.min(replies.len()));
+    let selects = !context.node.cluster.targets.is_selected(&target, migration.database);
+    let transfer = put_together(context, migration, keys, selects, rdb_version);
+    let RemoteReplies { replies, failure } = send(context, migration, port, &transfer);
+    let (preamble, answers) = replies.split_at(transfer.preamble_count.min(replies.len()));
     if let Some(failure) = failure
         && answers.is_empty()
     {
@@ -291,8 +302,8 @@ fn attempt(
         let error = if was_writing { NOT_WRITTEN } else { NOT_READ };
         return Err(Failed { error, may_retry: !is_timeout, unreadable: Vec::new() });
     }
-    let results = Results::of(batch.keys, preamble, answers);
-    if !order.copy {
+    let results = Results::of(transfer.keys, preamble, answers);
+    if !migration.copy {
         delete_keys(context, &results.moved);
     }
     if let Some(error) = results.first_error {
@@ -308,34 +319,34 @@ fn attempt(
     if failure.is_some() {
         return Err(final_error(NOT_READ));
     }
-    if batch.selects {
-        context.node.cluster.targets.select(&target, order.database);
+    if transfer.selects {
+        context.node.cluster.targets.select(&target, migration.database);
     }
     Ok(())
 }
 
 fn send(
     context: &mut NodeContext<'_>,
-    order: &MigrateArguments<'_>,
+    migration: &MigrateArguments<'_>,
     port: u16,
-    batch: &Batch,
+    transfer: &Transfer,
 ) -> RemoteReplies {
     let mut result = context.host.remote().exchange(RemoteRequest {
-        host: &order.host,
+        host: &migration.host,
         port,
-        requests: &batch.bytes,
-        reply_count: batch.preamble_count + usize::from(batch.name_at.is_some()) + batch.keys.len(),
-        timeout_ms: order.timeout_ms,
+        requests: &transfer.bytes,
+        reply_count: transfer.preamble_count + usize::from(transfer.name_at.is_some()) + transfer.keys.len(),
+        timeout_ms: migration.timeout_ms,
     });
     if result.failure.is_some() {
-        context.host.remote().close(&order.host, port);
-        context.node.cluster.targets.unselect(&order.target());
-        for key in &batch.keys {
+        context.host.remote().close(&migration.host, port);
+        context.node.cluster.targets.unselect(&migration.target());
+        for key in &transfer.keys {
             context.node.cluster.router.stray_copies.record_unanswered(key_slot(key), key);
         }
     }
     // A server that refuses the connection sends only its reason.
-    if let Some(at) = batch.name_at.filter(|at| at + 1 < result.replies.len()) {
+    if let Some(at) = transfer.name_at.filter(|at| at + 1 < result.replies.len()) {
         result.replies.remove(at);
     }
     result
@@ -381,25 +392,29 @@ impl Results {
 /// Encodes the requests for all keys that have not expired in the meantime.
 fn put_together(
     context: &mut NodeContext<'_>,
-    order: &MigrateArguments<'_>,
+    migration: &MigrateArguments<'_>,
     keys: &[&[u8]],
     selects: bool,
     rdb_version: u16,
-) -> Batch {
+) -> Transfer {
     let is_clustered = context.node.base.is_cluster();
-    let mut batch = Batch { bytes: Vec::new(), preamble_count: 0, name_at: None, selects, keys: Vec::new() };
-    if !order.credentials.is_empty() {
-        encode_request(&order.credentials, &mut batch.bytes);
-        batch.preamble_count += 1;
+    let mut transfer =
+        Transfer { bytes: Vec::new(), preamble_count: 0, name_at: None, selects, keys: Vec::new() };
+    if !migration.credentials.is_empty() {
+        encode_request(&migration.credentials, &mut transfer.bytes);
+        transfer.preamble_count += 1;
     }
-    if selects && order.is_for_node(context) {
-        encode_request(&["CLIENT", "SETNAME", LINK_NAME], &mut batch.bytes);
-        batch.name_at = Some(batch.preamble_count);
+    if selects && migration.is_for_node(context) {
+        encode_request(&["CLIENT", "SETNAME", LINK_NAME], &mut transfer.bytes);
+        transfer.name_at = Some(transfer.preamble_count);
     }
     let mut digits = itoa::Buffer::new();
     if selects {
-        encode_request(&[b"SELECT".as_slice(), digits.format(order.database).as_bytes()], &mut batch.bytes);
-        batch.preamble_count += 1;
+        encode_request(
+            &[b"SELECT".as_slice(), digits.format(migration.database).as_bytes()],
+            &mut transfer.bytes,
+        );
+        transfer.preamble_count += 1;
     }
     let restore: &[u8] = if is_clustered { b"RESTORE-ASKING" } else { b"RESTORE" };
     let now_ms = context.now.unix_ms();
@@ -415,13 +430,13 @@ fn put_together(
         };
         let payload = entry.with_plain(|plain| dump(key, plain.value(), &options));
         let mut words: Vec<&[u8]> = vec![restore, key, digits.format(ttl_ms).as_bytes(), &payload];
-        if order.replace {
+        if migration.replace {
             words.push(b"REPLACE");
         }
-        encode_request(&words, &mut batch.bytes);
-        batch.keys.push(key.to_vec());
+        encode_request(&words, &mut transfer.bytes);
+        transfer.keys.push(key.to_vec());
     }
-    batch
+    transfer
 }
 
 /// Deletes keys of the selected database. Replicas receive one DEL.

@@ -110,7 +110,7 @@ pub(super) fn cluster_config(context: &mut NodeContext<'_>, mut arguments: Argum
         b"get" => return show_directives(context, arguments),
         b"set" => set_directives(context, arguments)?,
         b"unset" => {
-            check_right(context, CommandId::ConfigSet)?;
+            check_may_run(context, CommandId::ConfigSet)?;
             check_informed(context)?;
             let keys = arguments.rest().map(directive_key).collect::<Result<Vec<_>, _>>()?;
             let table = shared(context)?.table();
@@ -173,7 +173,7 @@ fn takes_away(rule: &[u8]) -> bool {
     starts.iter().any(|start| rule.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
 }
 
-/// An existing user can lose rights even in a full table. The handler reports invalid rules.
+/// An existing user can lose permissions even in a full table. The handler reports invalid rules.
 fn check_user_size(context: &NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let users = &context.node.base.core().users;
     let name = arguments.take()?;
@@ -192,7 +192,7 @@ fn check_user_size(context: &NodeContext<'_>, mut arguments: Arguments<'_>) -> O
 }
 
 /// CLUSTER CONFIG must not be a way around the rules or the new name of CONFIG.
-fn check_right(context: &mut NodeContext<'_>, id: CommandId) -> Outcome {
+fn check_may_run(context: &mut NodeContext<'_>, id: CommandId) -> Outcome {
     let core = context.node.base.core_mut();
     if !core.names.has_name(CommandId::Config) {
         return Err(ErrorReply::new(
@@ -200,7 +200,7 @@ fn check_right(context: &mut NodeContext<'_>, id: CommandId) -> Outcome {
         ));
     }
     let request = OwnedRequest::new(id.row().name.split('|'));
-    core.check_rights(context.now, context.session, id.row(), &request.as_request())
+    core.check_permissions(context.now, context.session, id.row(), &request.as_request())
 }
 
 fn share(context: &mut NodeContext<'_>, changes: Changes, mark: OutputPosition) -> Outcome {
@@ -293,7 +293,7 @@ fn directive_key(name: &[u8]) -> Result<Key, ErrorReply> {
 }
 
 fn set_directives(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Result<Changes, ErrorReply> {
-    check_right(context, CommandId::ConfigSet)?;
+    check_may_run(context, CommandId::ConfigSet)?;
     check_informed(context)?;
     let keys = arguments.rest().step_by(2).map(directive_key).collect::<Result<Vec<_>, _>>()?;
     let lengths =
@@ -315,7 +315,7 @@ fn set_directives(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Re
 }
 
 fn show_directives(context: &mut NodeContext<'_>, patterns: Arguments<'_>) -> Outcome {
-    check_right(context, CommandId::ConfigGet)?;
+    check_may_run(context, CommandId::ConfigGet)?;
     let table = context.node.cluster.shared.as_ref().ok_or(IS_OFF)?.table();
     let is_named = |name: &[u8], pattern: &[u8]| {
         glob::matches(pattern, name, Case::Insensitive)

@@ -73,7 +73,9 @@ pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCo
     }
     // A pipeline may serve waiting clients only once. Those of other nodes can also wait at another shard.
     if awaited.len() > 1
-        || awaited.iter().any(|place| context.node.base.observers().remote_waiters.waits_for(place))
+        || awaited
+            .iter()
+            .any(|database_key| context.node.base.observers().remote_waiters.waits_for(database_key))
     {
         return Err(Refusal::ServeFirst.into());
     }
@@ -372,10 +374,10 @@ fn check_step(
 fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usize, Vec<u8>)> {
     let blocking = &base.observers().blocking;
     let remote_waiters = &base.observers().remote_waiters;
-    let mut places = Vec::new();
+    let mut awaited = Vec::new();
     if step.kind == StepKind::Pipelined && !(blocking.is_empty() && remote_waiters.is_empty()) {
-        keys::for_each(command, &step.words.request(), |key| places.push((step.database, key.to_vec())));
-        places.retain(|place| blocking.waits_for(place.0, &place.1) || remote_waiters.waits_for(place));
+        keys::for_each(command, &step.words.request(), |key| awaited.push((step.database, key.to_vec())));
+        awaited.retain(|key| blocking.waits_for(key.0, &key.1) || remote_waiters.waits_for(key));
     }
-    places
+    awaited
 }

@@ -8,7 +8,7 @@ use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
 use shoal_cluster::view::ViewRole;
-use shoal_coordinator::{CrossShardOrder, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, find_command};
+use shoal_coordinator::{Operation, OperationKind, Origin, SCRIPTS_MAX, ShippedResults, find_command};
 use shoal_formats::destination::CopyRecord;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Properties;
@@ -27,7 +27,7 @@ use std::rc::Rc;
 const CLOCKS_APART_MAX_US: u64 = 250_000;
 
 const NEW_PRIMARY: ErrorReply = ErrorReply::new("ERR This node has begun to lead its shard after the writes");
-const NEEDS_ALL_RIGHTS: ErrorReply = ErrorReply::new("NOPERM SPAN needs a user with all permissions");
+const NEEDS_ALL_PERMISSIONS: ErrorReply = ErrorReply::new("NOPERM SPAN needs a user with all permissions");
 const OLD_REPLICA: ErrorReply = ErrorReply::new(
     "CROSSSLOT Keys in request don't hash to the same slot, and a replica of one of their shards runs Redis, Valkey or \
      an older Shoal. Upgrade it, or give the keys the same hash tag",
@@ -39,7 +39,7 @@ type Answered = Result<Option<Answer>, ErrorReply>;
 pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     if !context.node.base.core().is_unrestricted(context.session) {
-        return Err(NEEDS_ALL_RIGHTS);
+        return Err(NEEDS_ALL_PERMISSIONS);
     }
     let Message { id, verb } = Message::parse(&arguments.request()).ok_or(errors::SYNTAX)?;
     let remote_waiters = &mut context.node.base.observers_mut().remote_waiters;
@@ -111,16 +111,16 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     let now = context.now;
     let base = &mut context.node.base;
     match verb {
-        Verb::Lock(claim) if claim.need == Need::Lock && base.pauses().kind().is_some() => {
+        Verb::Lock(lock) if lock.need == Need::Lock && base.pauses().kind().is_some() => {
             return Err(Refusal::Locked.into());
         }
-        Verb::Lock(claim) => {
-            check_new_slots(context.node, now, &claim.slots)?;
+        Verb::Lock(lock) => {
+            check_new_slots(context.node, now, &lock.slots)?;
             let was_full = context.node.scripts.is_out_of_memory();
             let spans = &mut context.node.base.dataset_mut().spans;
-            spans.lock(now.monotonic, connection, id, &claim, || Workspace::new(now, was_full))?;
+            spans.lock(now.monotonic, connection, id, &lock, || Workspace::new(now, was_full))?;
             let began = spans.work_of(id).map_or(now, |work| work.began);
-            check_expiries(&context.node.base, &claim.slots, began.monotonic..now.monotonic)?;
+            check_expiries(&context.node.base, &lock.slots, began.monotonic..now.monotonic)?;
         }
         Verb::Time { unix_us, age_us } => {
             let branch = base.dataset_mut().spans.branch(connection, id)?;
@@ -186,7 +186,7 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
         replies: vec![Vec::new(); steps.len()],
         ..ShippedResults::default()
     }));
-    let order = |(place, step): (usize, SlotCommand)| {
+    let operation = |(index, step): (usize, SlotCommand)| {
         let command = find_command(base.core(), &step.words.request())
             .filter(|command| command.has(Properties::SCRIPT))?;
         if step.database >= base.keys().database_count() {
@@ -195,20 +195,22 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
         let origin = Origin::Node {
             database: step.database,
             is_resp3: step.is_resp3,
-            place,
+            index,
             results: results.clone(),
         };
-        Some(CrossShardOrder::new(
+        Some(Operation::new(
             context.handle,
             context.session.id,
-            OrderKind::Command,
+            OperationKind::Command,
             vec![(command, step.words)],
             origin,
         ))
     };
-    let orders: Option<Vec<CrossShardOrder>> = steps.into_iter().enumerate().map(order).collect();
-    let orders = orders.filter(|orders| (1..=SCRIPTS_MAX).contains(&orders.len())).ok_or(errors::SYNTAX)?;
-    context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_orders(orders);
+    let operations: Option<Vec<Operation>> = steps.into_iter().enumerate().map(operation).collect();
+    let operations = operations
+        .filter(|operations| (1..=SCRIPTS_MAX).contains(&operations.len()))
+        .ok_or(errors::SYNTAX)?;
+    context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_operations(operations);
     context.session.choices.takes_trials = true;
     context.session.is_blocked = true;
     Ok(())
@@ -223,8 +225,8 @@ fn observe(context: &mut NodeContext<'_>, id: SpanId, database: usize, wanted: W
     if keys.is_empty() || !has_seen {
         return observers.remote_waiters.remove(context.handle);
     }
-    let places = keys.into_iter().map(|key| (database, key)).collect();
-    observers.remote_waiters.add(context.handle, places, wanted, observers.blocking.take_turn());
+    let database_keys = keys.into_iter().map(|key| (database, key)).collect();
+    observers.remote_waiters.add(context.handle, database_keys, wanted, observers.blocking.take_turn());
 }
 
 /// The time of the coordinator, unless the clocks differ.

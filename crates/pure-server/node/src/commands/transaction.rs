@@ -9,7 +9,7 @@ use crate::scripts::Rest;
 use shoal_acl::User;
 use shoal_commands::may_need_partners;
 use shoal_coordinator::search::needs_all_shards;
-use shoal_coordinator::{OrderKind, selected_by};
+use shoal_coordinator::{OperationKind, selected_by};
 use shoal_protocol::command::Properties;
 use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, errors};
@@ -27,7 +27,7 @@ pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 }
 
 /// A node sends RESTRICT before a forwarded script.
-/// After an error, the commands behind it must not run with more rights.
+/// After an error, the commands behind it must not run with more permissions.
 pub(super) fn restrict(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let Some(transaction) = &mut context.session.transaction else {
         context.session.close = Close::AfterReply;
@@ -130,7 +130,7 @@ fn hand_over(context: &mut NodeContext<'_>, transaction: Transaction, is_plain: 
     }
     let spanning = context.node.spanning.as_mut().ok_or(NEEDS_PARTNERS)?;
     let requests = transaction.queue.into_iter().map(|(command, request)| (command, request.into()));
-    spanning.order_for(context.handle, context.session, OrderKind::Transaction, requests.collect());
+    spanning.submit_for(context.handle, context.session, OperationKind::Transaction, requests.collect());
     Ok(())
 }
 

@@ -68,8 +68,8 @@ fn pattern_of<'a>(command: &Command, request: &Request<'a>) -> Option<&'a [u8]> 
         CommandId::Keys => Some(request.argument(1)),
         CommandId::Scan | CommandId::Clusterscan => {
             let mut options = (2..request.len()).step_by(2);
-            let place = options.rfind(|&at| request.argument(at).eq_ignore_ascii_case(b"match"))?;
-            Some(request.argument(place + 1))
+            let index = options.rfind(|&at| request.argument(at).eq_ignore_ascii_case(b"match"))?;
+            Some(request.argument(index + 1))
         }
         _ => None,
     }

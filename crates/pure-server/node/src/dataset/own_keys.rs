@@ -24,14 +24,14 @@ impl OwnKeys {
         self.keys.len()
     }
 
-    pub fn add(&mut self, place: &DatabaseKey) {
+    pub fn add(&mut self, database_key: &DatabaseKey) {
         if self.keys.len() < OWN_KEYS_MAX {
-            self.keys.insert(place.clone());
+            self.keys.insert(database_key.clone());
         }
     }
 
-    pub fn remove(&mut self, place: &DatabaseKey) {
-        self.keys.remove(place);
+    pub fn remove(&mut self, database_key: &DatabaseKey) {
+        self.keys.remove(database_key);
     }
 
     pub fn clear(&mut self) {

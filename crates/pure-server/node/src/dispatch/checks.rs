@@ -51,7 +51,7 @@ impl Node {
                 self.check(now, session, keys, &needs, false)?;
             }
             Source::Transaction(_) => {
-                check_queued_rights(self.base.core_mut(), now, session, command, &keys.request)?;
+                check_queued_permissions(self.base.core_mut(), now, session, command, &keys.request)?;
             }
             Source::FastTransaction(_) => {}
             Source::Script(rules) => {
@@ -76,7 +76,6 @@ impl Node {
     ) -> Result<Admission, Refusal> {
         let command = keys.command;
         let base = &mut self.base;
-        // A *place* is the room for one connection under `maxclients`.
         base.core_mut().check_connection_limit(session, command, &keys.request)?;
         let needs = &keys.needs(session, base.dataset().flags_of(command, &keys.request));
         if session.is_stopped && uses_keys_now(session, needs) {
@@ -154,7 +153,7 @@ impl Node {
         let flags = needs.own_flags;
         self.base.core().check_login(session, flags)?;
         check_protected(self.config(), session, command)?;
-        self.base.core_mut().check_rights(now, session, command, &keys.request)?;
+        self.base.core_mut().check_permissions(now, session, command, &keys.request)?;
         let lacks_memory = is_out_of_memory && needs.wants_memory();
         match session.kind {
             ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
@@ -294,7 +293,7 @@ fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission
 
 /// Checks a queued command again when EXEC runs it, because the rules may have changed since the transaction
 /// began.
-fn check_queued_rights(
+fn check_queued_permissions(
     core: &mut ClientCore,
     now: Now,
     session: &Session,

@@ -6,7 +6,7 @@ use crate::clients::is_obeyed;
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
 use crate::node::Node;
-use shoal_coordinator::OrderKind;
+use shoal_coordinator::OperationKind;
 use shoal_coordinator::search::{check_reach, needs_all_shards, read_question};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Request, errors};
 use shoal_query::Settings;
@@ -21,7 +21,7 @@ const NESTED: ErrorReply = ErrorReply::new(
 );
 
 /// # Errors
-/// The client lacks rights on the keys of the index, or would get only a part of the answer.
+/// The client lacks permissions on the keys of the index, or would get only a part of the answer.
 pub(super) fn prepare(
     node: &mut Node,
     caller: &mut Caller<'_>,
@@ -50,10 +50,10 @@ pub(super) fn prepare(
             return Err(NESTED);
         }
         let spanning = node.spanning.as_mut().ok_or(NESTED)?;
-        spanning.order_for(
+        spanning.submit_for(
             caller.handle,
             session,
-            OrderKind::Search,
+            OperationKind::Search,
             vec![(keys.command, keys.request.into())],
         );
         return Ok(Scope::AllShards);

@@ -4,7 +4,7 @@
 use crate::cluster::RequestKeys;
 use crate::context::{Caller, Source};
 use crate::node::Node;
-use shoal_coordinator::{FORBIDDEN_SERIES, OrderKind, begin_shard_reply};
+use shoal_coordinator::{FORBIDDEN_SERIES, OperationKind, begin_shard_reply};
 use shoal_protocol::command::Properties;
 use shoal_protocol::{CommandId, ErrorReply, errors};
 
@@ -55,7 +55,7 @@ fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> 
             }
             let spanning = node.spanning.as_mut().ok_or(NESTED)?;
             let requests = vec![(keys.command, keys.request.into())];
-            spanning.order_for(caller.handle, session, OrderKind::Query, requests);
+            spanning.submit_for(caller.handle, session, OperationKind::Query, requests);
             return Ok(Scope::AllShards);
         }
     }

@@ -90,7 +90,7 @@ pub(super) fn passes_pause(base: &Base, needs: &Needs<'_>) -> bool {
     let message = (needs.command.id == CommandId::Span).then(|| Message::parse(&needs.request)).flatten();
     let spans = &base.dataset().spans;
     message.is_some_and(|Message { id, verb }| match verb {
-        Verb::Lock(claim) => claim.need == Need::Share || !claim.waits,
+        Verb::Lock(lock) => lock.need == Need::Share || !lock.waits,
         Verb::Alive | Verb::Leave | Verb::Forget | Verb::Coordinate(_) => true,
         _ => spans.only_reads(id) || spans.slots_of(id).is_none() && spans.ledger().find(id).is_none(),
     })

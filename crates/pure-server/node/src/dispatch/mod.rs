@@ -295,7 +295,7 @@ fn queue(
         transaction.has_write |= may_write(command, flags);
         transaction.any_flags.0 |= flags.0;
         transaction.common_flags.0 &= flags.0;
-        // Free places are not in the size of the client, so they would count as data and could cause
+        // Free entries are not in the size of the client, so they would count as data and could cause
         // evictions.
         if transaction.queue.len() == transaction.queue.capacity() {
             transaction

@@ -2,13 +2,13 @@
 
 use crate::base::Verdict;
 use crate::node::Node;
-use shoal_coordinator::OrderKind;
+use shoal_coordinator::OperationKind;
 use shoal_protocol::command::Properties;
 use shoal_protocol::{Command, ErrorCode, Outcome, Request};
 use shoal_server_core::{Handle, Session};
 use shoal_upstream::CROSS_SHARD;
 
-/// Returns true if [`order`] must replace the error of a handler.
+/// Returns true if [`submit`] must replace the error of a handler.
 /// A script in its trial is undone instead, and repeated as a span.
 #[cold]
 pub(super) fn needs_span(node: &mut Node, session: &Session, command: &Command, outcome: &Outcome) -> bool {
@@ -23,7 +23,7 @@ pub(super) fn needs_span(node: &mut Node, session: &Session, command: &Command, 
 }
 
 #[cold]
-pub(super) fn order(
+pub(super) fn submit(
     node: &mut Node,
     handle: Handle,
     session: &mut Session,
@@ -33,6 +33,6 @@ pub(super) fn order(
     if session.identity.is_forwarding {
         node.scripts.given_back = Some(CROSS_SHARD);
     } else if let Some(spanning) = &mut node.spanning {
-        spanning.order_for(handle, session, OrderKind::Command, vec![(command, request.into())]);
+        spanning.submit_for(handle, session, OperationKind::Command, vec![(command, request.into())]);
     }
 }

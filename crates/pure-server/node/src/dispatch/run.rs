@@ -135,7 +135,7 @@ impl Node {
         let access = access_of(&self.base, session, command, &request);
         let handled = self.run_on_keys(now, host, session, DataCommand { command, request, handler }, access);
         if handled == Handled::NeedsSpan {
-            partners::order(self, handle, session, command, request);
+            partners::submit(self, handle, session, command, request);
         }
         handled != Handled::Failed
     }

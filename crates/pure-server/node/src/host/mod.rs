@@ -7,7 +7,7 @@ mod spool;
 pub use action::{Action, NodeLink};
 pub(crate) use cluster_config::{NO_PACKET_FILTER, cluster_config};
 pub use shoal_server_core::{CoreHost, LogLevel};
-pub use spool::{Spool, SpoolOrder};
+pub use spool::{Spool, SpoolRequest};
 
 use shoal_cluster::messages::Body;
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};

@@ -264,20 +264,20 @@ impl Blocking {
         Some((database, key))
     }
 
-    /// The places in all queues that are taken now, for [`Blocking::next_to_serve`].
-    pub fn places(&self) -> Range<u64> {
+    /// The turns in all queues that are taken now, for [`Blocking::next_to_serve`].
+    pub fn turns(&self) -> Range<u64> {
         0..self.next_number
     }
 
-    /// The next client within `places` that a changed key can serve.
-    /// Removes its place and the earlier ones from `places`.
+    /// The next client within `turns` that a changed key can serve.
+    /// Removes its turn and the earlier ones from `turns`.
     pub fn next_to_serve(
         &self,
         keys: &Keyspace,
         now: Now,
         database: usize,
         key: &[u8],
-        places: &mut Range<u64>,
+        turns: &mut Range<u64>,
     ) -> Option<Handle> {
         let queue = self.queues.get(&database)?.get(key)?;
         let entry = keys.database(database).find(key).map(|found| keys.database(database).entry(found));
@@ -289,10 +289,10 @@ impl Blocking {
             return None;
         }
         let can_serve = |waiter: &Waiter| kind == Some(waiter.kind) || waiter.until_key_goes;
-        let mut clients = queue.clients.range(places.clone());
+        let mut clients = queue.clients.range(turns.clone());
         let (&number, &handle) =
             clients.find(|(_, handle)| self.waiters.get(handle).is_some_and(can_serve))?;
-        places.start = number + 1;
+        turns.start = number + 1;
         Some(handle)
     }
 

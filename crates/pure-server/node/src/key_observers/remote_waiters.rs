@@ -20,9 +20,9 @@ type DatabaseKey = (usize, Vec<u8>);
 
 #[derive(Debug)]
 struct RemoteWaiter {
-    /// Its place in the order of all waiting clients, also of those of this node.
+    /// Its position in the order of all waiting clients, also of those of this node.
     turn: u64,
-    places: Vec<DatabaseKey>,
+    database_keys: Vec<DatabaseKey>,
     wanted: Wanted,
     /// The number of changes when the waiter last checked its keys.
     looked_at: u64,
@@ -65,20 +65,20 @@ impl RemoteWaiters {
         self.by_connection.contains_key(&connection)
     }
 
-    pub fn waits_for(&self, place: &DatabaseKey) -> bool {
-        self.by_key.contains_key(place)
+    pub fn waits_for(&self, database_key: &DatabaseKey) -> bool {
+        self.by_key.contains_key(database_key)
     }
 
-    pub fn is_reserved(&self, place: &DatabaseKey) -> bool {
-        self.by_key.get(place).is_some_and(|queue| queue.is_reserved)
+    pub fn is_reserved(&self, database_key: &DatabaseKey) -> bool {
+        self.by_key.get(database_key).is_some_and(|queue| queue.is_reserved)
     }
 
     /// The connection has found nothing in these keys. If it has waited before, it keeps its turn.
-    pub fn add(&mut self, connection: Handle, places: Vec<DatabaseKey>, wanted: Wanted, turn: u64) {
+    pub fn add(&mut self, connection: Handle, database_keys: Vec<DatabaseKey>, wanted: Wanted, turn: u64) {
         let turn = self.by_connection.get(&connection).map_or(turn, |earlier| earlier.turn);
         self.remove(connection);
-        for place in &places {
-            let queue = self.by_key.entry(place.clone()).or_default();
+        for database_key in &database_keys {
+            let queue = self.by_key.entry(database_key.clone()).or_default();
             match wanted {
                 Wanted::Change => _ = queue.readers.insert(connection),
                 _ => _ = queue.takers.insert(turn, connection),
@@ -87,7 +87,7 @@ impl RemoteWaiters {
         let looked_at = self.changes;
         let waiter = RemoteWaiter {
             turn,
-            places,
+            database_keys,
             wanted,
             looked_at,
             is_awaited: false,
@@ -110,25 +110,25 @@ impl RemoteWaiters {
 
     pub fn remove(&mut self, connection: Handle) {
         let Some(waiter) = self.by_connection.remove(&connection) else { return };
-        for place in waiter.places {
-            let Some(queue) = self.by_key.get_mut(&place) else { continue };
+        for database_key in waiter.database_keys {
+            let Some(queue) = self.by_key.get_mut(&database_key) else { continue };
             queue.takers.remove(&waiter.turn);
             queue.readers.remove(&connection);
-            let has_reserved = waiter.reserved.as_ref() == Some(&place);
+            let has_reserved = waiter.reserved.as_ref() == Some(&database_key);
             queue.is_reserved &= !has_reserved;
             if queue.takers.is_empty() && queue.readers.is_empty() {
-                self.by_key.remove(&place);
+                self.by_key.remove(&database_key);
             }
-            self.ready.extend(has_reserved.then_some(place));
+            self.ready.extend(has_reserved.then_some(database_key));
         }
     }
 
     /// Reports the change of a key.
-    pub fn touch(&mut self, audience: &mut Audience<'_>, place: &DatabaseKey) {
-        let Some(queue) = self.by_key.get_mut(place) else { return };
+    pub fn touch(&mut self, audience: &mut Audience<'_>, database_key: &DatabaseKey) {
+        let Some(queue) = self.by_key.get_mut(database_key) else { return };
         self.changes += 1;
         queue.changed_at = self.changes;
-        self.ready.insert(place.clone());
+        self.ready.insert(database_key.clone());
         for connection in &queue.readers {
             self.by_connection
                 .get_mut(connection)
@@ -138,7 +138,9 @@ impl RemoteWaiters {
     }
 
     pub fn touch_all(&mut self, audience: &mut Audience<'_>) {
-        Vec::from_iter(self.by_key.keys().cloned()).iter().for_each(|place| self.touch(audience, place));
+        Vec::from_iter(self.by_key.keys().cloned())
+            .iter()
+            .for_each(|database_key| self.touch(audience, database_key));
     }
 
     pub fn take_ready(&mut self) -> Option<DatabaseKey> {
@@ -146,17 +148,17 @@ impl RemoteWaiters {
     }
 
     /// Lets [`RemoteWaiters::take_ready`] name a key again, if a connection waits for it.
-    pub fn put_off(&mut self, place: &DatabaseKey) {
-        if self.waits_for(place) {
-            self.ready.insert(place.clone());
+    pub fn put_off(&mut self, database_key: &DatabaseKey) {
+        if self.waits_for(database_key) {
+            self.ready.insert(database_key.clone());
         }
     }
 
     /// The first connection that could take something from a key, with its turn.
-    pub fn next_to_serve(&self, keys: &Keyspace, place: &DatabaseKey) -> Option<(u64, Handle)> {
-        let queue = self.by_key.get(place)?;
-        let database = keys.database(place.0);
-        let entry = database.find(&place.1).map(|found| database.entry(found));
+    pub fn next_to_serve(&self, keys: &Keyspace, database_key: &DatabaseKey) -> Option<(u64, Handle)> {
+        let queue = self.by_key.get(database_key)?;
+        let database = keys.database(database_key.0);
+        let entry = database.find(&database_key.1).map(|found| database.entry(found));
         let waiters = queue
             .takers
             .values()
@@ -176,10 +178,11 @@ impl RemoteWaiters {
     }
 
     /// Wakes a connection. The others wait until it has looked at the key.
-    pub fn reserve(&mut self, audience: &mut Audience<'_>, connection: Handle, place: &DatabaseKey) {
-        if let Some((waiter, queue)) = self.by_connection.get_mut(&connection).zip(self.by_key.get_mut(place))
+    pub fn reserve(&mut self, audience: &mut Audience<'_>, connection: Handle, database_key: &DatabaseKey) {
+        if let Some((waiter, queue)) =
+            self.by_connection.get_mut(&connection).zip(self.by_key.get_mut(database_key))
         {
-            waiter.reserved = Some(place.clone());
+            waiter.reserved = Some(database_key.clone());
             queue.is_reserved = true;
             waiter.wake(audience, connection);
         }
@@ -188,8 +191,8 @@ impl RemoteWaiters {
     /// A connection has not used its reservation. Its node may have failed, or may wait for a failed one.
     /// The same is probable for the next ones, so all that wait for this key look at it now, and wait again.
     pub fn give_up(&mut self, audience: &mut Audience<'_>, connection: Handle) {
-        let place = self.by_connection.get(&connection).and_then(|waiter| waiter.reserved.as_ref());
-        let queue = place.and_then(|place| self.by_key.get(place));
+        let database_key = self.by_connection.get(&connection).and_then(|waiter| waiter.reserved.as_ref());
+        let queue = database_key.and_then(|database_key| self.by_key.get(database_key));
         for connection in Vec::from_iter(queue.into_iter().flat_map(|queue| queue.takers.values().copied())) {
             self.by_connection
                 .get_mut(&connection)

@@ -52,23 +52,23 @@ impl Watchers {
 
     /// Watches a key of the client's database, unless the client does so already.
     pub fn add(&mut self, client: Handle, session: &mut Session, key: &[u8], is_expired: bool) {
-        let place = (session.database, key.to_vec());
-        if session.watches.keys.contains(&place) {
+        let database_key = (session.database, key.to_vec());
+        if session.watches.keys.contains(&database_key) {
             return;
         }
-        session.watches.keys.push(place.clone());
+        session.watches.keys.push(database_key.clone());
         session.watches.size_bytes += key.len() + WATCH_OVERHEAD_BYTES;
         session.watches.expired.extend(is_expired.then(|| key.to_vec()));
-        self.keys.entry(place).or_default().push(client);
+        self.keys.entry(database_key).or_default().push(client);
     }
 
     /// Ends all watches of a client.
     pub fn forget(&mut self, client: Handle, session: &mut Session) {
-        for place in session.watches.keys.drain(..) {
-            let Some(clients) = self.keys.get_mut(&place) else { continue };
+        for database_key in session.watches.keys.drain(..) {
+            let Some(clients) = self.keys.get_mut(&database_key) else { continue };
             clients.retain(|&other| other != client);
             if clients.is_empty() {
-                self.keys.remove(&place);
+                self.keys.remove(&database_key);
             }
         }
         session.watches.expired.clear();
@@ -78,12 +78,12 @@ impl Watchers {
 
     /// Records a change of a key in the sessions of its watchers. The deletion of a key that had already
     /// expired at WATCH does not count as a change. A later change of this key counts.
-    pub fn touch(&self, audience: &mut Audience<'_>, place: &(usize, Vec<u8>)) {
-        let Some(clients) = self.keys.get(place) else { return };
-        let exists = audience.dataset.keys().database(place.0).find(&place.1).is_some();
+    pub fn touch(&self, audience: &mut Audience<'_>, database_key: &(usize, Vec<u8>)) {
+        let Some(clients) = self.keys.get(database_key) else { return };
+        let exists = audience.dataset.keys().database(database_key.0).find(&database_key.1).is_some();
         for &client in clients {
             let Some(watcher) = audience.session(client) else { continue };
-            match watcher.watches.expired.iter().position(|other| *other == place.1) {
+            match watcher.watches.expired.iter().position(|other| *other == database_key.1) {
                 Some(index) if !exists => drop(watcher.watches.expired.swap_remove(index)),
                 _ => watcher.watches.is_broken = true,
             }

@@ -12,7 +12,8 @@ pub(crate) use loading::{LoadProgress, Restored, StartupLoad, load_again};
 pub use refusal::FileRefusal;
 pub use set_aside::SET_ASIDE_SUFFIX;
 pub(crate) use set_aside::{
-    Class, ComparisonPlan, Endangered, Risk, Saved, Saving, Selection, SetAside, dataset_tag, key_list_name,
+    Class, ComparisonPlan, Endangered, Risk, Saved, Saving, Selection, SetAside, dataset_fingerprint,
+    key_list_name,
 };
 
 use crate::base::{Base, Below};

@@ -8,7 +8,7 @@ use std::{fmt, io};
 pub enum FileRefusal {
     /// A file is wrong, incomplete or missing, or the disk cannot read it.
     Damaged(String),
-    /// The files may be whole. They need another release, another directive or other rights.
+    /// The files may be whole. They need another release, another directive or other permissions.
     Unsuited(String),
 }
 

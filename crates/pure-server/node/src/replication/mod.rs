@@ -106,7 +106,7 @@ impl Replication {
         self.followed().is_some()
     }
 
-    /// Whether this node neither catches up with a primary, nor waits for its place in a durable shard.
+    /// Whether this node neither catches up with a primary, nor waits for its role in a durable shard.
     pub fn is_settled(&self, config: &Config) -> bool {
         self.connection().is_none_or(PrimaryConnection::is_up) && self.quorum.is_settled(config)
     }

@@ -47,7 +47,7 @@ pub(crate) struct Rules {
     /// commands.
     has_written: bool,
     may_call_all: bool,
-    /// The line of the caller for the log of refused requests. It is empty if the caller has all rights.
+    /// The line of the caller for the log of refused requests. It is empty if the caller has all permissions.
     caller_line: Vec<u8>,
     /// The key commands of the script can use the fast path.
     uses_fast_path: bool,

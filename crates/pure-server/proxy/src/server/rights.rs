@@ -84,7 +84,7 @@ impl ProxyServer {
         request: &Request<'_>,
     ) -> Result<(), ErrorReply> {
         let Some(session) = self.core.clients.take(client) else { return Ok(()) };
-        let result = self.core.check_rights(now, &session, command, request).and_then(|()| {
+        let result = self.core.check_permissions(now, &session, command, request).and_then(|()| {
             if command.has(Properties::LABELLED) && !self.core.allows_every_key(&session, command, request) {
                 return Err(ErrorReply::new(
                     "NOPERM Through a proxy, a query by labels needs the permission to read all keys",

@@ -80,7 +80,7 @@ fn end(context: &mut ConnectionContext<'_>, kind: Channel, arguments: Arguments<
 
 pub(super) fn channels(context: &mut ConnectionContext<'_>, arguments: Arguments<'_>) -> Outcome {
     // A forwarding node needs these two answers to speak for the whole cluster. Only links get them.
-    let is_question = context.session.place == Admission::Link && arguments.remaining() == 2;
+    let is_question = context.session.admission == Admission::Link && arguments.remaining() == 2;
     let request = arguments.request();
     match request.argument(3) {
         b"RECEIVERS" if is_question => {

@@ -5,7 +5,7 @@
 //!  sizes ─▶ DUMP at the other nodes ─▶ RESTORE, the command, DUMP of its results ─▶ RESTORE at their nodes
 //! ```
 
-use super::gathered::{self, DatabaseKey, measure, named_places, questions, store};
+use super::gathered::{self, DatabaseKey, measure, named_keys, questions, store};
 use super::{Plan, PlanRun, Planned, Stop, check, integer, narrowing};
 use crate::attempt::{Call, Peer};
 use shoal_protocol::command::{Flags, KeyFlags};
@@ -16,34 +16,40 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
     let owners = plan_run.surroundings.owners;
-    let owner = |place: &DatabaseKey| owners(key_slot(&place.1));
+    let owner = |database_key: &DatabaseKey| owners(key_slot(&database_key.1));
     let Some(large_bytes) = plan_run.surroundings.large_bytes else { return gathered::run(plan_run) };
-    let named = BTreeSet::from_iter(named_places(plan));
-    let sizes = plan_run.ask(|| named.iter().map(|place| measure(plan, place)).collect())?;
+    let named = BTreeSet::from_iter(named_keys(plan));
+    let sizes = plan_run.ask(|| named.iter().map(|database_key| measure(plan, database_key)).collect())?;
     let sizes = named.iter().zip(sizes.iter().map(|reply| integer(reply).unsigned_abs()));
     if sizes.clone().all(|(_, bytes)| bytes < large_bytes) {
         return gathered::run(plan_run);
     }
-    let operands = places_with(plan, |flags| !flags.contains(KeyFlags::OW));
+    let operands = keys_with(plan, |flags| !flags.contains(KeyFlags::OW));
     let mut shares: BTreeMap<Option<Peer>, (u64, u16)> = BTreeMap::new();
-    let operands = Vec::from_iter(sizes.filter(|(place, _)| operands.contains(place)));
-    for &(place, bytes) in &operands {
-        shares.entry(owner(place)).or_insert((0, key_slot(&place.1))).0 += bytes;
+    let operands = Vec::from_iter(sizes.filter(|(database_key, _)| operands.contains(database_key)));
+    for &(database_key, bytes) in &operands {
+        shares.entry(owner(database_key)).or_insert((0, key_slot(&database_key.1))).0 += bytes;
         plan_run.moved_bytes += bytes;
     }
-    let Some((site, (_, slot))) = shares.into_iter().max_by_key(|(_, share)| *share) else {
+    let Some((worker, (_, slot))) = shares.into_iter().max_by_key(|(_, share)| *share) else {
         return gathered::run(plan_run);
     };
-    let guests =
-        Vec::from_iter(operands.iter().map(|(place, _)| *place).filter(|place| owner(place) != site));
+    let guests = Vec::from_iter(
+        operands
+            .iter()
+            .map(|(database_key, _)| *database_key)
+            .filter(|database_key| owner(database_key) != worker),
+    );
     let fetched =
         if guests.is_empty() { Vec::new() } else { narrowing::fetch(plan_run, &guests, &operands)? };
     let writes = plan.command.flags.contains(Flags::WRITE);
-    let results = places_with(plan, |flags| writes && !flags.contains(KeyFlags::RO));
+    let results = keys_with(plan, |flags| writes && !flags.contains(KeyFlags::RO));
     let replies = plan_run.ask(|| {
         let arrivals = guests.iter().zip(&fetched);
-        let arrivals = arrivals.map(|(place, [dump, expiry])| store(plan, place, dump, expiry).step);
-        let departures = results.iter().flat_map(|place| questions(plan, place)).map(|call| call.step);
+        let arrivals =
+            arrivals.map(|(database_key, [dump, expiry])| store(plan, database_key, dump, expiry).step);
+        let departures =
+            results.iter().flat_map(|database_key| questions(plan, database_key)).map(|call| call.step);
         let steps = arrivals.chain([plan.step.clone()]).chain(departures);
         steps.map(|step| narrowing::on_scratch(slot, step)).collect()
     })?;
@@ -52,12 +58,13 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         return Ok(Vec::new());
     };
     let stored = results.iter().zip(values.as_chunks().0);
-    let calls: Vec<Call> = stored.map(|(place, [dump, expiry])| store(plan, place, dump, expiry)).collect();
+    let calls: Vec<Call> =
+        stored.map(|(database_key, [dump, expiry])| store(plan, database_key, dump, expiry)).collect();
     if calls.is_empty() { Ok(reply.clone()) } else { Err(Stop::Write(calls, reply.clone())) }
 }
 
 /// The keys that the command names with such flags.
-fn places_with(plan: &Plan, is_meant: impl Fn(KeyFlags) -> bool) -> BTreeSet<DatabaseKey> {
+fn keys_with(plan: &Plan, is_meant: impl Fn(KeyFlags) -> bool) -> BTreeSet<DatabaseKey> {
     let mut positions = Vec::new();
     keys::find(plan.command, &plan.step.words.request(), &mut positions);
     let meant = positions.into_iter().filter(|position| is_meant(position.flags));

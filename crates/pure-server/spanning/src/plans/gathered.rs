@@ -14,7 +14,7 @@ pub(super) type DatabaseKey = (usize, Vec<u8>);
 
 pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
-    let mut wanted = BTreeSet::from_iter(named_places(plan));
+    let mut wanted = BTreeSet::from_iter(named_keys(plan));
     let mut known = BTreeSet::new();
     let is_sort = matches!(plan.command.id, CommandId::Sort | CommandId::SortRo);
     let page = if is_sort { narrowing::page(plan_run)? } else { None };
@@ -35,10 +35,11 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         let source = snapshot_of_source(plan, scratch);
         let result = scratch.run(step);
         wanted = result.missed.into_iter().map(|key| (plan.step.database, key)).collect();
-        wanted.retain(|place| !known.contains(place));
+        wanted.retain(|database_key| !known.contains(database_key));
         if wanted.is_empty() {
             let changed: BTreeSet<DatabaseKey> = result.changed.into_iter().collect();
-            let calls: Vec<Call> = changed.iter().map(|place| copy(plan, place, scratch)).collect();
+            let calls: Vec<Call> =
+                changed.iter().map(|database_key| copy(plan, database_key, scratch)).collect();
             return if calls.is_empty() { Ok(result.reply) } else { Err(Stop::Write(calls, result.reply)) };
         }
         source.iter().for_each(|call| drop(scratch.run(&call.step)));
@@ -48,7 +49,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
 /// Runs a command that changes links, on copies of its keys and of their partners.
 pub(super) fn relink(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
-    let named = BTreeSet::from_iter(named_places(plan));
+    let named = BTreeSet::from_iter(named_keys(plan));
     plan_run.surroundings.scratch.clear();
     fetch_large_values(plan_run, &named)?;
     let partners = plan_run.surroundings.scratch.partners(plan.command, &plan.step);
@@ -56,8 +57,9 @@ pub(super) fn relink(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     fetch_large_values(plan_run, &(&partners - &named))?;
     let scratch = &mut *plan_run.surroundings.scratch;
     let result = scratch.run(&plan.step);
-    let calls =
-        Vec::from_iter(BTreeSet::from_iter(result.changed).iter().map(|place| copy(plan, place, scratch)));
+    let calls = Vec::from_iter(
+        BTreeSet::from_iter(result.changed).iter().map(|database_key| copy(plan, database_key, scratch)),
+    );
     if !calls.is_empty() {
         plan_run.require_modules(&calls)?;
         // Queued calls would hide the new links from the later commands of a transaction.
@@ -67,39 +69,47 @@ pub(super) fn relink(plan_run: &mut PlanRun<'_, '_>) -> Planned {
 }
 
 /// Like [`fetch_values`], but first gives the nodes the time that the values need.
-fn fetch_large_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
+fn fetch_large_values(
+    plan_run: &mut PlanRun<'_, '_>,
+    database_keys: &BTreeSet<DatabaseKey>,
+) -> Result<(), Stop> {
     let plan = plan_run.plan;
-    if !places.is_empty() {
-        let sizes = plan_run.ask(|| places.iter().map(|place| measure(plan, place)).collect())?;
+    if !database_keys.is_empty() {
+        let sizes = plan_run
+            .ask(|| database_keys.iter().map(|database_key| measure(plan, database_key)).collect())?;
         plan_run.moved_bytes += sizes.iter().map(|size| integer(size).unsigned_abs()).sum::<u64>();
     }
-    fetch_values(plan_run, places)
+    fetch_values(plan_run, database_keys)
 }
 
 /// Copies whole keys to the scratch.
-fn fetch_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
-    if places.is_empty() {
+fn fetch_values(plan_run: &mut PlanRun<'_, '_>, database_keys: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
+    if database_keys.is_empty() {
         return Ok(());
     }
     let plan = plan_run.plan;
-    let fetched = plan_run.ask(|| places.iter().flat_map(|place| questions(plan, place)).collect())?;
-    for (place, [dump, expiry]) in places.iter().zip(fetched.as_chunks().0) {
+    let fetched = plan_run
+        .ask(|| database_keys.iter().flat_map(|database_key| questions(plan, database_key)).collect())?;
+    for (database_key, [dump, expiry]) in database_keys.iter().zip(fetched.as_chunks().0) {
         check([dump, expiry])?;
-        check([&plan_run.surroundings.scratch.run(&store(plan, place, dump, expiry).step).reply])?;
+        check([&plan_run.surroundings.scratch.run(&store(plan, database_key, dump, expiry).step).reply])?;
     }
     Ok(())
 }
 
 /// Copies only the data that a pattern of SORT can read: a string, or the named fields of a hash.
-fn fetch_for_patterns(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<DatabaseKey>) -> Result<(), Stop> {
-    if places.is_empty() {
+fn fetch_for_patterns(
+    plan_run: &mut PlanRun<'_, '_>,
+    database_keys: &BTreeSet<DatabaseKey>,
+) -> Result<(), Stop> {
+    if database_keys.is_empty() {
         return Ok(());
     }
     let plan = plan_run.plan;
     let patterns = plan.step.words.iter().skip(2).filter(|word| word.contains(&b'*'));
     let fields = BTreeSet::from_iter(patterns.map(field_of_pattern));
     let parts =
-        || places.iter().flat_map(|(_, key)| fields.iter().map(move |field| (key.as_slice(), *field)));
+        || database_keys.iter().flat_map(|(_, key)| fields.iter().map(move |field| (key.as_slice(), *field)));
     let question = |(key, field)| match field {
         Some(field) => plan.read(&[b"HGET", key, field]),
         None => plan.read(&[b"GET", key]),
@@ -124,7 +134,7 @@ fn field_of_pattern(pattern: &[u8]) -> Option<&[u8]> {
 }
 
 /// The keys that the command names, in their order.
-pub(super) fn named_places(plan: &Plan) -> Vec<DatabaseKey> {
+pub(super) fn named_keys(plan: &Plan) -> Vec<DatabaseKey> {
     let target = keys::target_databases(plan.command, &plan.step.words.request()).last();
     let target = target.and_then(|index| parse(plan.word(index))).unwrap_or(plan.step.database);
     let databases = [plan.step.database].into_iter().chain(std::iter::repeat(target));
@@ -148,9 +158,9 @@ pub(super) fn questions(plan: &Plan, database_key: &DatabaseKey) -> [Call; 2] {
 }
 
 /// The call that gives a key the value that it has on the scratch.
-fn copy(plan: &Plan, place: &DatabaseKey, scratch: &mut dyn Scratch) -> Call {
-    let [dump, expiry] = questions(plan, place).map(|call| scratch.run(&call.step).reply);
-    store(plan, place, &dump, &expiry)
+fn copy(plan: &Plan, database_key: &DatabaseKey, scratch: &mut dyn Scratch) -> Call {
+    let [dump, expiry] = questions(plan, database_key).map(|call| scratch.run(&call.step).reply);
+    store(plan, database_key, &dump, &expiry)
 }
 
 /// The call that stores the replies to [`questions`].

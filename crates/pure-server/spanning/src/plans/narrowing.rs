@@ -20,8 +20,8 @@ pub(super) fn fetch<'a>(
     operands: &[(&DatabaseKey, u64)],
 ) -> Result<Vec<[&'a [u8]; 2]>, Stop> {
     let plan = plan_run.plan;
-    let size_of = |place: &DatabaseKey| {
-        operands.iter().find(|(other, _)| *other == place).map_or(0, |(_, bytes)| *bytes)
+    let size_of = |database_key: &DatabaseKey| {
+        operands.iter().find(|(other, _)| *other == database_key).map_or(0, |(_, bytes)| *bytes)
     };
     let large_bytes = plan_run.surroundings.large_bytes.unwrap_or(u64::MAX);
     let filter = filter_of(plan, operands);
@@ -31,12 +31,12 @@ pub(super) fn fetch<'a>(
         })
     };
     let mut arrival = None;
-    if let Some((place, _)) = filter
+    if let Some((database_key, _)) = filter
         && guests.iter().any(|guest| is_narrowed(guest))
-        && let [dump, expiry] = plan_run.ask(|| questions(plan, place).into())?
+        && let [dump, expiry] = plan_run.ask(|| questions(plan, database_key).into())?
     {
         check([dump, expiry])?;
-        arrival = Some((&place.1, store(plan, place, dump, expiry).step));
+        arrival = Some((&database_key.1, store(plan, database_key, dump, expiry).step));
     }
     let calls_of = |guest: &DatabaseKey| match &arrival {
         Some((filter, arrival)) if is_narrowed(guest) => {
@@ -118,7 +118,7 @@ fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'
         Id::Zdiffstore => 3,
         _ => return None,
     };
-    operands.iter().find(|(place, _)| place.1 == plan.word(first_index)).copied()
+    operands.iter().find(|(database_key, _)| database_key.1 == plan.word(first_index)).copied()
 }
 
 /// The commands that remove from a key the members that the filter lacks. The scores stay.

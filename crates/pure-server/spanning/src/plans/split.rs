@@ -16,9 +16,10 @@ pub(super) fn each_key(plan_run: &mut PlanRun<'_, '_>, kind: JoinKind) -> Planne
         return Ok(wrong_arity(plan));
     }
     let replies = plan_run.parts(|| parts(plan, width))?;
-    let places =
+    let positions =
         |indexes: Vec<usize>| indexes.into_iter().map(|index| ((index - 1) / width) as u32).collect();
-    let mut join = Join::of_keys(kind, by_slot(plan).into_values().map(places).collect(), PartErrors::Shown);
+    let mut join =
+        Join::of_keys(kind, by_slot(plan).into_values().map(positions).collect(), PartErrors::Shown);
     Ok(join.add_all(&replies).into_reply())
 }
 

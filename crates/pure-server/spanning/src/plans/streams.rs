@@ -11,9 +11,9 @@ use shoal_protocol::{CommandId, ErrorCode};
 
 /// The time between two checks for idle entries, if none is known to become idle.
 /// XCLAIM can make one idle at any time.
-const LOOK_MS: u64 = 1000;
+const RETRY_MS: u64 = 1000;
 /// The longest time without a check while entries are pending. A later entry can have an earlier delivery.
-const LOOK_MAX_MS: u64 = 10_000;
+const RETRY_MAX_MS: u64 = 10_000;
 
 pub(super) fn read(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
@@ -156,11 +156,11 @@ fn find_wrong_stream(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<usize>, su
 fn time_until_idle_ms(groups: &[Vec<u8>], min_idle_ms: u64) -> u64 {
     let entries = groups.iter().filter_map(|reply| elements(reply)).flatten();
     let idle_ms = entries.filter_map(|entry| Some(integer(elements(entry)?.get(2)?).unsigned_abs())).max();
-    idle_ms.map_or(min_idle_ms.max(LOOK_MS), |idle_ms| {
+    idle_ms.map_or(min_idle_ms.max(RETRY_MS), |idle_ms| {
         // An idle entry that the command has not taken is deleted.
         min_idle_ms
             .checked_sub(idle_ms)
             .filter(|left_ms| *left_ms > 0)
-            .map_or(LOOK_MS, |left_ms| left_ms.min(LOOK_MAX_MS))
+            .map_or(RETRY_MS, |left_ms| left_ms.min(RETRY_MAX_MS))
     })
 }

@@ -1,6 +1,6 @@
 //! RENAME, RENAMENX and COPY. The value travels once, and the coordinator does not unpack it.
 
-use super::gathered::{self, measure, named_places, questions, store};
+use super::gathered::{self, measure, named_keys, questions, store};
 use super::{PlanRun, Planned, Stop, check, integer};
 use crate::attempt::Call;
 use crate::message::{PartOf, SlotCommand};
@@ -14,7 +14,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     if id == CommandId::Copy {
         check([&without_source])?;
     }
-    let Ok([source, target]) = <[_; 2]>::try_from(named_places(plan)) else { return gathered::run(plan_run) };
+    let Ok([source, target]) = <[_; 2]>::try_from(named_keys(plan)) else { return gathered::run(plan_run) };
     let exists = |(database, key): &gathered::DatabaseKey| Call {
         step: SlotCommand::new(*database, [b"EXISTS".as_slice(), key]),
         ..plan.read(&[b"", key])

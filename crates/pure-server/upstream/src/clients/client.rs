@@ -72,11 +72,11 @@ impl Client {
     }
 
     /// The state of the open request that waits for data, if there is one.
-    pub fn look(&mut self) -> Option<&mut FirstAttempt> {
+    pub fn first_attempt(&mut self) -> Option<&mut FirstAttempt> {
         if self.replies.is_empty() {
             return None;
         }
-        self.wait.as_mut().map(|wait| &mut wait.look)
+        self.wait.as_mut().map(|wait| &mut wait.first_attempt)
     }
 
     /// [`crate::Upstream::follow_session`] must follow.
@@ -169,7 +169,7 @@ impl Client {
         }
     }
 
-    /// Gives the reply to a request its place in the order. Returns the number of the request.
+    /// Gives the reply to a request its position in the order. Returns the number of the request.
     #[inline]
     pub(crate) fn expect(&mut self, shape: Shape) -> u64 {
         match shape {

@@ -88,7 +88,7 @@ impl Clients {
 
     fn is_blocked(&self, client: Handle) -> bool {
         let wait = self.get(client).filter(|state| state.owes_replies()).and_then(Client::wait);
-        wait.is_some_and(|wait| matches!(wait.look, FirstAttempt::Unknown | FirstAttempt::Ended))
+        wait.is_some_and(|wait| matches!(wait.first_attempt, FirstAttempt::Unknown | FirstAttempt::Ended))
     }
 
     /// Must precede the first request of a client.

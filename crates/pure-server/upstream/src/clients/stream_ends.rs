@@ -18,7 +18,7 @@ pub(crate) struct StreamEnds {
 struct End {
     key: Vec<u8>,
     /// The index of the argument, and its value in the next attempt.
-    place: usize,
+    index: usize,
     id: Vec<u8>,
     state: State,
 }
@@ -36,21 +36,21 @@ impl StreamEnds {
     pub fn new(request: &Request<'_>) -> Self {
         let first = request.iter().position(|word| word.eq_ignore_ascii_case(b"streams"));
         let count = first.map_or(0, |at| (request.len() - at - 1) / 2);
-        let places =
+        let indexes =
             (request.len() - count..request.len()).filter(|&at| matches!(request.argument(at), b"$" | b"+"));
-        let end = |place: usize| End {
-            key: request.argument(place - count).to_vec(),
-            place,
-            id: request.argument(place).to_vec(),
+        let end = |index: usize| End {
+            key: request.argument(index - count).to_vec(),
+            index,
+            id: request.argument(index).to_vec(),
             state: State::Open,
         };
-        Self { ends: places.map(end).collect(), next: 0, is_series: false }
+        Self { ends: indexes.map(end).collect(), next: 0, is_series: false }
     }
 
     pub fn of_series(request: &Request<'_>) -> Self {
-        let place = 2;
-        let id = request.argument(place);
-        let end = || End { key: request.argument(1).to_vec(), place, id: id.to_vec(), state: State::Open };
+        let index = 2;
+        let id = request.argument(index);
+        let end = || End { key: request.argument(1).to_vec(), index, id: id.to_vec(), state: State::Open };
         Self { ends: Vec::from_iter(matches!(id, b"$" | b"+").then(end)), next: 0, is_series: true }
     }
 
@@ -98,6 +98,6 @@ impl StreamEnds {
 
     /// The known ids with the indexes of their arguments.
     pub fn known(&self) -> impl Iterator<Item = (usize, &[u8])> {
-        self.ends.iter().filter(|end| end.state == State::Known).map(|end| (end.place, end.id.as_slice()))
+        self.ends.iter().filter(|end| end.state == State::Known).map(|end| (end.index, end.id.as_slice()))
     }
 }

@@ -21,9 +21,9 @@ pub(crate) struct Wait {
     /// The first and the last of the present failures.
     failures: Option<(Monotonic, Monotonic)>,
     streams: StreamEnds,
-    /// The command, for another check of its rights.
+    /// The command, for another check of its permissions.
     request: OwnedRequest,
-    pub look: FirstAttempt,
+    pub first_attempt: FirstAttempt,
 }
 
 /// Whether a command may still find data at once. A client that has left is served until that is known.
@@ -42,7 +42,7 @@ struct Timeout {
     began_at: Monotonic,
     ends_at: Monotonic,
     /// The index of the argument, and its unit.
-    place: usize,
+    index: usize,
     unit_ms: f64,
 }
 
@@ -58,7 +58,7 @@ impl Wait {
             failures: None,
             streams,
             request: OwnedRequest::new(request.iter()),
-            look: FirstAttempt::Unknown,
+            first_attempt: FirstAttempt::Unknown,
         }
     }
 
@@ -92,53 +92,53 @@ impl Wait {
     pub fn rewrite(&self, now: Monotonic, request: &[u8]) -> Option<Vec<u8>> {
         let rest = self.timeout.filter(|timeout| timeout.began_at < now).map(|timeout| {
             // Some servers round down, and 0 would mean no timeout.
-            (timeout.place, (timeout.ends_at.ms_since(now).max(2) as f64 / timeout.unit_ms).to_string())
+            (timeout.index, (timeout.ends_at.ms_since(now).max(2) as f64 / timeout.unit_ms).to_string())
         });
-        let rest = rest.as_ref().map(|(place, text)| (*place, text.as_bytes()));
+        let rest = rest.as_ref().map(|(index, text)| (*index, text.as_bytes()));
         let mut changes = self.streams.known().chain(rest).peekable();
         changes.peek()?;
         let mut reader = RequestReader::new();
         reader.feed(request);
         let request = reader.next(&ACCEPTED).ok()??;
         let mut words: Vec<&[u8]> = request.iter().collect();
-        for (place, word) in changes {
-            *words.get_mut(place)? = word;
+        for (index, word) in changes {
+            *words.get_mut(index)? = word;
         }
         Some(encoded_words(&words))
     }
 }
 
 fn timeout_of(now: Monotonic, command: Option<CommandId>, request: &Request<'_>) -> Option<Timeout> {
-    let (place, unit_ms) = match command? {
+    let (index, unit_ms) = match command? {
         CommandId::Blmpop | CommandId::Bzmpop => (1, 1000.0),
-        CommandId::Xread | CommandId::Xreadgroup => (block_place(request)?, 1.0),
+        CommandId::Xread | CommandId::Xreadgroup => (block_index(request)?, 1.0),
         CommandId::TsRead => {
             ((3..request.len()).find(|&at| request.argument(at).eq_ignore_ascii_case(b"block"))? + 1, 1.0)
         }
         CommandId::Blmovem => (5, 1000.0),
         _ => (request.len() - 1, 1000.0),
     };
-    let ms = str::from_utf8(request.argument(place)).ok()?.parse::<f64>().ok()? * unit_ms;
+    let ms = str::from_utf8(request.argument(index)).ok()?.parse::<f64>().ok()? * unit_ms;
     (ms > 0.0 && ms < f64::from(u32::MAX)).then(|| Timeout {
         began_at: now,
         ends_at: now.plus_ms(ms as u64),
-        place,
+        index,
         unit_ms,
     })
 }
 
 /// The index of the value of BLOCK. A group or a key can have the name of an option.
-fn block_place(request: &Request<'_>) -> Option<usize> {
+fn block_index(request: &Request<'_>) -> Option<usize> {
     let mut at = 1;
-    let mut place = None;
+    let mut index = None;
     while at < request.len() {
         match request.argument(at).to_ascii_lowercase().as_slice() {
             b"streams" => break,
             b"group" => at += 2,
-            b"block" => place = Some(at + 1),
+            b"block" => index = Some(at + 1),
             _ => {}
         }
         at += 1;
     }
-    place
+    index
 }

@@ -23,7 +23,7 @@ const KEPT_REQUESTS: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkId {
     index: u32,
-    /// The number of earlier attempts at this place.
+    /// The number of earlier attempts at this entry.
     attempt: u32,
 }
 
@@ -69,7 +69,7 @@ enum State {
     Open(Handle),
 }
 
-/// A place for a connection to a server.
+/// An entry for a connection to a server.
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     /// `None` after the server has left the pool. The connection then ends with its last reply.
@@ -188,7 +188,7 @@ impl Link {
         self.expected.iter().any(|expected| expected.task == task)
     }
 
-    /// The latest attempt at the place with this index.
+    /// The latest attempt at the entry with this index.
     pub fn id(&self, index: usize) -> LinkId {
         LinkId { index: index as u32, attempt: self.attempt }
     }
@@ -260,10 +260,10 @@ impl Link {
         // The server must answer these in the time of the requests behind them.
         let limits = self.expected.front().map(|first| (first.since, first.limit_ms));
         let (since, limit_ms) = limits.unwrap_or((now.monotonic, 0));
-        for (place, (request, task)) in setup.iter().enumerate() {
+        for (index, (request, task)) in setup.iter().enumerate() {
             session.output.extend(request);
             self.expected
-                .insert(place, Expected { since, task: *task, ..Expected::unanswered(now, limit_ms) });
+                .insert(index, Expected { since, task: *task, ..Expected::unanswered(now, limit_ms) });
         }
         let handle = core.clients.insert(session);
         self.state = State::Open(handle);
@@ -272,7 +272,7 @@ impl Link {
         handle
     }
 
-    /// Makes the place a closed one of this server. Returns the requests without a reply.
+    /// Makes the entry a closed one of this server. Returns the requests without a reply.
     pub fn reset(&mut self, server: Option<usize>) -> VecDeque<Expected> {
         let new = Self { server, attempt: self.attempt, kind: self.kind, ..Self::default() };
         std::mem::replace(self, new).expected

@@ -1,4 +1,4 @@
-//! The table of connections to servers. A connection is named by the index of its place, which is used again.
+//! The table of connections to servers. A connection is named by the index of its entry, which is used again.
 
 mod lanes;
 mod link;
@@ -15,12 +15,12 @@ use std::ops::{Index, IndexMut, Range};
 /// The maximum number of connections to a server that wait for the next transaction. Further ones are closed.
 const SPARE_LINKS_MAX: usize = 16;
 
-/// The places of the shared connections to one server, by their kind.
+/// The entries of the shared connections to one server, by their kind.
 type SharedLinks = Vec<(LinkKind, Box<[usize]>)>;
 
 #[derive(Debug)]
 pub(crate) struct Links {
-    places: Vec<Link>,
+    entries: Vec<Link>,
     /// By the indexes of the servers.
     shared: Vec<SharedLinks>,
     lanes: Lanes,
@@ -37,21 +37,21 @@ pub(crate) struct Closed {
 
 impl Links {
     pub fn new(has_lanes: bool) -> Self {
-        Self { places: Vec::new(), shared: Vec::new(), lanes: Lanes::new(has_lanes) }
+        Self { entries: Vec::new(), shared: Vec::new(), lanes: Lanes::new(has_lanes) }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Link> {
-        self.places.iter()
+        self.entries.iter()
     }
 
     pub fn indexes(&self) -> Range<usize> {
-        0..self.places.len()
+        0..self.entries.len()
     }
 
-    /// The place of a connection, or `None` if it was given up.
+    /// The entry of a connection, or `None` if it was given up.
     #[inline]
     pub fn index_of(&self, link: LinkId) -> Option<usize> {
-        self.places.get(link.index()).is_some_and(|place| place.is_current(link)).then_some(link.index())
+        self.entries.get(link.index()).is_some_and(|entry| entry.is_current(link)).then_some(link.index())
     }
 
     #[inline]
@@ -59,7 +59,7 @@ impl Links {
         self.lanes
     }
 
-    /// The places of the shared connections of this kind to a server. If there are none, it gets `count`.
+    /// The entries of the shared connections of this kind to a server. If there are none, it gets `count`.
     #[inline]
     pub fn shared(&mut self, server: usize, kind: LinkKind, count: u32) -> &[usize] {
         let known = self.shared.get(server).and_then(|all| all.iter().position(|(other, _)| *other == kind));
@@ -67,7 +67,7 @@ impl Links {
         &self.shared[server][position].1
     }
 
-    /// A place for a connection that is not shared. A spare connection is used again.
+    /// An entry for a connection that is not shared. A spare connection is used again.
     pub fn take(
         &mut self,
         server: Option<usize>,
@@ -78,18 +78,18 @@ impl Links {
         let may_reuse = matches!(purpose, Purpose::Own | Purpose::Feed);
         let fits =
             |link: &Link| may_reuse && link.server() == server && link.kind() == kind && link.is_spare();
-        let index = self.places.iter().position(fits).unwrap_or_else(|| self.unused_place());
-        self.places[index].assign(server, kind, purpose, owner);
+        let index = self.entries.iter().position(fits).unwrap_or_else(|| self.unused_entry());
+        self.entries[index].assign(server, kind, purpose, owner);
         index
     }
 
     /// Retires a spare connection if its server has enough others.
     #[inline]
     pub fn limit_spares(&mut self, index: usize) {
-        let link = &self.places[index];
+        let link = &self.entries[index];
         let is_alike = |other: &&Link| other.is_spare() && other.server() == link.server();
-        if link.is_spare() && self.places.iter().filter(is_alike).count() > SPARE_LINKS_MAX {
-            self.places[index].retire();
+        if link.is_spare() && self.entries.iter().filter(is_alike).count() > SPARE_LINKS_MAX {
+            self.entries[index].retire();
         }
     }
 
@@ -99,21 +99,21 @@ impl Links {
     }
 
     pub fn retire_all(&mut self) {
-        self.places.iter_mut().for_each(Link::retire);
+        self.entries.iter_mut().for_each(Link::retire);
         self.shared.clear();
     }
 
     /// Keeps the begin of an incomplete reply.
     #[inline]
     pub fn end_input(&mut self, index: usize, partial: Vec<u8>) {
-        if self.places[index].end_input(partial, self.lanes) {
+        if self.entries[index].end_input(partial, self.lanes) {
             self.review_lanes();
         }
     }
 
-    /// Forgets the state of a closed connection. Only a shared one keeps its place.
+    /// Forgets the state of a closed connection. Only a shared one keeps its entry.
     pub fn reset(&mut self, index: usize) -> Closed {
-        let link = &mut self.places[index];
+        let link = &mut self.entries[index];
         let mut closed = Closed {
             server: link.server(),
             purpose: link.purpose(),
@@ -140,18 +140,18 @@ impl Links {
         self.shared[server].len() - 1
     }
 
-    fn unused_place(&mut self) -> usize {
-        let unused = self.places.iter().position(|link| link.server().is_none() && link.is_closed());
+    fn unused_entry(&mut self) -> usize {
+        let unused = self.entries.iter().position(|link| link.server().is_none() && link.is_closed());
         unused.unwrap_or_else(|| {
-            self.places.push(Link::default());
-            self.places.len() - 1
+            self.entries.push(Link::default());
+            self.entries.len() - 1
         })
     }
 
     #[cold]
     fn review_lanes(&mut self) {
         self.lanes
-            .review(|lane| self.places.iter().any(|link| link.is_clogged() && link.kind().lane == lane));
+            .review(|lane| self.entries.iter().any(|link| link.is_clogged() && link.kind().lane == lane));
     }
 }
 
@@ -160,14 +160,14 @@ impl Index<usize> for Links {
 
     #[inline]
     fn index(&self, index: usize) -> &Link {
-        &self.places[index]
+        &self.entries[index]
     }
 }
 
 impl IndexMut<usize> for Links {
     #[inline]
     fn index_mut(&mut self, index: usize) -> &mut Link {
-        &mut self.places[index]
+        &mut self.entries[index]
     }
 }
 
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_was_spare_serves_its_new_purpose() {
+    fn an_entry_that_was_spare_serves_its_new_purpose() {
         let mut links = Links::new(false);
         let index = links.take(Some(0), KIND, Purpose::Own, None);
         links.retire_all();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_shared_connection_keeps_its_place() {
+    fn only_a_shared_connection_keeps_its_entry() {
         let mut links = Links::new(false);
         let shared = links.shared(0, KIND, 1)[0];
         let own = links.take(Some(0), KIND, Purpose::Own, Some(Handle(7)));

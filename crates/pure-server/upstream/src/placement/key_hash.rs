@@ -62,7 +62,7 @@ impl KeyHash {
         NAMES.iter().find(|(_, hash)| *hash == self).map_or("", |(name, _)| name)
     }
 
-    /// The hash of a key or of the text in its tag. An empty one is not hashed.
+    /// The hash of a key or of the text in its hash tag. An empty one is not hashed.
     pub fn hash(self, key: &[u8]) -> u32 {
         if key.is_empty() {
             return 0;

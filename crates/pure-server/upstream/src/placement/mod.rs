@@ -1,7 +1,7 @@
 //! The server or group of each key.
 //!
 //! ```text
-//! key ──▶ hash_part: the text in the tag, or the whole key
+//! key ──▶ hash_part: the text in the hash tag, or the whole key
 //!             ├──▶ KeyHash ──▶ Ring: one of the live servers (twemproxy)
 //!             └──▶ GroupHash ──▶ remainder: one of the groups (predixy)
 //! ```
@@ -27,9 +27,9 @@ pub struct HashTag {
 /// The part of a key that is hashed: the text between the first opening character and the next closing one,
 /// or the whole key if that text is missing or empty.
 #[inline]
-pub fn hash_part(key: &[u8], tag: Option<HashTag>) -> &[u8] {
+pub fn hash_part(key: &[u8], hash_tag: Option<HashTag>) -> &[u8] {
     let find = || {
-        let HashTag { open, close } = tag?;
+        let HashTag { open, close } = hash_tag?;
         let after = &key[memchr::memchr(open, key)? + 1..];
         Some(&after[..memchr::memchr(close, after)?])
     };

@@ -17,11 +17,12 @@ impl Vectors {
         Self { keys: keys.collect(), all }
     }
 
-    /// Compares a result for each key with the recorded digits, without a tag and with one.
-    fn compare(&self, recorded: &Value, what: &str, place: impl Fn(&[u8]) -> usize) {
-        for (digits, tag) in recorded.as_array().unwrap().iter().zip([None, Some(BRACES)]) {
-            let found: String = self.keys.iter().map(|key| place(hash_part(key, tag)).to_string()).collect();
-            assert_eq!(found, digits.as_str().unwrap(), "{what}, {tag:?}");
+    /// Compares a result for each key with the recorded digits, without a hash tag and with one.
+    fn compare(&self, recorded: &Value, what: &str, server_of: impl Fn(&[u8]) -> usize) {
+        for (digits, hash_tag) in recorded.as_array().unwrap().iter().zip([None, Some(BRACES)]) {
+            let found: String =
+                self.keys.iter().map(|key| server_of(hash_part(key, hash_tag)).to_string()).collect();
+            assert_eq!(found, digits.as_str().unwrap(), "{what}, {hash_tag:?}");
         }
     }
 }

@@ -57,8 +57,8 @@ impl Pool {
                 };
                 if let (Layout::Groups { groups, .. }, false) = (&shards.layout, has_views) {
                     for (shard, group) in groups.iter().enumerate() {
-                        let mut members = group.servers.iter().enumerate().map(|(place, server)| {
-                            let role = if place == 0 { Role::Primary } else { Role::ListedReplica };
+                        let mut members = group.servers.iter().enumerate().map(|(index, server)| {
+                            let role = if index == 0 { Role::Primary } else { Role::ListedReplica };
                             servers.add(Server::new(server, &server.address.to_string(), role))
                         });
                         pool.set_shard(shard, members.next(), members.collect());
@@ -309,16 +309,16 @@ impl Pool {
         self.view_missing_since = None;
         match view {
             View::Groups { groups, sentinels } => {
-                for (place, named) in groups {
+                for (index, named) in groups {
                     let Shard { primary, replicas, .. } = self.learn_shard(named);
                     if let Kind::Shards(shards) = &mut self.kind {
-                        shards.set_shard(place, primary, replicas);
+                        shards.set_shard(index, primary, replicas);
                     }
                 }
                 sentinels.iter().for_each(|sentinel| _ = self.learn(sentinel, Role::Sentinel));
             }
             View::Slots(mut rows) => {
-                // So a shard keeps its place when another server becomes its primary.
+                // So a shard keeps its index when another server becomes its primary.
                 rows.sort_by_key(|&(first, ..)| first);
                 let mut found = Vec::<Shard>::new();
                 let mut ranges = Vec::new();

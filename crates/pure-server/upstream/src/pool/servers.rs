@@ -69,7 +69,7 @@ pub struct Server {
     /// The number of requests without a reply.
     open_requests: u32,
     report: ServerReport,
-    /// The server has left the pool, and its place can be used again.
+    /// The server has left the pool, and its index can be used again.
     is_gone: bool,
 }
 
@@ -189,12 +189,12 @@ impl Server {
         self.report.duration_us += duration_us;
     }
 
-    /// Records a request that the monitor at this place covers.
-    pub(crate) fn record_monitored(&mut self, monitors: &[LatencyMonitor], place: usize, duration_us: u64) {
+    /// Records a request that the monitor with this index covers.
+    pub(crate) fn record_monitored(&mut self, monitors: &[LatencyMonitor], monitor: usize, duration_us: u64) {
         if self.report.monitors.len() != monitors.len() {
             self.report.monitors = Steps::for_all(monitors);
         }
-        self.report.monitors[place].record(&monitors[place], duration_us);
+        self.report.monitors[monitor].record(&monitors[monitor], duration_us);
     }
 
     /// Ends requests without counting their replies.
@@ -308,7 +308,7 @@ impl Servers {
 
     /// Adds a server, and returns its index.
     pub fn add(&mut self, server: Server) -> usize {
-        match self.0.iter().position(|place| place.is_gone) {
+        match self.0.iter().position(|server| server.is_gone) {
             Some(index) => {
                 self.0[index] = server;
                 index

@@ -97,8 +97,8 @@ impl ShardPool {
             self.shards.push(Shard { name: name.to_owned(), primary: Some(primary), replicas: Vec::new() });
             self.shards.len() - 1
         });
-        if let Some(place) = self.slots.get_mut(usize::from(slot)) {
-            *place = u16::try_from(shard).unwrap_or(NO_SHARD);
+        if let Some(owner) = self.slots.get_mut(usize::from(slot)) {
+            *owner = u16::try_from(shard).unwrap_or(NO_SHARD);
             self.version += 1;
         }
     }
@@ -169,11 +169,11 @@ impl ShardPool {
             };
             let best = candidates.iter().filter(|&&index| centres.centres[index].priority == highest);
             let total: u64 = best.clone().map(|&index| u64::from(centres.centres[index].weight)).sum();
-            let mut place = rng.below(total.max(1));
+            let mut draw = rng.below(total.max(1));
             let chosen = best.copied().find(|&index| {
                 let weight = u64::from(centres.centres[index].weight);
-                let is_here = place < weight;
-                place = place.saturating_sub(weight);
+                let is_here = draw < weight;
+                draw = draw.saturating_sub(weight);
                 is_here
             });
             live.retain(|&server| centre_of(server) == chosen);

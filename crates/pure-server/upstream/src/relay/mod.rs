@@ -1,8 +1,8 @@
 //! Makes several servers look like one: splits requests, and carries transactions and subscriptions.
 //!
 //! ```text
-//!  owner: command, rights ──▶ answer_subscriber, needs_all_replies ──┬─▶ run_in_transaction ─┬─▶ Upstream
-//!                                                                    └─▶ run_by_route ───────┘
+//!  owner's checks ──▶ answer_subscriber, needs_all_replies ──┬─▶ run_in_transaction ─┬─▶ Upstream
+//!                                                            └─▶ run_by_route ───────┘
 //! ```
 //!
 //! The owner runs the commands of [`Route::Here`] itself.
@@ -45,7 +45,7 @@ use std::collections::VecDeque;
 use subscriptions::Subscriptions;
 use transactions::Transactions;
 
-/// The time between two looks at slow readers, incomplete subscriptions and replaced primaries.
+/// The time between two checks of slow readers, incomplete subscriptions and replaced primaries.
 pub const CHORES_MS: u64 = 100;
 
 /// The state of clients beside their open requests.
@@ -282,7 +282,7 @@ impl RelayContext<'_> {
         RequestStatus::Blocked
     }
 
-    /// Handles the events of the upstream, before the place of a lost connection is used again.
+    /// Handles the events of the upstream, before the index of a lost connection is used again.
     #[inline]
     fn settle(&mut self) {
         while let Some(event) = self.upstream.state_mut().take_event() {
@@ -416,7 +416,7 @@ impl RelayContext<'_> {
         transactions.discard(&mut sender, now, client);
     }
 
-    /// Gives the reply to a request its place in the order.
+    /// Gives the reply to a request its position in the order.
     pub fn expect(&mut self, call: &Call<'_>, shape: Shape) -> Expected {
         self.parts().sender.expect(call, shape)
     }

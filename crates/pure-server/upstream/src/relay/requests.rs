@@ -24,7 +24,7 @@ pub(super) fn run_by_route(
             return Ok(());
         }
         Route::Here | Route::Any | Route::Tunnel | Route::Tracking => Ok(None),
-        Route::Key(place) => Ok(Some(sender.state.pool_mut().home_of(request.argument(place)))),
+        Route::Key(index) => Ok(Some(sender.state.pool_mut().home_of(request.argument(index)))),
         Route::Subscription | Route::Channels => Ok(Some(sender.state.pool_mut().home_of(b""))),
         Route::Keys | Route::Waiting | Route::Own => sender.home_of_keys(call),
         Route::Split(kind) => return split::send_parts(sender, call, kind, &[]),

@@ -11,7 +11,7 @@ pub enum Route {
     Here,
     /// Any server.
     Any,
-    /// The server of the key at this place.
+    /// The server of the key at this index.
     Key(usize),
     /// The server of all keys. They are found through the command table.
     Keys,

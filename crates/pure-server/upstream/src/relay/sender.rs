@@ -28,7 +28,7 @@ pub struct Call<'a> {
     pub is_read: bool,
     pub route: Route,
     pub request: Request<'a>,
-    /// For a script or EXEC: the encoded RESTRICT that limits the rights of scripts.
+    /// For a script or EXEC: the encoded RESTRICT that limits the permissions of scripts.
     /// Empty if they need no limit.
     pub restriction: &'a [u8],
 }
@@ -53,7 +53,7 @@ pub(super) struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Gives the reply to a request its place in the order.
+    /// Gives the reply to a request its position in the order.
     #[inline]
     pub fn expect(&mut self, call: &Call<'_>, shape: Shape) -> Expected {
         self.state.expect(self.core, call.now, call.client, call.command, shape)
@@ -72,7 +72,7 @@ impl Sender<'_> {
         self.fail(client, &error(self.state.settings().dialect.empty_pool_text));
     }
 
-    /// Ends a request that has no place among the replies yet, because of an outage.
+    /// Ends a request that has no position among the replies yet, because of an outage.
     pub fn fail(&mut self, client: Handle, error: &[u8]) {
         let expected = self.state.expect(self.core, Now::default(), client, None, Shape::Whole);
         outages::refuse(self.state, self.core, &expected, error);

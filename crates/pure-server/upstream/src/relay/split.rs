@@ -22,8 +22,8 @@ type Way = Result<usize, Vec<u8>>;
 /// The words of a split request that belong together.
 struct Part {
     home: usize,
-    /// The places of the keys among all keys of the request.
-    places: Vec<u32>,
+    /// The positions of the keys among all keys of the request.
+    positions: Vec<u32>,
     is_denied: bool,
 }
 
@@ -105,12 +105,12 @@ pub(super) fn scan(sender: &mut Sender<'_>, call: Call<'_>) -> Attempt {
     let Call { client, request, .. } = call;
     let homes = sender.state.pool().all_homes();
     let cursor = str::from_utf8(request.argument(1)).ok().and_then(|cursor| cursor.parse::<u64>().ok());
-    let place = cursor.map(|cursor| (cursor / CURSORS_PER_SERVER, (cursor % CURSORS_PER_SERVER) as usize));
-    let Some((cursor, place)) = place.filter(|&(_, place)| place < homes.len()) else {
+    let parsed = cursor.map(|cursor| (cursor / CURSORS_PER_SERVER, (cursor % CURSORS_PER_SERVER) as usize));
+    let Some((cursor, server)) = parsed.filter(|&(_, server)| server < homes.len()) else {
         sender.reply(client, b"-ERR invalid cursor\r\n");
         return Ok(());
     };
-    let links = links_to(sender, call, std::iter::once(homes[place]))?;
+    let links = links_to(sender, call, std::iter::once(homes[server]))?;
     let write = |output: &mut OutputBuffer| {
         let mut words = Reply::new(output, false);
         words.array(request.len());
@@ -118,9 +118,9 @@ pub(super) fn scan(sender: &mut Sender<'_>, call: Call<'_>) -> Attempt {
         words.bulk(cursor.to_string().as_bytes());
         (2..request.len()).for_each(|index| request.write_word_to(index, output));
     };
-    let kind = JoinKind::Page { server: place as u32, servers: homes.len() as u32 };
+    let kind = JoinKind::Page { server: server as u32, servers: homes.len() as u32 };
     let expected = sender.expect(&call, Shape::Parts(Join::of_whole(kind, 1, PartErrors::Shown)));
-    send_or_delay(sender, &call, expected, homes[place], &links[0], write);
+    send_or_delay(sender, &call, expected, homes[server], &links[0], write);
     Ok(())
 }
 
@@ -156,7 +156,7 @@ fn parts(
     let mut parts: Vec<Part> = Vec::new();
     // A cluster has up to 16384 homes, so a search through the parts would take long.
     let mut known = sender.state.pool().is_cluster().then(BTreeMap::new);
-    for (place, at) in (1..end).step_by(step).enumerate() {
+    for (position, at) in (1..end).step_by(step).enumerate() {
         let key = call.request.argument(at);
         let home = sender.state.pool_mut().home_of(key)?;
         let is_denied = denied.get(at) == Some(&true);
@@ -167,12 +167,12 @@ fn parts(
             None => parts.iter().position(|part| part.home == home && part.is_denied == is_denied),
         };
         match found {
-            Some(part) => parts[part].places.push(place as u32),
+            Some(part) => parts[part].positions.push(position as u32),
             None => {
                 if let Some(known) = &mut known {
                     known.insert((home, is_denied), parts.len());
                 }
-                parts.push(Part { home, places: vec![place as u32], is_denied });
+                parts.push(Part { home, positions: vec![position as u32], is_denied });
             }
         }
     }
@@ -200,7 +200,7 @@ pub(super) fn send_parts(
     let is_one =
         errors != PartErrors::OneText && sender.state.pool().has_one_home() && !denied.contains(&true);
     let parts = if is_one {
-        Some(vec![Part { home: 0, places: Vec::new(), is_denied: false }])
+        Some(vec![Part { home: 0, positions: Vec::new(), is_denied: false }])
     } else {
         parts(sender, &call, kind, keys, denied)
     };
@@ -210,7 +210,7 @@ pub(super) fn send_parts(
     };
     let links = links_to(sender, call, parts.iter().map(|part| part.home))?;
     if is_one || parts.len() == 1 && errors != PartErrors::Hidden {
-        let hides_errors = errors == PartErrors::OneText && parts[0].places.len() > 1;
+        let hides_errors = errors == PartErrors::OneText && parts[0].positions.len() > 1;
         let expected =
             sender.expect(&call, if hides_errors { Shape::WholeWithOneError } else { Shape::Whole });
         send_or_delay(sender, &call, expected, parts[0].home, &links[0], |output| {
@@ -218,14 +218,14 @@ pub(super) fn send_parts(
         });
         return Ok(());
     }
-    let places = parts.iter().map(|part| part.places.clone()).collect();
-    let expected = sender.expect(&call, Shape::Parts(Join::of_keys(kind, places, errors)));
+    let positions = parts.iter().map(|part| part.positions.clone()).collect();
+    let expected = sender.expect(&call, Shape::Parts(Join::of_keys(kind, positions, errors)));
     for (index, (part, link)) in parts.iter().zip(&links).enumerate() {
         if part.is_denied {
             let error = format!("-{DENIED}\r\n");
             sender.state.answer(sender.core, &expected.part(index), Answer::Error(error.as_bytes()));
         } else {
-            let write = |output: &mut OutputBuffer| write_part(&request, &part.places, keys, output);
+            let write = |output: &mut OutputBuffer| write_part(&request, &part.positions, keys, output);
             send_or_delay(sender, &call, expected.part(index), part.home, link, write);
         }
     }
@@ -233,12 +233,12 @@ pub(super) fn send_parts(
 }
 
 /// Writes the request with only these keys and the words that follow each of them.
-fn write_part(request: &Request<'_>, places: &[u32], keys: KeyWords, output: &mut OutputBuffer) {
+fn write_part(request: &Request<'_>, positions: &[u32], keys: KeyWords, output: &mut OutputBuffer) {
     let KeyWords { step, end } = keys;
-    Reply::new(output, false).array(1 + places.len() * step + request.len() - end);
+    Reply::new(output, false).array(1 + positions.len() * step + request.len() - end);
     request.write_word_to(0, output);
-    for &place in places {
-        let first = 1 + place as usize * step;
+    for &position in positions {
+        let first = 1 + position as usize * step;
         (first..first + step).for_each(|index| request.write_word_to(index, output));
     }
     (end..request.len()).for_each(|index| request.write_word_to(index, output));

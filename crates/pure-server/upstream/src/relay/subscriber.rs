@@ -20,8 +20,8 @@ const OPTIONAL_MS: u64 = 1000;
 
 /// The kind of a command or confirmation, and whether it ends subscriptions.
 fn kind_of(name: &[u8]) -> Option<(usize, bool)> {
-    let place = NAMES.as_flattened().iter().position(|known| known.as_bytes().eq_ignore_ascii_case(name))?;
-    Some((place % NAMES[0].len(), place >= NAMES[0].len()))
+    let index = NAMES.as_flattened().iter().position(|known| known.as_bytes().eq_ignore_ascii_case(name))?;
+    Some((index % NAMES[0].len(), index >= NAMES[0].len()))
 }
 
 /// A channel, a pattern or a shard channel.
@@ -103,7 +103,7 @@ impl Subscriber {
         self.renew_at
     }
 
-    /// Asks for another attempt to place the topics, at this time or earlier.
+    /// Asks for another attempt to assign the topics, at this time or earlier.
     pub fn renew_by(&mut self, at: Monotonic) {
         self.renew_at = Some(self.renew_at.map_or(at, |earlier| earlier.min(at)));
     }
@@ -221,7 +221,7 @@ impl Subscriber {
     }
 
     /// The requests, by connection, after which exactly these servers have a topic.
-    pub fn place(&mut self, topic: &Topic, servers: &[&Address]) -> Vec<(usize, Vec<u8>)> {
+    pub fn assign(&mut self, topic: &Topic, servers: &[&Address]) -> Vec<(usize, Vec<u8>)> {
         let mut requests = Vec::new();
         for feed in &mut self.feeds {
             let ends = !servers.contains(&&feed.address);

@@ -63,7 +63,7 @@ impl Subscriptions {
         let is_resp3 = sender.is_resp3(client);
         let subscriber = self.clients[client.0 as usize].get_or_insert_default();
         let topics = subscriber.begin(now.monotonic, &request, is_resp3);
-        self.place_topics(sender, now, client, &topics);
+        self.assign_topics(sender, now, client, &topics);
         self.finish(sender, now, client);
     }
 
@@ -144,7 +144,7 @@ impl Subscriptions {
         }
         let topics: Vec<Topic> = subscriber.topics().iter().cloned().collect();
         former.into_iter().for_each(|link| link_choice::close(sender.state, sender.core, link));
-        if self.place_topics(sender, now, client, &topics) {
+        if self.assign_topics(sender, now, client, &topics) {
             return;
         }
         if now.monotonic.ms_since(since) >= FAILOVER_MS {
@@ -160,7 +160,7 @@ impl Subscriptions {
     }
 
     /// Tells the servers which of these topics the client has. Returns false if one has no working server.
-    fn place_topics(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle, topics: &[Topic]) -> bool {
+    fn assign_topics(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle, topics: &[Topic]) -> bool {
         let Some(mut subscriber) = self.clients[client.0 as usize].take() else {
             return true;
         };
@@ -170,7 +170,7 @@ impl Subscriptions {
         let mut is_complete = true;
         for topic in topics {
             let is_wanted = subscriber.topics().contains(topic);
-            // The owner needs this for lists of clients, limits and changes of rights.
+            // The owner needs this for lists of clients, limits and changes of permissions.
             if let Some(session) = sender.core.clients.session_mut(client) {
                 let (kind, name) = topic.parts();
                 session.subscriptions.set(kind, name, is_wanted);
@@ -184,7 +184,7 @@ impl Subscriptions {
             is_served &= !is_wanted || !servers.is_empty();
             let addresses: Vec<_> =
                 servers.iter().map(|&server| sender.state.server(server).address()).collect();
-            for (link, request) in subscriber.place(topic, &addresses) {
+            for (link, request) in subscriber.assign(topic, &addresses) {
                 sender.state.send_stream(sender.core, link, |output| output.extend(&request));
             }
         }
@@ -199,7 +199,7 @@ impl Subscriptions {
 
     fn cancel(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let topics = self.subscriber(client).map(Subscriber::cancel).unwrap_or_default();
-        self.place_topics(sender, now, client, &topics);
+        self.assign_topics(sender, now, client, &topics);
     }
 
     /// Confirms the client's command if the servers have done so.

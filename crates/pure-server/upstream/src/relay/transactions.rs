@@ -39,7 +39,7 @@ const TOO_LARGE: ErrorReply = ErrorReply::new("ERR a forwarded transaction can h
 const UNSUITABLE: ErrorReply = ErrorReply::new(
     "ERR a transaction can only have commands with keys, and all keys must belong to one server",
 );
-const RIGHTS_LOST: ErrorReply =
+const PERMISSIONS_LOST: ErrorReply =
     ErrorReply::new("EXECABORT Transaction discarded because of: NOPERM the rules of the user have changed");
 const LOST: ErrorReply =
     ErrorReply::new("ERR the server of this transaction has changed or has closed the connection");
@@ -278,7 +278,7 @@ impl Transactions {
                 }
                 home => home?,
             },
-            Route::Key(place) => Some(sender.state.pool_mut().home_of(call.request.argument(place))),
+            Route::Key(index) => Some(sender.state.pool_mut().home_of(call.request.argument(index))),
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
             Route::All(_) | Route::Scan | Route::Channels if is_one || is_message => None,
@@ -344,9 +344,9 @@ impl Transactions {
             sender.refuse(client, &errors::EXEC_ABORT);
             return;
         }
-        if self.has_lost_rights(sender, client) {
+        if self.has_lost_permissions(sender, client) {
             self.discard(sender, now, client);
-            sender.refuse(client, &RIGHTS_LOST);
+            sender.refuse(client, &PERMISSIONS_LOST);
             return;
         }
         if sender.state.client_mut(client).own_links_mut().take_handover()
@@ -383,7 +383,7 @@ impl Transactions {
     }
 
     /// Whether the rules of a client's user have changed, and no longer allow one of its queued commands.
-    fn has_lost_rights(&self, sender: &Sender<'_>, client: Handle) -> bool {
+    fn has_lost_permissions(&self, sender: &Sender<'_>, client: Handle) -> bool {
         let session =
             sender.core.clients.session(client).filter(|session| !sender.core.is_unrestricted(session));
         let transaction = self.0[client.0 as usize].as_ref();

@@ -46,7 +46,7 @@ impl Held {
         Self { expected, target, request, error: error.to_vec(), keys: BTreeSet::new(), named: None }
     }
 
-    pub fn place(&self) -> (u64, u32) {
+    pub fn position(&self) -> (u64, u32) {
         self.expected.to.map_or((0, 0), |to| (to.number, to.part))
     }
 
@@ -111,7 +111,7 @@ impl Holds {
         }
         self.bytes += held.request.len();
         let all = &mut self.queue(client).requests;
-        all.insert(all.partition_point(|other| other.place() < held.place()), held);
+        all.insert(all.partition_point(|other| other.position() < held.position()), held);
     }
 
     /// Removes some requests of a client. The caller must send, answer or hold each of them.

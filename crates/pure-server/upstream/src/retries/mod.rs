@@ -50,7 +50,7 @@ const REDIRECTIONS_MAX: u8 = 5;
 /// cluster client connect to the servers directly.
 const UNSETTLED: &[u8] = b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
 /// The error for a blocked XREAD that could skip entries if it were sent again.
-const PLACE_LOST: &[u8] =
+const POSITION_LOST: &[u8] =
     b"-UNBLOCKED the server has changed, and the last id of the stream is not known\r\n";
 
 #[derive(Debug, Default)]
@@ -300,7 +300,7 @@ impl Retries {
         };
         match expected.task {
             Task::Waiting if could_skip(state, expected) => {
-                outages::fail(state, core, expected, Answer::Reply(PLACE_LOST));
+                outages::fail(state, core, expected, Answer::Reply(POSITION_LOST));
                 return true;
             }
             Task::Bound => return false,

@@ -21,7 +21,7 @@ use std::collections::{BTreeSet, VecDeque};
 /// A request without keys concerns its whole home.
 pub(super) fn precedes(held: &Held, to: &Recipient, home: usize, keys: &BTreeSet<Vec<u8>>) -> bool {
     held.target.home == home
-        && held.place().0 < to.number
+        && held.position().0 < to.number
         && (held.keys.is_empty() || keys.is_empty() || !held.keys.is_disjoint(keys))
 }
 

@@ -7,7 +7,7 @@
 use std::thread::yield_now;
 use std::time::{Duration, Instant};
 
-/// Another program may use the processor for long. Then this thread keeps its place for a while.
+/// Another program may use the processor for long. Then this thread keeps its processor for a while.
 const LONG: Duration = Duration::from_millis(1);
 /// The number of calls without effect after a long absence.
 const SKIPPED: u32 = 4096;

@@ -137,8 +137,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     pub(crate) fn send_leaving(&mut self) {
         let mut leaving = std::mem::take(&mut self.leaving);
         for handle in leaving.drain(..) {
-            let place = self.connections.get_mut(handle.0 as usize);
-            let Some(mut connection) = place.and_then(Option::take) else { continue };
+            let entry = self.connections.get_mut(handle.0 as usize);
+            let Some(mut connection) = entry.and_then(Option::take) else { continue };
             connection.is_leaving = false;
             if connection.watched_by.is_none() {
                 let _ = self.registry.deregister(connection.stream.source());
@@ -171,8 +171,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     /// Watches an open connection. If the system refuses to, the connection ends.
     pub(crate) fn watch_connection(&mut self, handle: Handle) {
         let token = Token(FIRST_CONNECTION + handle.0 as usize);
-        let place = self.connections.get_mut(handle.0 as usize);
-        let Some(connection) = place.and_then(Option::as_deref_mut) else { return };
+        let entry = self.connections.get_mut(handle.0 as usize);
+        let Some(connection) = entry.and_then(Option::as_deref_mut) else { return };
         let interests = Interest::READABLE | Interest::WRITABLE;
         if self.registry.register(connection.stream.source(), token, interests).is_err() {
             self.ended.push(handle);

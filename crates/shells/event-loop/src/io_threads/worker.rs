@@ -7,7 +7,7 @@
 //!               └────────────────────────────────────────┘
 //! ```
 //!
-//! A connection is always at one place: at its I/O thread, on the way, or at the main thread.
+//! A connection is always at one location: at its I/O thread, on the way, or at the main thread.
 //! So its requests and replies keep their order without any lock.
 
 use super::give_way::GiveWay;
@@ -89,7 +89,7 @@ pub(super) struct Worker<L> {
     taken: Vec<WorkerMessage<L>>,
     desk: Arc<Desk<L>>,
     /// By handle.
-    places: Vec<ConnectionEntry<L>>,
+    entries: Vec<ConnectionEntry<L>>,
     away_count: usize,
     /// Connections with input, in the order in which they will be read.
     readable: VecDeque<Handle>,
@@ -122,7 +122,7 @@ impl<L> Worker<L> {
             messages,
             taken: Vec::new(),
             desk,
-            places: Vec::new(),
+            entries: Vec::new(),
             away_count: 0,
             readable: VecDeque::new(),
             writable: Vec::new(),
@@ -184,9 +184,9 @@ impl<L> Worker<L> {
         }
         for event in &self.events {
             if let Some(index) = event.token().0.checked_sub(FIRST_CONNECTION)
-                && let Some(place) = self.places.get_mut(index)
+                && let Some(entry) = self.entries.get_mut(index)
             {
-                place.note(event, Handle(index as u32), &mut self.readable, &mut self.writable);
+                entry.note(event, Handle(index as u32), &mut self.readable, &mut self.writable);
             }
         }
         if self.events.is_empty() {
@@ -211,12 +211,12 @@ impl<L> Worker<L> {
         }
     }
 
-    fn place(&mut self, handle: Handle) -> &mut ConnectionEntry<L> {
+    fn entry(&mut self, handle: Handle) -> &mut ConnectionEntry<L> {
         let index = handle.0 as usize;
-        if self.places.len() <= index {
-            self.places.resize_with(index + 1, || ConnectionEntry::Vacant);
+        if self.entries.len() <= index {
+            self.entries.resize_with(index + 1, || ConnectionEntry::Vacant);
         }
-        &mut self.places[index]
+        &mut self.entries[index]
     }
 
     fn follow(&mut self, message: WorkerMessage<L>) {
@@ -229,14 +229,14 @@ impl<L> Worker<L> {
                 if registered.is_err() {
                     // No event would report its input.
                     connection.is_ended = true;
-                    *self.place(connection.handle) = ConnectionEntry::Away(Missed::default());
+                    *self.entry(connection.handle) = ConnectionEntry::Away(Missed::default());
                     self.leaving.push(connection);
                     return;
                 }
                 self.welcome(connection, Missed::default());
             }
             WorkerMessage::Serve(connection) => {
-                let missed = match self.place(connection.handle) {
+                let missed = match self.entry(connection.handle) {
                     ConnectionEntry::Away(missed) => *missed,
                     _ => Missed::default(),
                 };
@@ -244,12 +244,12 @@ impl<L> Worker<L> {
             }
             WorkerMessage::Recall(handle) => self.leave(handle),
             WorkerMessage::Forget(handle) => {
-                *self.place(handle) = ConnectionEntry::Vacant;
+                *self.entry(handle) = ConnectionEntry::Vacant;
                 self.away_count -= 1;
             }
             WorkerMessage::Stop => {
                 self.is_stopping = true;
-                for index in 0..self.places.len() {
+                for index in 0..self.entries.len() {
                     self.leave(Handle(index as u32));
                 }
             }
@@ -270,9 +270,9 @@ impl<L> Worker<L> {
         }
         let may_have_input = connection.may_have_input;
         self.away_count -= 1;
-        *self.place(handle) = ConnectionEntry::Here(connection);
+        *self.entry(handle) = ConnectionEntry::Here(connection);
         self.write(handle);
-        if may_have_input && let ConnectionEntry::Here(connection) = self.place(handle) {
+        if may_have_input && let ConnectionEntry::Here(connection) = self.entry(handle) {
             connection.is_queued = true;
             self.readable.push_back(handle);
         }
@@ -280,12 +280,12 @@ impl<L> Worker<L> {
 
     /// Sends a connection to the main thread, if it is here.
     fn leave(&mut self, handle: Handle) {
-        let place = self.place(handle);
-        if !matches!(place, ConnectionEntry::Here(_)) {
+        let entry = self.entry(handle);
+        if !matches!(entry, ConnectionEntry::Here(_)) {
             return;
         }
         if let ConnectionEntry::Here(mut connection) =
-            std::mem::replace(place, ConnectionEntry::Away(Missed::default()))
+            std::mem::replace(entry, ConnectionEntry::Away(Missed::default()))
         {
             connection.is_queued = false;
             self.leaving.push(connection);
@@ -307,7 +307,7 @@ impl<L> Worker<L> {
             && let Some(handle) = self.readable.pop_front()
         {
             // The connection may have left, or returned, since it was put into the list.
-            let Some(ConnectionEntry::Here(connection)) = self.places.get_mut(handle.0 as usize) else {
+            let Some(ConnectionEntry::Here(connection)) = self.entries.get_mut(handle.0 as usize) else {
                 continue;
             };
             if !std::mem::take(&mut connection.is_queued) {
@@ -342,7 +342,7 @@ impl<L> Worker<L> {
 
     /// Sends output of a connection, within the limit of one step.
     fn write(&mut self, handle: Handle) {
-        let Some(ConnectionEntry::Here(connection)) = self.places.get_mut(handle.0 as usize) else { return };
+        let Some(ConnectionEntry::Here(connection)) = self.entries.get_mut(handle.0 as usize) else { return };
         let mut written = 0;
         while !connection.output.is_empty() && !connection.is_write_blocked {
             if written >= WRITTEN_PER_STEP_BYTES {
@@ -381,7 +381,7 @@ impl<L> Worker<L> {
         }
         let now = Instant::now();
         for (handle, until) in std::mem::take(&mut self.slow) {
-            match self.place(handle) {
+            match self.entry(handle) {
                 ConnectionEntry::Here(connection) if !connection.output.is_empty() => {
                     if now >= until {
                         self.leave(handle);

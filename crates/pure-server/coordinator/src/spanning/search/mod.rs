@@ -31,7 +31,7 @@ use super::calls::{CallContext, Calls, is_passing};
 use super::carrier::failover_ms;
 use super::links::Owner;
 use super::{Tools, error_reply};
-use crate::forwarding::CrossShardOrder;
+use crate::forwarding::Operation;
 use crate::surroundings::{Base, Below};
 use exchange::{Exchange, primaries, records_in};
 use messages::Ask;
@@ -119,7 +119,7 @@ enum Failure {
 /// Checks the permissions for a search command.
 ///
 /// # Errors
-/// The user of the client lacks rights on the keys of the index.
+/// The user of the client lacks permissions on the keys of the index.
 pub fn check_reach(
     base: &dyn Base,
     session: &Session,
@@ -158,9 +158,9 @@ pub fn needs_all_shards(base: &dyn Base, command: &Command) -> bool {
 }
 
 impl Search {
-    pub fn new(below: &Below<'_>, owner: Owner, order: &CrossShardOrder) -> Option<Self> {
-        let role = Role::of(order.requests[0].0)?;
-        let &Session { database, is_resp3, .. } = order.session(below.base)?;
+    pub fn new(below: &Below<'_>, owner: Owner, operation: &Operation) -> Option<Self> {
+        let role = Role::of(operation.requests[0].0)?;
+        let &Session { database, is_resp3, .. } = operation.session(below.base)?;
         let began_at = below.now.monotonic;
         let retries = Retries::default();
         let memory = below.keys().view_memory().claim(0).into();
@@ -193,25 +193,25 @@ impl Search {
         &mut self,
         below: &mut Below<'_>,
         tools: &mut Tools,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Option<Vec<u8>> {
         let context =
             &mut CallContext { below, links: &mut tools.links, owner: self.owner, database: self.database };
         loop {
-            let admitted = self.follow_long_query(context.below, &tools.orphans, order);
-            let failure = match admitted.map_err(Failure::from).and_then(|()| self.has_waited(context, order))
-            {
-                Ok(false) => return None,
-                Ok(true) => match self.next_phase(context, order) {
-                    Ok(Phase::Ended(reply)) => return Some(reply),
-                    Ok(phase) => {
-                        self.phase = phase;
-                        continue;
-                    }
-                    Err(error) => error.into(),
-                },
-                Err(failure) => failure,
-            };
+            let admitted = self.follow_long_query(context.below, &tools.orphans, operation);
+            let failure =
+                match admitted.map_err(Failure::from).and_then(|()| self.has_waited(context, operation)) {
+                    Ok(false) => return None,
+                    Ok(true) => match self.next_phase(context, operation) {
+                        Ok(Phase::Ended(reply)) => return Some(reply),
+                        Ok(phase) => {
+                            self.phase = phase;
+                            continue;
+                        }
+                        Err(error) => error.into(),
+                    },
+                    Err(failure) => failure,
+                };
             match &mut std::mem::replace(&mut self.phase, Phase::Pausing) {
                 Phase::Asking(shards, _) | Phase::Purging(shards, _) => shards.sweep.cancel(context),
                 Phase::Exchanging(exchange) => exchange.cancel(context),
@@ -228,7 +228,7 @@ impl Search {
         &mut self,
         below: &mut Below<'_>,
         orphans: &Orphans,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Outcome {
         if !matches!(self.phase, Phase::Asking(..))
             || below.now.monotonic.ms_since(self.began_at) <= SHORT_QUERY_MS
@@ -236,8 +236,10 @@ impl Search {
             return Ok(());
         }
         let keys = &mut below.base.keys_and_options().0;
-        upkeep::keep_alive(keys, self.database, index_of(order), below.now);
-        if self.permit.is_none() && order.session(below.base).is_some_and(|session| session.has_ended_input) {
+        upkeep::keep_alive(keys, self.database, index_of(operation), below.now);
+        if self.permit.is_none()
+            && operation.session(below.base).is_some_and(|session| session.has_ended_input)
+        {
             self.permit = Some(orphans.admit()?);
         }
         Ok(())
@@ -247,7 +249,7 @@ impl Search {
     fn has_waited(
         &mut self,
         context: &mut CallContext<'_, '_>,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Result<bool, Failure> {
         match &mut self.phase {
             // A change that has begun continues without its client.
@@ -257,7 +259,7 @@ impl Search {
                 Some(((), reply)) => self.spread(context, &reply.ok_or(UNKNOWN)?),
                 None => Ok(false),
             },
-            _ if order.session(context.below.base).is_none() => Err(Failure::Reply(Vec::new())),
+            _ if operation.session(context.below.base).is_none() => Err(Failure::Reply(Vec::new())),
             Phase::New | Phase::Ended(_) => Ok(true),
             Phase::Pausing => {
                 Ok(self.retries.is_due(context.below.now.monotonic, failover_ms(context.below))?)
@@ -273,13 +275,13 @@ impl Search {
     fn next_phase(
         &mut self,
         context: &mut CallContext<'_, '_>,
-        order: &CrossShardOrder,
+        operation: &Operation,
     ) -> Result<Phase, ErrorReply> {
         Ok(match std::mem::replace(&mut self.phase, Phase::Pausing) {
             // The catalogue of this node can be outdated, so an error is final only after an exchange.
             Phase::New if !needs_exchange(self.role) => {
                 let catalogue = DatabaseIndexes::catalogue_of(context.below.keys().database(self.database));
-                self.read(context.below, order, &catalogue).unwrap_or(Phase::Pausing)
+                self.read(context.below, operation, &catalogue).unwrap_or(Phase::Pausing)
             }
             Phase::New | Phase::Changing(..) => Phase::Pausing,
             Phase::Pausing if matches!(self.role, Role::Change) => {
@@ -292,8 +294,8 @@ impl Search {
                     (Role::Change, Some(refusal)) if !is_passing(refusal) => return Err(refusal_of(refusal)),
                     _ if !exchange.has_source => Phase::Pausing,
                     (Role::Change, _) if exchange.lacks_shard => Phase::Pausing,
-                    (Role::Change, _) => self.begin_change(context, order, exchange)?,
-                    _ => self.read(context.below, order, &exchange.take_catalogue())?,
+                    (Role::Change, _) => self.begin_change(context, operation, exchange)?,
+                    _ => self.read(context.below, operation, &exchange.take_catalogue())?,
                 }
             }
             Phase::Asking(shards, mut plan) => {
@@ -303,10 +305,10 @@ impl Search {
                 self.join(context.below, plan, Some(shards.answers))
             }
             Phase::Joining(pending) => match pending.take().ok_or(STRANGE_REPLY)? {
-                Joined::Unfinished(plan) => self.ask(context.below, order, plan),
+                Joined::Unfinished(plan) => self.ask(context.below, operation, plan),
                 Joined::Reply(reply) => Phase::Ended(reply),
             },
-            Phase::Purging(_, exchange) => ask_leader(context, order, exchange, Some(self.digest)),
+            Phase::Purging(_, exchange) => ask_leader(context, operation, exchange, Some(self.digest)),
             Phase::Spreading(_, reply) | Phase::Ended(reply) => Phase::Ended(reply),
         })
     }
@@ -315,10 +317,10 @@ impl Search {
     fn read(
         &mut self,
         below: &mut Below<'_>,
-        order: &CrossShardOrder,
+        operation: &Operation,
         catalogue: &Catalogue,
     ) -> Result<Phase, ErrorReply> {
-        let (command, request) = checked_request(below.base, order, catalogue)?;
+        let (command, request) = checked_request(below.base, operation, catalogue)?;
         let arguments = Arguments::of(command, request);
         let mut plan = None;
         let asker = asker(below, below.now, self.database, self.is_resp3);
@@ -328,16 +330,16 @@ impl Search {
                 Role::Cursor => {
                     read_cursor(&asker.cursors, catalogue, arguments, asker.now.monotonic, reply)?
                 }
-                _ => return catalogue.list(command.id, index_of(order), reply),
+                _ => return catalogue.list(command.id, index_of(operation), reply),
             };
             Ok(())
         })?;
         let Some(plan) = plan else { return Ok(Phase::Ended(reply)) };
         self.digest = catalogue.subject(&plan.subject().name)?.1;
-        Ok(self.ask(below, order, Box::new(plan)))
+        Ok(self.ask(below, operation, Box::new(plan)))
     }
 
-    fn ask(&self, below: &mut Below<'_>, order: &CrossShardOrder, plan: Box<Plan>) -> Phase {
+    fn ask(&self, below: &mut Below<'_>, operation: &Operation, plan: Box<Plan>) -> Phase {
         let Some(question) = plan.question() else { return self.join(below, plan, None) };
         let ask = Ask {
             timeout_ms: plan.timeout_ms(),
@@ -345,7 +347,7 @@ impl Search {
             question: &question.encode(),
         };
         // The shards check an alias too, but a cursor stays with its index.
-        let name = if matches!(self.role, Role::Cursor) { &plan.subject().name } else { index_of(order) };
+        let name = if matches!(self.role, Role::Cursor) { &plan.subject().name } else { index_of(operation) };
         let head = messages::head(name, self.digest, Some(ask));
         let timeout_ms = plan.timeout_ms();
         let gaps = if below.options().search.allows_partial { Gaps::Allowed } else { Gaps::Refused };
@@ -390,17 +392,17 @@ impl Search {
     fn begin_change(
         &mut self,
         context: &mut CallContext<'_, '_>,
-        order: &CrossShardOrder,
+        operation: &Operation,
         mut exchange: Exchange,
     ) -> Result<Phase, ErrorReply> {
         let catalogue = exchange.take_catalogue();
-        let (command, request) = checked_request(context.below.base, order, &catalogue)?;
+        let (command, request) = checked_request(context.below.base, operation, &catalogue)?;
         let digest = catalogue.subject(request.argument(1)).map_or(0, |(_, digest)| digest);
         if ![0, digest].contains(&self.digest) {
             return Err(OTHER_INDEX);
         }
         if !catalogue.purges(command.id, Arguments::of(command, request)) {
-            return Ok(ask_leader(context, order, exchange, None));
+            return Ok(ask_leader(context, operation, exchange, None));
         }
         self.digest = digest;
         let head = messages::head(request.argument(1), digest, None);
@@ -444,15 +446,15 @@ fn needs_exchange(role: Role) -> bool {
     )
 }
 
-fn index_of(order: &CrossShardOrder) -> &[u8] {
-    let (command, words) = &order.requests[0];
+fn index_of(operation: &Operation) -> &[u8] {
+    let (command, words) = &operation.requests[0];
     Arguments::of(command, words.request()).peek().unwrap_or_default()
 }
 
 /// `purged` is the digest of the index whose documents were deleted.
 fn ask_leader(
     context: &mut CallContext<'_, '_>,
-    order: &CrossShardOrder,
+    operation: &Operation,
     exchange: Exchange,
     purged: Option<u64>,
 ) -> Phase {
@@ -460,7 +462,7 @@ fn ask_leader(
     let Some(leader) = (0..SLOT_COUNT).find_map(|slot| super::owner_of(view, slot)) else {
         return Phase::Pausing;
     };
-    let (command, request) = &order.requests[0];
+    let (command, request) = &operation.requests[0];
     let words =
         [shard::COMMAND, b"CHANGE", command.name.as_bytes()].into_iter().chain(request.iter().skip(1));
     let mut calls = Calls::new();
@@ -476,12 +478,12 @@ fn ask_leader(
 
 fn checked_request<'a>(
     base: &dyn Base,
-    order: &'a CrossShardOrder,
+    operation: &'a Operation,
     catalogue: &Catalogue,
 ) -> Result<(&'static Command, Request<'a>), ErrorReply> {
-    let command = order.requests[0].0;
-    let request = order.requests[0].1.request();
-    check_reach(base, order.session(base).ok_or(FORBIDDEN)?, catalogue, command, request)
+    let command = operation.requests[0].0;
+    let request = operation.requests[0].1.request();
+    check_reach(base, operation.session(base).ok_or(FORBIDDEN)?, catalogue, command, request)
         .map(|()| (command, request))
 }
 

@@ -15,14 +15,14 @@ const TOO_MANY: ErrorReply = ErrorReply::new(
 #[derive(Default)]
 pub(in crate::spanning) struct Orphans(Arc<()>);
 
-/// The right of one query to continue. Dropping it frees the place.
+/// Lets one query continue, until it is dropped.
 pub(super) struct Permit {
     _count: Arc<()>,
 }
 
 impl Orphans {
     /// # Errors
-    /// All places are taken.
+    /// All permits are taken.
     pub(super) fn admit(&self) -> Result<Permit, ErrorReply> {
         let permits = Arc::strong_count(&self.0) - 1;
         (permits < ENDED_SEARCHERS_MAX).then(|| Permit { _count: self.0.clone() }).ok_or(TOO_MANY)

@@ -120,7 +120,7 @@ impl ConditionWatch {
 }
 
 /// The digest is too short to find a password from it, and never 0.
-/// It leaves the rights out, because releases differ in their commands.
+/// It leaves the permissions out, because releases differ in their commands.
 fn digest_of_logins(users: &Users) -> u16 {
     let mut digest = sha1_smol::Sha1::new();
     for (name, user) in users.iter().filter(|(_, user)| user.is_enabled) {

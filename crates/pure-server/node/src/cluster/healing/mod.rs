@@ -339,7 +339,7 @@ fn act(
             return Ok(());
         }
         Action::LeaveShard => {
-            // The coordinator repeats the order while the keys are being saved.
+            // The order arrives again while the keys are being saved.
             let Some(permit) = leaving::permit_for_healing(below, persistence, replication)? else {
                 return Ok(());
             };
@@ -369,7 +369,7 @@ fn move_slots(
     if !is_primary || !slots.iter().all(|slot| view.owns(slot)) {
         return Err("The roles or slots have changed.".to_owned());
     }
-    // The coordinator repeats the order after the present work.
+    // The order arrives again after the present work.
     if has_open_slots(&view) || is_busy(below, cluster, replication, &view) {
         return Ok(());
     }

@@ -156,7 +156,7 @@ fn directives_are_shared_except_those_of_one_node() {
 }
 
 #[test]
-fn cluster_config_needs_the_right_to_use_config() {
+fn cluster_config_needs_the_permission_to_use_config() {
     let mut nodes = informed();
     change(&mut nodes, 0, "ACL SETUSER default -config");
     for line in ["CLUSTER CONFIG SET timeout 9", "CLUSTER CONFIG GET *", "CLUSTER CONFIG UNSET timeout"] {

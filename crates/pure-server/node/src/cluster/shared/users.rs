@@ -13,7 +13,7 @@ pub(super) fn names(core: &ClientCore) -> BTreeSet<Vec<u8>> {
 /// channels.
 ///
 /// # Errors
-/// The text for the log. The rules are invalid here, and the user has no rights now.
+/// The text for the log. The rules are invalid here, and the user has no permissions now.
 pub(super) fn apply(core: &mut ClientCore, name: &[u8], rules: Option<&[u8]>) -> Result<(), String> {
     let mut removed = None;
     let mut result = Ok(());

@@ -36,7 +36,7 @@ const TARGET_IS_FULL: &str =
 
 const SLOTS_ARE_LOCKED: &str = "A transaction across shards keeps the slots. It may wait for a failed node";
 /// The time between two checks of such transactions.
-const DRAIN_LOOK_MS: u64 = 2;
+const DRAIN_CHECK_MS: u64 = 2;
 
 const NO_EPOCH: &str = "The machine of the cluster does not say its epoch";
 
@@ -162,8 +162,8 @@ impl ExportJob {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let look_at = self.draining.map(|(_, look_at)| look_at);
-        [self.machine.next_deadline(), self.slowed_until, look_at].into_iter().flatten().min()
+        let check_at = self.draining.map(|(_, check_at)| check_at);
+        [self.machine.next_deadline(), self.slowed_until, check_at].into_iter().flatten().min()
     }
 
     /// Whether no transaction across shards may lock this slot, so that the earlier ones end.
@@ -229,7 +229,7 @@ impl ExportJob {
         } else if self.waits_for_output() && self.is_pinned(below) {
             let now = below.now.monotonic;
             let since = self.draining.map_or(now, |(since, _)| since);
-            self.draining = Some((since, now.plus_ms(DRAIN_LOOK_MS)));
+            self.draining = Some((since, now.plus_ms(DRAIN_CHECK_MS)));
             if now.ms_since(since) > below.config().cluster_slot_migration_write_pause_timeout_ms {
                 self.input(below, ExportInput::Abort(SLOTS_ARE_LOCKED));
             }

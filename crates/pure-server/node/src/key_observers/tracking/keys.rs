@@ -38,9 +38,9 @@ impl TrackedKeys {
     /// Clients that no longer track (`is_tracking`) stay at their keys until the number of clients there has
     /// doubled. So their number is bounded, and the end of a connection needs no search of the table.
     pub fn add(&mut self, key: &[u8], id: u64, is_tracking: impl Fn(u64) -> bool) {
-        let place = self.keys.hashed(key);
-        let Some(found) = self.keys.find_at(place, key) else {
-            self.keys.insert(place, Entry::new(key, NewValue::Bytes(&id.to_le_bytes()), None));
+        let hashed = self.keys.hashed(key);
+        let Some(found) = self.keys.find_at(hashed, key) else {
+            self.keys.insert(hashed, Entry::new(key, NewValue::Bytes(&id.to_le_bytes()), None));
             self.item_count += 1;
             return;
         };

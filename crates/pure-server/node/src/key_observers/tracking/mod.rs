@@ -48,7 +48,7 @@ const PREFIX_OVERHEAD_BYTES: usize = 96;
 #[derive(Debug)]
 pub(crate) struct Tracking {
     clients: BTreeMap<Handle, TrackingClient>,
-    /// The places of the same clients, by client id.
+    /// The handles of the same clients, by client id.
     handles: BTreeMap<u64, Handle>,
     /// The ids of connected clients that have ended their tracking. As in Redis, the table keeps their keys.
     /// So a client can end tracking and start it again with other options.

@@ -315,7 +315,7 @@ fn a_client_learns_that_its_messages_are_lost() {
     fixture.check_as(client, &format!("CLIENT TRACKING ON REDIRECT {id}"), "+OK");
     fixture.run_as(client, "GET k");
     fixture.run(&format!("CLIENT KILL ID {id}"));
-    // Another client takes the place in the table of connections.
+    // Another client takes the index in the table of connections.
     let other = fixture.connect();
     assert_eq!(other, listener);
     fixture.run_as(other, "HELLO 3");

@@ -64,7 +64,7 @@ struct Entry {
     /// The number of keys in the file, and its time.
     saved_keys: u64,
     saved_unix_s: u64,
-    tag: u64,
+    fingerprint: u64,
 }
 
 impl LossList {
@@ -97,7 +97,7 @@ impl LossList {
                     progress: Progress::Open,
                     saved_keys: 0,
                     saved_unix_s,
-                    tag: 0,
+                    fingerprint: 0,
                 });
             }
         }
@@ -201,10 +201,10 @@ impl LossList {
         }
     }
 
-    /// The newest file, if it has the data with this tag.
-    pub(super) fn find_file(&mut self, below: &mut Below<'_>, tag: u64) -> Option<(LossId, String)> {
+    /// The newest file, if it has the data with this fingerprint.
+    pub(super) fn find_file(&mut self, below: &mut Below<'_>, fingerprint: u64) -> Option<(LossId, String)> {
         let entry = self.entries(below).iter().rfind(|entry| entry.class != Class::Elsewhere)?;
-        (entry.tag == tag).then_some((entry.loss.id, entry.file()?.to_owned()))
+        (entry.fingerprint == fingerprint).then_some((entry.loss.id, entry.file()?.to_owned()))
     }
 
     /// Gives a complete file its name, and records the loss. Returns its ID and that name.
@@ -218,7 +218,7 @@ impl LossList {
         file: &NewFile,
     ) -> Result<(LossId, String), String> {
         self.give_up_surplus(below);
-        let id = LossId::new(crc64(format!("{} {}", data.tag, below.now.unix_us).as_bytes()));
+        let id = LossId::new(crc64(format!("{} {}", data.fingerprint, below.now.unix_us).as_bytes()));
         let key_list = key_list_name(below, id);
         below.host.configuration().write(&key_list, &data.head.encode())?;
         let name = if data.class == Class::Writes {
@@ -242,7 +242,7 @@ impl LossList {
             progress: if data.risk == Risk::None { Progress::Resolved } else { Progress::Open },
             saved_keys: file.keys,
             saved_unix_s: below.now.unix_s(),
-            tag: data.tag,
+            fingerprint: data.fingerprint,
         };
         self.entries.get_or_insert_default().push(entry);
         self.has_grown = true;
@@ -395,18 +395,19 @@ impl Entry {
     }
 
     fn lines(&self) -> String {
-        let Self { loss, class, progress, saved_keys, saved_unix_s, tag } = self;
+        let Self { loss, class, progress, saved_keys, saved_unix_s, fingerprint } = self;
         let class = Class::WORDS.iter().find(|(known, _)| known == class).map_or("", |(_, word)| word);
         let state = progress.word();
-        let old = self
-            .numbered_file()
-            .map(|name| format!("{name}\t{saved_keys}\t{saved_unix_s}\t{tag}\t{}\n", loss.plain_reason()));
+        let old = self.numbered_file().map(|name| {
+            format!("{name}\t{saved_keys}\t{saved_unix_s}\t{fingerprint}\t{}\n", loss.plain_reason())
+        });
         let old = old.unwrap_or_default();
-        format!("{old}{LINE_MARK}\t{class}\t{state}\t{saved_keys}\t{saved_unix_s}\t{tag}\t{loss}\n")
+        format!("{old}{LINE_MARK}\t{class}\t{state}\t{saved_keys}\t{saved_unix_s}\t{fingerprint}\t{loss}\n")
     }
 
     fn parse(line: &str) -> Option<Self> {
-        let [LINE_MARK, class, state, keys, unix_s, tag, loss] = Vec::from_iter(line.splitn(7, '\t'))[..]
+        let [LINE_MARK, class, state, keys, unix_s, fingerprint, loss] =
+            Vec::from_iter(line.splitn(7, '\t'))[..]
         else {
             return None;
         };
@@ -416,13 +417,15 @@ impl Entry {
             progress: Progress::parse(state.as_bytes())?,
             saved_keys: keys.parse().ok()?,
             saved_unix_s: unix_s.parse().ok()?,
-            tag: tag.parse().ok()?,
+            fingerprint: fingerprint.parse().ok()?,
         })
     }
 
     /// Parses a line of release 0.4, which does not know the affected keys.
     fn parse_old(line: &str) -> Option<Self> {
-        let [name, keys, unix_s, tag, reason] = Vec::from_iter(line.splitn(5, '\t'))[..] else { return None };
+        let [name, keys, unix_s, fingerprint, reason] = Vec::from_iter(line.splitn(5, '\t'))[..] else {
+            return None;
+        };
         let saved_keys = keys.parse().ok()?;
         let saved_unix_s = unix_s.parse().ok()?;
         let loss = Loss {
@@ -435,7 +438,14 @@ impl Entry {
             reason: reason.to_owned(),
         };
         let progress = if reason.starts_with(OLD_PRECAUTION) { Progress::Resolved } else { Progress::Open };
-        Some(Self { loss, class: Class::Counted, progress, saved_keys, saved_unix_s, tag: tag.parse().ok()? })
+        Some(Self {
+            loss,
+            class: Class::Counted,
+            progress,
+            saved_keys,
+            saved_unix_s,
+            fingerprint: fingerprint.parse().ok()?,
+        })
     }
 }
 

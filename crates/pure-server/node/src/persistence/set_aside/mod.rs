@@ -47,7 +47,7 @@ pub(crate) struct SetAside {
 #[derive(Debug)]
 pub(crate) struct Endangered {
     /// Identifies the data, so that a repeated request adds no second file.
-    pub tag: u64,
+    pub fingerprint: u64,
     pub selection: Selection,
     pub class: Class,
     pub risk: Risk,
@@ -76,7 +76,7 @@ pub(crate) enum Risk {
 
 #[derive(Debug)]
 pub(crate) enum Saving {
-    /// No job has this tag, so the caller must send a request.
+    /// No job has this fingerprint, so the caller must send a request.
     Unrequested,
     Running,
     Saved(Saved),
@@ -110,8 +110,8 @@ enum Stage {
     },
 }
 
-/// A tag for the present dataset.
-pub(crate) fn dataset_tag(base: &Base) -> u64 {
+/// A fingerprint for the present dataset.
+pub(crate) fn dataset_fingerprint(base: &Base) -> u64 {
     let stream = base.stream();
     crc64(format!("{} {} {}", stream.id(), stream.offset(), base.dataset().change_count()).as_bytes())
 }
@@ -140,26 +140,29 @@ impl SetAside {
         }
     }
 
-    /// Whether the data with this tag have a request or a file.
-    pub fn knows(&mut self, below: &mut Below<'_>, tag: u64) -> bool {
-        self.job.as_ref().is_some_and(|job| job.data.tag == tag) || self.list.find_file(below, tag).is_some()
+    /// Whether the data with this fingerprint have a request or a file.
+    pub fn knows(&mut self, below: &mut Below<'_>, fingerprint: u64) -> bool {
+        self.job.as_ref().is_some_and(|job| job.data.fingerprint == fingerprint)
+            || self.list.find_file(below, fingerprint).is_some()
     }
 
-    /// Whether the data with this tag are being saved.
-    pub fn is_saving(&self, tag: u64) -> bool {
-        self.job.as_ref().is_some_and(|job| job.data.tag == tag && !matches!(job.stage, Stage::Ended { .. }))
+    /// Whether the data with this fingerprint are being saved.
+    pub fn is_saving(&self, fingerprint: u64) -> bool {
+        self.job.as_ref().is_some_and(|job| {
+            job.data.fingerprint == fingerprint && !matches!(job.stage, Stage::Ended { .. })
+        })
     }
 
-    /// Returns the state of the data with this tag. If their file is complete, it records the loss.
-    pub fn poll(&mut self, below: &mut Below<'_>, tag: u64) -> Saving {
-        if let Some((id, name)) = self.list.find_file(below, tag) {
+    /// Returns the state of the data with this fingerprint. If their file is complete, it records the loss.
+    pub fn poll(&mut self, below: &mut Below<'_>, fingerprint: u64) -> Saving {
+        if let Some((id, name)) = self.list.find_file(below, fingerprint) {
             return Saving::Saved(Saved { permit: Permit::saved(), id, name });
         }
-        if self.is_saving(tag) {
+        if self.is_saving(fingerprint) {
             return Saving::Running;
         }
         let Some(Job { data, keys, stage: Stage::Ended { result, .. } }) =
-            self.job.take_if(|job| job.data.tag == tag)
+            self.job.take_if(|job| job.data.fingerprint == fingerprint)
         else {
             return Saving::Unrequested;
         };

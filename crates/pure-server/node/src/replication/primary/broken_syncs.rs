@@ -19,8 +19,8 @@ pub(crate) struct BrokenSyncs(BTreeMap<(String, u16), (Monotonic, Trouble)>);
 impl BrokenSyncs {
     pub(super) fn record(&mut self, now: Monotonic, host: &str, port: u16, is_over_limit: bool) {
         self.0.retain(|_, (at, _)| now.ms_since(*at) < REMEMBERED_MS);
-        let place = (host.to_owned(), port);
-        if self.0.len() < REPLICAS_MAX || self.0.contains_key(&place) {
+        let address = (host.to_owned(), port);
+        if self.0.len() < REPLICAS_MAX || self.0.contains_key(&address) {
             let trouble = if is_over_limit {
                 Trouble::new(
                     TroubleKind::OutputLimit,
@@ -32,7 +32,7 @@ impl BrokenSyncs {
                     "the connection has ended before it had loaded the data",
                 )
             };
-            self.0.insert(place, (now, trouble));
+            self.0.insert(address, (now, trouble));
         }
     }
 

@@ -162,8 +162,8 @@ impl FullSyncs {
         } else {
             SnapshotTarget::File
         };
-        let place = if target == SnapshotTarget::Stream { "replicas sockets" } else { "disk" };
-        below.notice(&format!("Starting BGSAVE for SYNC with target: {place}"));
+        let medium = if target == SnapshotTarget::Stream { "replicas sockets" } else { "disk" };
+        below.notice(&format!("Starting BGSAVE for SYNC with target: {medium}"));
         if let Err(reason) = persistence.saves.begin(below, &persistence.aof, target, version) {
             below.warn(&format!("BGSAVE for replication failed: {reason}"));
             for handle in waiting {

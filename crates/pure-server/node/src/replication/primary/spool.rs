@@ -13,7 +13,7 @@
 
 use super::replicas::ReplicaTable;
 use crate::base::{Base, Below};
-use crate::host::SpoolOrder;
+use crate::host::SpoolRequest;
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
@@ -71,7 +71,7 @@ impl StreamSpool {
     /// The memory of the pieces on their way.
     pub fn memory_bytes(&self) -> u64 {
         let operations = self.file.iter().flat_map(|file| &file.operations);
-        operations.map(|order| shoal_protocol::block_bytes(order.count as usize) as u64).sum()
+        operations.map(|operation| shoal_protocol::block_bytes(operation.count as usize) as u64).sum()
     }
 
     /// The first offset from this one on that is not in the file.
@@ -107,11 +107,13 @@ impl StreamSpool {
         if file.first > file.ordered {
             return self.close(below);
         }
-        while let Some(order) = file.next_read(below, replicas) {
-            let read =
-                SpoolOrder::Read { position: file.position_of(order.offset), count: order.count as usize };
-            below.host.spool().order(read);
-            file.operations.push_back(order);
+        while let Some(operation) = file.next_read(below, replicas) {
+            let read = SpoolRequest::Read {
+                position: file.position_of(operation.offset),
+                count: operation.count as usize,
+            };
+            below.host.spool().submit(read);
+            file.operations.push_back(operation);
         }
         if is_allowed {
             file.write(below, until);
@@ -158,7 +160,7 @@ impl File {
     fn write(&mut self, below: &mut Below<'_>, until: u64) {
         let until = until.min(self.first.saturating_add(self.capacity_bytes));
         while !self.has_failed
-            && self.operations.iter().filter(|order| order.reader.is_none()).count() < WRITES_MAX
+            && self.operations.iter().filter(|operation| operation.reader.is_none()).count() < WRITES_MAX
         {
             let offset = self.ordered;
             let count = self.piece_at(self.ordered, until);
@@ -175,7 +177,7 @@ impl File {
             if bytes.len() as u64 != count {
                 return;
             }
-            below.host.spool().order(SpoolOrder::Write { position: self.position_of(offset), bytes });
+            below.host.spool().submit(SpoolRequest::Write { position: self.position_of(offset), bytes });
             self.operations.push_back(SpoolOperation { reader: None, offset, count });
             self.ordered += count;
         }
@@ -188,7 +190,7 @@ impl File {
             let offset = replicas.stream_position(handle).filter(is_in_file)?;
             let session = base.session(handle).filter(|session| session.close == Close::No)?;
             let is_ready = session.output.len() as u64 <= 2 * self.piece_bytes
-                && self.operations.iter().all(|order| order.reader != Some(handle));
+                && self.operations.iter().all(|operation| operation.reader != Some(handle));
             is_ready.then(|| SpoolOperation {
                 reader: Some(handle),
                 offset,

@@ -416,13 +416,13 @@ impl Quorum {
         if let Some(offset) = self.own.as_mut().and_then(Own::take_relied_on) {
             wiring.guard.record_vouched(offset);
         }
-        let (link_at, grant_at) = match (&self.role, &self.own) {
+        let (link_at, lease_at) = match (&self.role, &self.own) {
             (Role::Follower(following), Some(own)) => (following.link.due_at(), own.voter.granted_until()),
             (Role::Candidate(_), Some(own)) => (None, own.voter.granted_until()),
             (Role::Leader(leading), _) => (leading.due_at(), None),
             _ => (None, None),
         };
-        let times = [link_at, grant_at, self.peers.next_beat_at()];
+        let times = [link_at, lease_at, self.peers.next_beat_at()];
         self.wake_at = times.into_iter().flatten().filter(|at| *at > below.now.monotonic).min();
     }
 

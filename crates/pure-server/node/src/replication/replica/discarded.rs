@@ -62,11 +62,11 @@ impl Tail {
                 ));
             }
             all.extend_from_slice(bytes);
-            let place = match below.host.configuration().write(FILE_NAME, &all) {
+            let location = match below.host.configuration().write(FILE_NAME, &all) {
                 Ok(()) => format!("They are in the file {FILE_NAME}"),
                 Err(reason) => format!("They cannot be saved: {reason}"),
             };
-            below.warn(&format!("This node discards {saved} writes that the new primary lacks. {place}."));
+            below.warn(&format!("This node discards {saved} writes that the new primary lacks. {location}."));
         }
         if *skipped > 0 || *missing_bytes > 0 {
             below.warn(&format!(

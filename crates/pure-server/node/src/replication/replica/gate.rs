@@ -11,7 +11,7 @@ use super::install::cancel_snapshot_for_load;
 use super::snapshot_receive::NewData;
 use crate::base::Below;
 use crate::persistence::{
-    Class, ComparisonPlan, Endangered, Persistence, Risk, Saving, Selection, dataset_tag,
+    Class, ComparisonPlan, Endangered, Persistence, Risk, Saving, Selection, dataset_fingerprint,
 };
 use shoal_loss::KeyListHead;
 use shoal_protocol::SlotRanges;
@@ -32,13 +32,13 @@ pub(crate) struct Keeper<'a> {
 #[derive(Debug)]
 pub(super) enum Passage {
     Waiting(Box<Waiting>),
-    Granted(Clearance),
+    Cleared(Clearance),
 }
 
 /// The dataset is being saved.
 #[derive(Debug)]
 pub(super) struct Waiting {
-    tag: u64,
+    fingerprint: u64,
     reason: String,
     risk: Risk,
     /// The permit if the save fails.
@@ -76,14 +76,14 @@ impl Keeper<'_> {
             self.persistence.set_aside.list.record_other_dataset(below);
         }
         if let Some(permit) = Permit::if_empty(usize::from(!below.dataset().is_empty())) {
-            return Passage::Granted(Clearance { permit, comparison: None });
+            return Passage::Cleared(Clearance { permit, comparison: None });
         }
         let mut assessment = Assessment::of(below, self.guard, &new);
         let is_doubted = !self.guard.is_trusted() || assessment.is_vital;
         let is_own_tail = (below.stream().has_own_tail() || below.is_durable()) && is_doubted;
         if is_own_tail
             && let Some(tail) = &assessment.tail
-            && self.guard.record_saved_tail(dataset_tag(below))
+            && self.guard.record_saved_tail(dataset_fingerprint(below))
         {
             tail.save(below);
         }
@@ -93,7 +93,7 @@ impl Keeper<'_> {
         let is_given_up = below.config().set_aside_files_max == 0;
         let (risk, fallback) = match assessment.take_permit(below, self.guard) {
             Some(permit) if !is_suspicious || is_given_up => {
-                return Passage::Granted(Clearance { permit, comparison: None });
+                return Passage::Cleared(Clearance { permit, comparison: None });
             }
             Some(permit) => (Risk::None, Some(permit)),
             None => (assessment.risk(below), assessment.fallback(below, self.guard)),
@@ -106,13 +106,23 @@ impl Keeper<'_> {
         let needs_only_tail = is_own_tail && !is_suspicious && !assessment.is_vital;
         let can_be_given_up = !assessment.is_vital;
         let (data, comparison) = assessment.into_request(below, new, risk, needs_only_tail, reason.clone());
-        let tag = data.tag;
-        if matches!(self.persistence.set_aside.poll(below, tag), Saving::Unrequested | Saving::Failed(_)) {
+        let fingerprint = data.fingerprint;
+        if matches!(
+            self.persistence.set_aside.poll(below, fingerprint),
+            Saving::Unrequested | Saving::Failed(_)
+        ) {
             self.persistence.set_aside.cancel(below);
             cancel_snapshot_for_load(below);
             self.persistence.set_aside.request(below, data);
         }
-        Passage::Waiting(Box::new(Waiting { tag, reason, risk, fallback, can_be_given_up, comparison }))
+        Passage::Waiting(Box::new(Waiting {
+            fingerprint,
+            reason,
+            risk,
+            fallback,
+            can_be_given_up,
+            comparison,
+        }))
     }
 
     /// Continues to wait for the file.
@@ -120,7 +130,7 @@ impl Keeper<'_> {
     /// # Errors
     /// The dataset cannot be saved, so it must stay.
     pub(super) fn review(&mut self, below: &mut Below<'_>, waiting: Box<Waiting>) -> Result<Passage, String> {
-        let error = match self.persistence.set_aside.poll(below, waiting.tag) {
+        let error = match self.persistence.set_aside.poll(below, waiting.fingerprint) {
             Saving::Running => return Ok(Passage::Waiting(waiting)),
             Saving::Saved(saved) => {
                 let advice = if waiting.risk == Risk::None {
@@ -133,12 +143,12 @@ impl Keeper<'_> {
                 if comparison.is_some() {
                     self.persistence.set_aside.expect_comparison(saved.id);
                 }
-                return Ok(Passage::Granted(Clearance { permit: saved.permit, comparison }));
+                return Ok(Passage::Cleared(Clearance { permit: saved.permit, comparison }));
             }
             Saving::Failed(error) => error,
             Saving::Unrequested => "other data are being set aside".to_owned(),
         };
-        let Waiting { tag, reason, risk, fallback, can_be_given_up, .. } = *waiting;
+        let Waiting { fingerprint, reason, risk, fallback, can_be_given_up, .. } = *waiting;
         let Some(permit) = fallback else {
             let remedy = if can_be_given_up { ". 'set-aside-files 0' gives them up" } else { "" };
             return Err(format!("{reason} They stay until they can be saved: {error}{remedy}"));
@@ -148,7 +158,7 @@ impl Keeper<'_> {
         // A replica that has neither persistence nor a usable disk counts as a cache.
         if risk != Risk::None && below.config().has_persistence() {
             let loss = Loss {
-                id: LossId::new(tag),
+                id: LossId::new(fingerprint),
                 since_unix_s: below.now.unix_s(),
                 is_certain: risk == Risk::Certain,
                 keys: below.keys().len() as u64,
@@ -158,7 +168,7 @@ impl Keeper<'_> {
             };
             self.persistence.set_aside.list.report(below, loss);
         }
-        Ok(Passage::Granted(Clearance { permit, comparison: None }))
+        Ok(Passage::Cleared(Clearance { permit, comparison: None }))
     }
 }
 
@@ -267,7 +277,15 @@ impl Assessment {
         let may_have_flush = lost_writes.is_none() && has_lost_most_keys(new.keys, below.keys().len() as u64);
         let plan =
             ComparisonPlan { head: head.clone(), lost_writes, later_writes, has_definitions, may_have_flush };
-        let data = Endangered { tag: dataset_tag(below), selection, class, risk, since_unix_s, head, reason };
+        let data = Endangered {
+            fingerprint: dataset_fingerprint(below),
+            selection,
+            class,
+            risk,
+            since_unix_s,
+            head,
+            reason,
+        };
         (data, is_comparable.then_some(plan))
     }
 }

@@ -75,7 +75,7 @@ pub(crate) struct Guard {
     objection: Option<Objection>,
     /// The first offset that differs between this replica and the server of the present attempt.
     common_end: Option<u64>,
-    /// The tag of the dataset whose last writes are in the file of discarded writes.
+    /// The fingerprint of the dataset whose last writes are in the file of discarded writes.
     saved_tail: Option<u64>,
     /// That server is the elected leader of this node's durable shard.
     is_trusted: bool,
@@ -156,9 +156,9 @@ impl Guard {
         self.released_for = Some((node, release));
     }
 
-    /// Returns false if the file of discarded writes has those of the dataset with this tag already.
-    pub fn record_saved_tail(&mut self, tag: u64) -> bool {
-        self.saved_tail.replace(tag) != Some(tag)
+    /// Returns false if the file of discarded writes has those of the dataset with this fingerprint already.
+    pub fn record_saved_tail(&mut self, fingerprint: u64) -> bool {
+        self.saved_tail.replace(fingerprint) != Some(fingerprint)
     }
 
     pub fn is_trusted(&self) -> bool {

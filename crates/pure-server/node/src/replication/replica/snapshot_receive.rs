@@ -144,15 +144,15 @@ impl SnapshotReceiver {
         framing: Framing,
     ) -> Result<Self, String> {
         let kind = kind_of(below, origin);
-        let place = if kind.is_some() { "parser" } else { "disk" };
+        let medium = if kind.is_some() { "parser" } else { "disk" };
         let (total_bytes, text) = match framing {
             Framing::Mark(_) => (
                 None,
-                format!("MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to {place}"),
+                format!("MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to {medium}"),
             ),
             Framing::Length(length) => {
                 let text =
-                    format!("MASTER <-> REPLICA sync: receiving {length} bytes from master to {place}");
+                    format!("MASTER <-> REPLICA sync: receiving {length} bytes from master to {medium}");
                 (Some(length), text)
             }
         };
@@ -224,12 +224,12 @@ impl SnapshotReceiver {
         if let Passage::Waiting(waiting) = passage {
             passage = keeper.review(below, waiting)?;
         }
-        Ok(matches!(self.passage.insert(passage), Passage::Granted(_)))
+        Ok(matches!(self.passage.insert(passage), Passage::Cleared(_)))
     }
 
     /// The result of [`SnapshotReceiver::pass_gate`].
     pub(super) fn permit(&self) -> Option<&Permit> {
-        if let Some(Passage::Granted(clearance)) = &self.passage { Some(&clearance.permit) } else { None }
+        if let Some(Passage::Cleared(clearance)) = &self.passage { Some(&clearance.permit) } else { None }
     }
 
     pub fn loaded_bytes(&self) -> u64 {
@@ -357,7 +357,7 @@ impl SnapshotReceiver {
     /// Returns a text for the log if the dataset is not complete.
     pub(super) fn finish(self) -> Result<Loaded, String> {
         match (self.sink, self.passage) {
-            (Sink::Beside(loading) | Sink::FromFile(loading, _), Some(Passage::Granted(clearance))) => {
+            (Sink::Beside(loading) | Sink::FromFile(loading, _), Some(Passage::Cleared(clearance))) => {
                 loading.finish(clearance).map_err(failed_from_socket)
             }
             _ => Err("The snapshot has not been loaded.".to_owned()),

@@ -47,8 +47,8 @@ fn loading_affects_clients_as_configured() {
         net.check_at_once(1, "GET mine", answer);
         let by_file = net.node(1).host.received_snapshot.writing.is_some();
         assert_eq!(by_file, has_data && mode != "swapdb", "{mode} {has_data}");
-        let place = if by_file { "disk" } else { "parser" };
-        assert!(net.node(1).host.has_logged(&format!("with EOF to {place}")), "{mode} {has_data}");
+        let medium = if by_file { "disk" } else { "parser" };
+        assert!(net.node(1).host.has_logged(&format!("with EOF to {medium}")), "{mode} {has_data}");
         net.largest_piece = 30_000;
         net.pass_s(3);
         assert_equal(&mut net, 0, 1);

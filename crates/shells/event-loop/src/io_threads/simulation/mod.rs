@@ -84,10 +84,10 @@ impl World {
         let workers = Workers::default();
         let hired = Rc::clone(&workers);
         let spawn = move |_, worker| {
-            let place = Rc::new(RefCell::new(Some(worker)));
-            hired.borrow_mut().push(Rc::clone(&place));
+            let entry = Rc::new(RefCell::new(Some(worker)));
+            hired.borrow_mut().push(Rc::clone(&entry));
             let finish: Finish = Box::new(move || {
-                if let Some(worker) = place.take() {
+                if let Some(worker) = entry.take() {
                     worker.run();
                 }
             });

@@ -1,5 +1,4 @@
 //! Finds out whether a forwarded blocking command really blocks, while further requests of its client wait.
-//! Such a check is called a *look*.
 //!
 //! If a client closes its connection, its blocked command ends and the requests behind it are dropped.
 //! But if the command finds data at once, all these requests must run.
@@ -32,8 +31,8 @@ pub(super) struct BlockingChecks(VecDeque<(Monotonic, Handle, Stage)>);
 impl BlockingChecks {
     /// Must follow the deferral of a request.
     pub fn allow(&mut self, now: Monotonic, upstream: &mut Upstream, client: Handle) {
-        if let Some(look @ FirstAttempt::Unknown) = upstream.client_mut(client).look() {
-            self.begin_stage(now, client, look, Stage::Sent);
+        if let Some(first_attempt @ FirstAttempt::Unknown) = upstream.client_mut(client).first_attempt() {
+            self.begin_stage(now, client, first_attempt, Stage::Sent);
         }
     }
 
@@ -50,7 +49,11 @@ impl BlockingChecks {
     ) {
         let now = below.now.monotonic;
         while let Some((at, client, stage)) = self.0.pop_front_if(|(at, ..)| *at <= now) {
-            if upstream.client_mut(client).look().is_none_or(|look| *look != FirstAttempt::RunningUntil(at)) {
+            if upstream
+                .client_mut(client)
+                .first_attempt()
+                .is_none_or(|first_attempt| *first_attempt != FirstAttempt::RunningUntil(at))
+            {
                 continue;
             }
             let next = match stage {
@@ -64,27 +67,35 @@ impl BlockingChecks {
             };
             upstream
                 .client_mut(client)
-                .look()
+                .first_attempt()
                 .into_iter()
-                .for_each(|look| self.begin_stage(now, client, look, next));
+                .for_each(|first_attempt| self.begin_stage(now, client, first_attempt, next));
         }
     }
 
-    fn begin_stage(&mut self, now: Monotonic, client: Handle, look: &mut FirstAttempt, stage: Stage) {
-        *look = FirstAttempt::RunningUntil(now.plus_ms(STAGE_MS));
+    fn begin_stage(
+        &mut self,
+        now: Monotonic,
+        client: Handle,
+        first_attempt: &mut FirstAttempt,
+        stage: Stage,
+    ) {
+        *first_attempt = FirstAttempt::RunningUntil(now.plus_ms(STAGE_MS));
         self.0.push_back((now.plus_ms(STAGE_MS), client, stage));
     }
 }
 
-/// Ends the look of a client if it has this state. The connection is then closed if the client has left.
+/// Ends the check of a client if it has this state. The connection is then closed if the client has left.
 pub(super) fn end(
     below: &mut Below<'_, impl Base + ?Sized>,
     upstream: &mut Upstream,
     client: Handle,
     state: FirstAttempt,
 ) {
-    if let Some(look) = upstream.client_mut(client).look().filter(|look| **look == state) {
-        *look = FirstAttempt::Ended;
+    if let Some(first_attempt) =
+        upstream.client_mut(client).first_attempt().filter(|first_attempt| **first_attempt == state)
+    {
+        *first_attempt = FirstAttempt::Ended;
         below.ask(Action::Resume(client));
     }
 }

@@ -18,11 +18,11 @@ use shoal_replication::{Lineage, LineageRecord};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The maximum number of handovers that wait for their slots. The oldest one is dropped.
+/// The maximum number of lineages that wait for their slots. The oldest one is dropped.
 const EARLY_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-pub(super) struct Handovers {
+pub(super) struct SlotLineages {
     /// The slots whose import key by key this primary has seen from its beginning.
     /// A restart can have lost keys of the others.
     whole_imports: SlotRanges,
@@ -32,7 +32,7 @@ pub(super) struct Handovers {
     early: VecDeque<Lineage>,
 }
 
-impl Handovers {
+impl SlotLineages {
     /// Must run before the migrations see the new view, because they end their jobs then.
     pub fn see_view(
         &mut self,
@@ -59,21 +59,21 @@ impl Handovers {
         };
         self.whole_imports = view.importing.keys().copied().filter(is_whole).collect();
         let is_arriving = |slot| self.whole_imports.contains(slot) || migrations.imports.contains(slot);
-        self.early.retain(|handover| handover.slots().iter().any(is_arriving));
+        self.early.retain(|lineage| lineage.slots().iter().any(is_arriving));
     }
 
     /// Takes the message of a former owner.
     pub fn receive(&mut self, below: &mut Below<'_>, migrations: &Migrations, bytes: &[u8]) {
-        let Some(LineageRecord::Inherited(handover)) = LineageRecord::parse(bytes) else { return };
-        self.inherit(below, &handover);
+        let Some(LineageRecord::Inherited(lineage)) = LineageRecord::parse(bytes) else { return };
+        self.inherit(below, &lineage);
         let is_arriving =
             |slot: &u16| self.whole_imports.contains(*slot) || migrations.imports.contains(*slot);
-        let arriving: SlotRanges = handover.slots().iter().filter(is_arriving).collect();
+        let arriving: SlotRanges = lineage.slots().iter().filter(is_arriving).collect();
         if !arriving.is_empty() {
             if self.early.len() == EARLY_MAX {
                 self.early.pop_front();
             }
-            self.early.push_back(handover.of_slots(&arriving));
+            self.early.push_back(lineage.of_slots(&arriving));
         }
     }
 
@@ -102,23 +102,23 @@ impl Handovers {
         }
         if !imported.is_empty() {
             record(below, &LineageRecord::Imported { offset, slots: imported });
-            for handover in self.early.clone() {
-                self.inherit(below, &handover);
+            for lineage in self.early.clone() {
+                self.inherit(below, &lineage);
             }
         }
     }
 
-    fn inherit(&mut self, below: &mut Below<'_>, handover: &Lineage) {
-        let slots = handover.slots().intersection(&self.awaited);
+    fn inherit(&mut self, below: &mut Below<'_>, lineage: &Lineage) {
+        let slots = lineage.slots().intersection(&self.awaited);
         if !slots.is_empty() && !below.is_replica() {
             self.awaited = self.awaited.minus(&slots);
-            record(below, &LineageRecord::Inherited(handover.of_slots(&slots)));
+            record(below, &LineageRecord::Inherited(lineage.of_slots(&slots)));
         }
     }
 }
 
 /// Sends the lineage of the slots that have left after a migration.
-/// Slots that were only taken away have no handover.
+/// Slots that were only taken away pass no lineage on.
 fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
     let mut slots_by_owner = BTreeMap::<NodeId, SlotRanges>::new();
     for slot in own_slots(old).minus(&own_slots(view)).iter() {
@@ -129,8 +129,8 @@ fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, 
         }
     }
     for (to, slots) in slots_by_owner {
-        let handover = LineageRecord::Inherited(below.stream().recorded_lineage().of_slots(&slots));
-        below.notify(NodeMessage::Handover { to, bytes: handover.to_string().as_bytes().into() });
+        let lineage = LineageRecord::Inherited(below.stream().recorded_lineage().of_slots(&slots));
+        below.notify(NodeMessage::Handover { to, bytes: lineage.to_string().as_bytes().into() });
     }
 }
 

@@ -1,4 +1,4 @@
-//! Ends the waiting of clients that lose a right. Their servers know only the user of the connection.
+//! Ends the waiting of clients that lose a permission. Their servers know only the user of the connection.
 
 use crate::expected::{Expected, Task};
 use crate::replies::Answer;
@@ -30,7 +30,7 @@ fn find_denial(state: &State, core: &mut ClientCore, now: Now, client: Handle) -
     let request = wait.request();
     let command = core.names.find(&request).ok()?;
     let session = core.clients.take(client)?;
-    let checked = core.check_rights(now, &session, command, &request);
+    let checked = core.check_permissions(now, &session, command, &request);
     core.clients.put_back(client, session);
     checked.err()
 }
