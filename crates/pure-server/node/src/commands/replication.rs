@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::node::Parts;
 use crate::replication::{
-    AofWait, FailoverOptions, NEVER_CONFIRMED, NO_AOF, Reason, Replica, Wait, WithoutKeys,
+    AofWait, FailoverOptions, FollowOutcome, NEVER_CONFIRMED, NO_AOF, Reason, Replica, Wait, WithoutKeys,
 };
 use shoal_cluster::ClusterView;
 use shoal_cluster::view::RestartStage;
@@ -54,8 +54,8 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
     let address = std::str::from_utf8(address).map_err(|_| ErrorReply::new("ERR Invalid master address"))?;
     let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
     match replication.follow_by_user(below, address, port, &context.session.name) {
-        Some(true) => {}
-        Some(false) => {
+        FollowOutcome::Retried => {}
+        FollowOutcome::Unchanged => {
             below.notice(
 "REPLICAOF would result into synchronization with the master we are already connected with. No \
                  operation performed.",
@@ -63,7 +63,7 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
             context.reply().simple("OK Already connected to specified master");
             return Ok(());
         }
-        None => {
+        FollowOutcome::NewPrimary => {
             let client = describe(context, words);
             context.notice(&format!("REPLICAOF {address}:{port} enabled (user request from '{client}')"));
         }

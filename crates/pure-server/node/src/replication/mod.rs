@@ -61,6 +61,16 @@ pub(crate) enum Reason {
     Cluster,
 }
 
+/// The result of REPLICAOF with an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FollowOutcome {
+    NewPrimary,
+    /// The node connects to its present primary again, because the command has ended a refusal or a pause.
+    Retried,
+    /// The node already follows this primary.
+    Unchanged,
+}
+
 pub(crate) struct Replication {
     /// The replicas of this node.
     pub primary: Primary,
@@ -420,26 +430,27 @@ impl Replication {
     }
 
     /// Handles REPLICAOF with an address. `caller` is the name of the client.
-    /// Returns `None` for a new primary. For the present one, returns whether this ends a refusal or a pause.
     pub fn follow_by_user(
         &mut self,
         below: &mut Below<'_>,
         address: &str,
         port: u16,
         caller: &[u8],
-    ) -> Option<bool> {
+    ) -> FollowOutcome {
         let present = self
             .replica_link
             .as_mut()
             .filter(|replica_link| replica_link.is_at(address, port) && !self.quorum.is_fetching());
-        let is_retried = present.map(|replica_link| replica_link.confirm(below, &mut self.guard));
-        if is_retried.is_none() {
-            self.set_primary(below, address, port, Reason::User);
-        }
-        if is_retried != Some(false) {
-            self.guard.record_caller(below.now.monotonic, caller);
-        }
-        is_retried
+        let outcome = match present.map(|replica_link| replica_link.confirm(below, &mut self.guard)) {
+            Some(false) => return FollowOutcome::Unchanged,
+            Some(true) => FollowOutcome::Retried,
+            None => {
+                self.set_primary(below, address, port, Reason::User);
+                FollowOutcome::NewPrimary
+            }
+        };
+        self.guard.record_caller(below.now.monotonic, caller);
+        outcome
     }
 
     /// Becomes a primary. With `durability`, it serves after its election. Does nothing on a primary.
