@@ -13,7 +13,8 @@
 //! [*upstream*](shoal_upstream::Upstream) has the connections to the nodes, and a queue for each client,
 //! which puts the replies into the sequence of the requests. A request is *open* until it has its reply.
 //!
-//! [`Forwarding::send_plain`] is the fast path for requests such as GET and SET.
+//! [`Forwarding::send_plain`] is the fast path for requests such as GET and SET. The calls of `settle` handle
+//! the events that the relay has raised, such as the need for a new connection.
 
 use super::Forwarding;
 use super::older_nodes::{all_keep_order, has_older_nodes};
@@ -69,6 +70,7 @@ impl Forwarding {
         self.has_new_output = true;
         self.is_holding = arrival.is_holding;
         let placement = self.check_and_route(below, router, arrival);
+        // The request may have ended a transaction, and with it the watches at other shards.
         self.end_watch(client);
         self.settle(below);
         if self.limit_transaction(below, client) {
@@ -100,6 +102,7 @@ impl Forwarding {
         let status = match self.pipelining(below.base, &call, Some(slot), is_own) {
             Some(pipelining) if let Some(wait) = pipelining.wait() => self.defer(below, client, wait),
             Some(pipelining) if pipelining.is_collected() => self.collect(below.core(), &call, command, slot),
+            // This node may be able to run the request itself.
             _ if is_own => return None,
             _ => self.context(below.base.core_mut()).run_at(call, slot.into()),
         };
@@ -228,6 +231,7 @@ impl Forwarding {
         let is_read = command.flags.contains(Flags::READONLY);
         let call =
             Call { now, client, command: Some(command), is_read, route, request, restriction: &restriction };
+        // Such a script runs with the earlier ones of its client, so it does not wait for their replies.
         if self.joins_scripts(below.core(), &call, command) {
             self.add_to_scripts(below.core(), &call, command);
             below.stats_mut().forwarded_requests += 1;

@@ -53,7 +53,7 @@ impl Forwarding {
         };
         let has_open_requests = self.owes_replies(client);
         let has_withheld = base.session(client).is_some_and(|session| session.output.has_withheld());
-        // The last two facts are expensive, so they are only found where they matter.
+        // The last two facts take longer to find, so they are false where no rule needs them.
         Facts {
             way,
             relay_needs_replies,

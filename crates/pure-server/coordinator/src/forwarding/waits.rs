@@ -73,7 +73,7 @@ pub(super) struct Facts {
     /// See [`shoal_upstream::RelayContext::needs_all_replies`].
     pub relay_needs_replies: bool,
     pub has_open_requests: bool,
-    /// One of the open requests is on its way to another node, and does not only count subscribers there.
+    /// One of the open requests is on its way to another node. A PUBLISH that awaits its count is not.
     pub has_requests_out: bool,
     /// An earlier write at this node lacks its majority, or an earlier reply waits for Pub/Sub messages.
     pub has_unconfirmed_effects: bool,
