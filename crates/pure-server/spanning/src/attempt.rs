@@ -21,22 +21,18 @@
 //! The attempt does no input or output. Its caller repeats [`Attempt::proceed`], sends the results of
 //! [`Attempt::take_messages`], and passes the answers to [`Attempt::receive`].
 
-use crate::message::{Answer, Claim, Message, Need, SlotCommand, SpanId, Verb};
+use crate::failure::{CodedError, Failure};
+use crate::message::{Answer, LockRequest, Message, Need, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
-use shoal_protocol::{ErrorCode, ErrorReply, SlotRanges};
+use shoal_protocol::{ErrorReply, SlotRanges};
 use std::collections::VecDeque;
 
 /// A branch with more changes becomes the home, because a home writes them only once.
 const LARGE_BYTES: usize = 1024 * 1024;
-const UNSERVED: &[u8] = b"CLUSTERDOWN Hash slot not served";
+const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
 /// The error of an attempt that has lost a participant before its decision.
-pub const UNREACHABLE: &[u8] = b"CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
-/// An earlier release refuses the commands and values that it does not know.
-const UPGRADE_ADVICE: &[u8] = b". If a node runs an earlier release, upgrade it";
-const OLD_NODE: &[u8] =
-    b"CROSSSLOT Keys in request don't hash to the same slot, and one of their nodes runs Redis, \
-    Valkey or an older Shoal. Upgrade it, or give the keys the same hash tag";
+pub const UNREACHABLE: &str = "CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
 
 /// The ID of a node. All coordinators lock nodes in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,25 +47,6 @@ pub struct Call {
     pub slot: u16,
     pub may_write: bool,
     pub step: SlotCommand,
-}
-
-/// The end of an attempt without replies. The bytes are the text of an error.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Failure {
-    /// Nothing was applied, because another span had locked a slot for which this attempt did not wait.
-    Conflict,
-    /// Nothing was applied, because this peer has reserved one of the slots for a blocked client.
-    Reserved(Peer),
-    /// Nothing was applied, and a later attempt can succeed.
-    Temporary(Vec<u8>),
-    /// Nothing was applied, because a watched key has changed.
-    WatchBroken,
-    /// Nothing was applied.
-    Refused(Vec<u8>),
-    /// The home has not answered DECIDE, so the span may or may not be committed.
-    Unknown,
-    /// The span is committed, but a participant has not sent the replies of its queued commands.
-    RepliesLost,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -104,7 +81,7 @@ enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Awaited {
     Lock,
-    /// The indexes in `Attempt::replies` at which the replies belong. This file calls them *places*.
+    /// The indexes in `Attempt::replies` at which the replies belong.
     Run(Vec<usize>),
     Queue,
     Hold,
@@ -124,7 +101,7 @@ struct Branch {
     /// The size of its calls that can write, also of the unsent ones.
     write_bytes: usize,
     unsent: Unsent,
-    /// The places of the replies that follow with the commit.
+    /// The indexes of the replies that follow with the commit.
     queued: Vec<usize>,
     awaited: VecDeque<Awaited>,
 }
@@ -133,8 +110,8 @@ struct Branch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Unsent {
     steps: Vec<SlotCommand>,
-    /// The places of their replies.
-    places: Vec<usize>,
+    /// The indexes of their replies.
+    indexes: Vec<usize>,
     may_write: bool,
 }
 
@@ -166,7 +143,7 @@ impl Attempt {
     /// Creates an attempt that will lock these slots. Its first messages follow [`Attempt::proceed`].
     pub fn new(id: SpanId, owners: Owners<'_>, slots: &SlotRanges) -> Self {
         let by_peer = by_owner(owners, slots.iter());
-        let failure = by_peer.is_none().then(|| Failure::Temporary(UNSERVED.to_vec()));
+        let failure = by_peer.is_none().then(|| Failure::Temporary(CodedError::new(UNSERVED)));
         let branches = by_peer.into_iter().flatten().map(|(peer, slots)| Branch::new(peer, slots));
         Self {
             id,
@@ -199,26 +176,26 @@ impl Attempt {
     pub fn call(&mut self, owners: Owners<'_>, calls: Vec<Call>, is_last: bool) {
         self.has_all_calls = is_last;
         if calls.iter().map(|call| call.step.size_bytes()).sum::<usize>() > CHANGES_MAX_BYTES {
-            self.abort(Failure::Refused(ErrorReply::from(Refusal::TooLarge).as_bytes().to_vec()));
+            self.abort(Failure::Refused(ErrorReply::from(Refusal::TooLarge).into()));
         }
         let find =
             |branches: &[Branch], slot: u16| branches.iter().position(|branch| branch.slots.contains(slot));
-        let places = Vec::from_iter(calls.iter().map(|call| find(&self.branches, call.slot)));
-        let missing = calls.iter().zip(&places).filter(|(_, place)| place.is_none());
+        let known = Vec::from_iter(calls.iter().map(|call| find(&self.branches, call.slot)));
+        let missing = calls.iter().zip(&known).filter(|(_, branch)| branch.is_none());
         self.lock_on_the_way(owners, missing.map(|(call, _)| call.slot));
         let share = calls.len().div_ceil(self.branches.len().max(1));
         self.replies.reserve(calls.len());
-        for (call, place) in calls.into_iter().zip(places) {
-            if let Some(index) = place.or_else(|| find(&self.branches, call.slot)) {
+        for (call, branch) in calls.into_iter().zip(known) {
+            if let Some(index) = branch.or_else(|| find(&self.branches, call.slot)) {
                 let Branch { write_bytes, unsent, .. } = &mut self.branches[index];
                 if unsent.steps.is_empty() {
                     unsent.steps.reserve(2 * share);
-                    unsent.places.reserve(2 * share);
+                    unsent.indexes.reserve(2 * share);
                 }
                 *write_bytes += if call.may_write { call.step.size_bytes() } else { 0 };
                 unsent.may_write |= call.may_write;
                 unsent.steps.push(call.step);
-                unsent.places.push(self.replies.len());
+                unsent.indexes.push(self.replies.len());
                 self.replies.push(None);
             }
         }
@@ -231,7 +208,7 @@ impl Attempt {
     /// Adds slots without waiting for them. The attempt must be ready.
     fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
         let Some(missing) = by_owner(owners, slots) else {
-            return self.abort(Failure::Temporary(UNSERVED.to_vec()));
+            return self.abort(Failure::Temporary(CodedError::new(UNSERVED)));
         };
         for (peer, slots) in missing {
             let index = self.branches.iter().position(|branch| branch.peer == peer).unwrap_or_else(|| {
@@ -241,7 +218,11 @@ impl Attempt {
             self.branches[index].slots.add(&slots);
             if !matches!(self.phase, Phase::Ended(_)) {
                 self.branches[index].stage = Stage::Locked;
-                self.send(index, Verb::Lock(Claim { need: self.need, slots, waits: false }), Awaited::Lock);
+                self.send(
+                    index,
+                    Verb::Lock(LockRequest { need: self.need, slots, waits: false }),
+                    Awaited::Lock,
+                );
             }
         }
     }
@@ -315,12 +296,12 @@ impl Attempt {
             (Awaited::Lock | Awaited::Queue | Awaited::Hold, Answer::Done)
             | (Awaited::Prepare, Answer::Prepared) => {}
             (Awaited::Prepare, Answer::Released) => branch.stage = Stage::Ended,
-            (Awaited::Run(places), Answer::Replies(replies)) if places.len() == replies.len() => {
-                places.into_iter().zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+            (Awaited::Run(indexes), Answer::Replies(replies)) if indexes.len() == replies.len() => {
+                indexes.into_iter().zip(replies).for_each(|(index, reply)| self.replies[index] = Some(reply));
             }
             (Awaited::Commit, Answer::Replies(replies)) => {
-                let places = std::mem::take(&mut branch.queued).into_iter();
-                places.zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+                let indexes = std::mem::take(&mut branch.queued).into_iter();
+                indexes.zip(replies).for_each(|(index, reply)| self.replies[index] = Some(reply));
             }
             (Awaited::Commit, Answer::Done) if self.phase == Phase::Committing => {}
             (Awaited::Commit, _) if self.phase == Phase::Committing => self.is_incomplete = true,
@@ -346,7 +327,7 @@ impl Attempt {
             // The message that follows fails too.
             Phase::Deciding | Phase::Ended(_) => {}
             _ if branch.stage == Stage::Ended => {}
-            _ => self.abort(Failure::Temporary(UNREACHABLE.to_vec())),
+            _ => self.abort(Failure::Temporary(CodedError::new(UNREACHABLE))),
         }
     }
 
@@ -391,8 +372,8 @@ impl Attempt {
     /// Takes the replies for one of [`Attempt::unanswered_slots`], after [`Failure::RepliesLost`].
     pub fn add_late_replies(&mut self, slot: u16, replies: Vec<Vec<u8>>) {
         let branch = self.branches.iter_mut().find(|branch| branch.slots.contains(slot));
-        let places = branch.into_iter().flat_map(|branch| std::mem::take(&mut branch.queued));
-        places.zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+        let indexes = branch.into_iter().flat_map(|branch| std::mem::take(&mut branch.queued));
+        indexes.zip(replies).for_each(|(index, reply)| self.replies[index] = Some(reply));
         self.phase = Phase::Ended(self.replies.contains(&None).then_some(Failure::RepliesLost));
     }
 
@@ -442,9 +423,10 @@ impl Attempt {
     }
 
     fn lock(&mut self, index: usize) {
-        let claim = Claim { need: self.need, slots: self.branches[index].slots.clone(), waits: self.waits };
+        let lock =
+            LockRequest { need: self.need, slots: self.branches[index].slots.clone(), waits: self.waits };
         self.branches[index].stage = Stage::Locked;
-        self.send(index, Verb::Lock(claim), Awaited::Lock);
+        self.send(index, Verb::Lock(lock), Awaited::Lock);
         self.send_calls(index);
     }
 
@@ -454,7 +436,7 @@ impl Attempt {
 
     fn send_calls(&mut self, index: usize) {
         let branch = &mut self.branches[index];
-        let Unsent { steps, places, may_write } = std::mem::take(&mut branch.unsent);
+        let Unsent { steps, indexes, may_write } = std::mem::take(&mut branch.unsent);
         if steps.is_empty() {
             return;
         }
@@ -462,10 +444,10 @@ impl Attempt {
         branch.may_write |= may_write;
         branch.steps += steps.len();
         if is_queued {
-            branch.queued = places;
+            branch.queued = indexes;
             self.send(index, Verb::Queue(steps), Awaited::Queue);
         } else {
-            self.send(index, Verb::Run(steps), Awaited::Run(places));
+            self.send(index, Verb::Run(steps), Awaited::Run(indexes));
         }
     }
 
@@ -553,20 +535,6 @@ impl Branch {
             unsent: Unsent::default(),
             queued: Vec::new(),
             awaited: VecDeque::new(),
-        }
-    }
-}
-
-impl Failure {
-    /// The meaning of a participant's error.
-    pub fn of(peer: Peer, text: Vec<u8>) -> Self {
-        match ErrorCode::of(&text) {
-            ErrorCode::Locked => Self::Conflict,
-            ErrorCode::Reserved => Self::Reserved(peer),
-            ErrorCode::UnknownCommand => Self::Refused(OLD_NODE.to_vec()),
-            ErrorCode::NotInSpan => Self::Refused([&text, UPGRADE_ADVICE].concat()),
-            code if code.is_worth_waiting() => Self::Temporary(text),
-            _ => Self::Refused(text),
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::cluster::{Misroute, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
-use shoal_coordinator::{error_reply, selected_by};
+use shoal_coordinator::selected_by;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::error_code::is_outage;
 use shoal_protocol::{Command, CommandId, ErrorCode, ErrorReply, OwnedRequest, Request};
@@ -219,7 +219,7 @@ impl Node {
             }
         };
         if session.choices.keeps_order && matches!(source, Source::Connection) {
-            session.is_stopped |= Redirection::read(&error_reply(&error)).is_some();
+            session.is_stopped |= Redirection::of_error(error.as_bytes()).is_some();
             self.requests.leave_short_paths();
         }
         if matches!(source, Source::File) {
@@ -295,7 +295,7 @@ fn queue(
         transaction.has_write |= may_write(command, flags);
         transaction.any_flags.0 |= flags.0;
         transaction.common_flags.0 &= flags.0;
-        // Free places are not in the size of the client, so they would count as data and could cause
+        // Free entries are not in the size of the client, so they would count as data and could cause
         // evictions.
         if transaction.queue.len() == transaction.queue.capacity() {
             transaction
