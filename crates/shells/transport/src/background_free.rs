@@ -1,12 +1,11 @@
 //! Frees memory in a separate thread, so that the executor does not have to.
 //! The thread also returns unused pages to the system.
 
-use crate::process_stats;
+use shoal_process::allocator;
 use shoal_state_machine::Monotonic;
 use shoal_store::Garbage;
 use shoal_system::give_way;
 use shoal_system::processors::{Work, run_as};
-use shoal_process::allocator;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};

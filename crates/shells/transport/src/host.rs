@@ -14,7 +14,6 @@ use crate::snapshot_thread::SnapshotThread;
 use crate::spool_thread::SpoolThread;
 use crate::tier_disk::TierDisk;
 use mio::Registry;
-use shoal_process::allocator;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
 use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
@@ -23,6 +22,7 @@ use shoal_node::{
     Host, LinkBuffer, LogLevel, Pages, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest,
     SnapshotContext, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots, Spool,
 };
+use shoal_process::allocator;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
 use shoal_store::batch::Batch;

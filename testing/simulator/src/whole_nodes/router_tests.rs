@@ -93,7 +93,8 @@ impl Counter {
         caller.send(&mut cluster.network, node, lines);
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
         let mut receive = |cluster: &mut Cluster| caller.receive(&mut cluster.network, node).transpose();
-        let reply = lines.lines().map(|_| cluster.run_until(deadline_us, &mut receive)?.ok()).last().flatten();
+        let reply =
+            lines.lines().map(|_| cluster.run_until(deadline_us, &mut receive)?.ok()).last().flatten();
         if reply.is_none() {
             caller.close(&mut cluster.network, node);
         }
