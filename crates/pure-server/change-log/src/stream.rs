@@ -24,9 +24,10 @@
 use super::encoded;
 use super::marks::Marks;
 use shoal_formats::ReplicationPlace;
+use shoal_formats::rdb::LINEAGE_AUX;
 use shoal_replication::{Lineage, ReplicationId, Resume, Stream};
 use shoal_state_machine::Rng;
-use shoal_store::snapshot::{LINEAGE_AUX, Loaded};
+use shoal_store::snapshot::Loaded;
 use std::collections::VecDeque;
 use std::ops::Range;
 

@@ -10,7 +10,7 @@ use crate::losses::{self, PresentLoss};
 use crate::restore::stage::{self, Selection, Staged};
 use crate::{Storage, bridges, periods};
 use shoal_formats::mark::STEP_MS;
-use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_formats::rdb::{LINEAGE_AUX, RdbEvent, RdbReader};
 use shoal_loss::{KeyListHead, LaterSnapshot, Progress, Recovery, Snapshot, Tally, recover_from_snapshots};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
@@ -19,7 +19,6 @@ use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys, Lineage, LineageRecord, R
 use shoal_source::scratch::Scratch;
 use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_state_machine::record_situation;
-use shoal_store::snapshot::LINEAGE_AUX;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;

@@ -1,11 +1,10 @@
 //! Reads the part of a snapshot that precedes its keys.
 
 use crate::{ErrorKind, Outcome};
-use shoal_formats::rdb::RdbEvent;
+use shoal_formats::rdb::{Author, LINEAGE_AUX, RdbEvent, SPANS_AUX};
 use shoal_manager::definitions::Definitions;
 use shoal_manager::restore::read_events;
 use shoal_spanning::{Ledger, Record};
-use shoal_store::snapshot::{Author, LINEAGE_AUX, SPANS_AUX};
 use std::ops::ControlFlow;
 use std::path::Path;
 

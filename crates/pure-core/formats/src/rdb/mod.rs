@@ -18,6 +18,7 @@
 //! by Valkey 9.
 
 mod array;
+mod author;
 mod checksum;
 mod compressed;
 mod copier;
@@ -37,6 +38,7 @@ mod value_reader;
 mod writer;
 
 pub use array::ArrayValue;
+pub use author::{Author, HEADER_VERSION, LINEAGE_AUX, SPANS_AUX};
 pub use checksum::RdbChecksum;
 pub use copier::{RdbCopier, common_version};
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};

@@ -18,7 +18,7 @@ use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;
 use shoal_formats::catalogue::Stored;
 use shoal_formats::foreign_search::ForeignDefinition;
-use shoal_formats::rdb::{ModuleId, RdbError, RdbProblem};
+use shoal_formats::rdb::{Author, LINEAGE_AUX, ModuleId, RdbError, RdbProblem};
 use shoal_state_machine::Now;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -200,8 +200,8 @@ impl Loaded {
         self.aux.iter().find(|(known, _)| known == name.as_bytes()).map(|(_, value)| &value[..])
     }
 
-    pub fn author(&self) -> super::Author {
-        super::Author::of_snapshot(self.aux_value("redis-ver"), self.aux_value(super::LINEAGE_AUX).is_some())
+    pub fn author(&self) -> Author {
+        Author::of_snapshot(self.aux_value("redis-ver"), self.aux_value(LINEAGE_AUX).is_some())
     }
 
     /// The slot imports that were in progress when the file was written.

@@ -5,7 +5,6 @@
 //! stream and do other work in between.
 
 mod array;
-mod author;
 mod build;
 mod build_options;
 mod commands;
@@ -20,7 +19,6 @@ mod stream;
 
 pub use crate::bad_value::BadValue;
 pub use crate::value_sink::ValueSink;
-pub use author::Author;
 pub use build::{Builder, check_whole, read_value, whole_value};
 pub use build_options::BuildOptions;
 pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};
@@ -36,13 +34,11 @@ use crate::context::StoreOptions;
 use crate::keyspace::{Census, Keyspace};
 use shoal_formats::ReplicationPlace;
 use shoal_formats::rdb::{
-    EntryNotes, RdbElement, RdbEvent, RdbReader, RdbString, RdbValue, RdbWriter, ValueLayout,
-    version_to_write,
+    EntryNotes, HEADER_VERSION, LINEAGE_AUX, RdbElement, RdbEvent, RdbReader, RdbString, RdbValue, RdbWriter,
+    SPANS_AUX, ValueLayout, version_to_write,
 };
 use shoal_state_machine::Now;
 
-/// The Redis version in the header of files. Clients and tools know it.
-pub const HEADER_VERSION: &[u8] = b"7.2.4";
 /// A chunk is complete when it has at least this size.
 pub const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -321,9 +317,6 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// The auxiliary field with the lineage of the data.
-pub const LINEAGE_AUX: &str = "shoal-lineage";
-
 /// The auxiliary field of a snapshot that was saved without an append-only file.
 /// Its value is the time in microseconds.
 const WITHOUT_AOF_AUX: &str = "shoal-without-aof";
@@ -360,9 +353,6 @@ impl SavedWithoutAof {
         at_us.map(|at_us| Self { at_us, old_files })
     }
 }
-
-/// The auxiliary field for [`SnapshotOptions::spans`].
-pub const SPANS_AUX: &str = "shoal-span";
 
 /// The auxiliary field for a slot import in progress.
 /// Its value is the name of the import, and pairs of first and last slots.

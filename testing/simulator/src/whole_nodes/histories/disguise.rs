@@ -1,8 +1,8 @@
 //! Makes a node look like Redis to the tools: it shows two replication IDs, but no lineage and no marks.
 
 use shoal_formats::mark;
+use shoal_formats::rdb::LINEAGE_AUX;
 use shoal_replication::LINEAGE_PREFIX;
-use shoal_store::snapshot::LINEAGE_AUX;
 
 /// The beginnings of the fields of INFO that only Shoal has, and that the tools read.
 const OWN_FIELDS: [&str; 6] = ["shoal_", "lineage", "served_stream", "durability", "loss", "set_aside"];

@@ -7,7 +7,7 @@
 
 use crate::base::Below;
 use shoal_formats::aof::{CommandReader, Manifest};
-use shoal_store::snapshot::{self, Loaded};
+use shoal_store::snapshot::Loaded;
 
 /// The number of bytes that the search for an annotation reads at once.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -27,7 +27,7 @@ impl Author {
     }
 
     pub fn see_snapshot(&mut self, loaded: &Loaded) {
-        self.has_snapshot_of_redis = loaded.author() == snapshot::Author::Redis;
+        self.has_snapshot_of_redis = loaded.author() == shoal_formats::rdb::Author::Redis;
     }
 
     /// In doubt, a command counts as one of Shoal, so that the files of earlier releases keep their data.

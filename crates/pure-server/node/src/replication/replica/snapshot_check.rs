@@ -1,9 +1,8 @@
 //! Checks a snapshot from the primary while it is written to a file.
 //! So a replica keeps its dataset if it cannot load the snapshot.
 
-use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_formats::rdb::{LINEAGE_AUX, RdbEvent, RdbReader};
 use shoal_replication::CHANGED_KEYS_AUX;
-use shoal_store::snapshot::LINEAGE_AUX;
 
 /// The auxiliary fields by which the replica judges the snapshot.
 const KEPT_AUX: [&str; 2] = [LINEAGE_AUX, CHANGED_KEYS_AUX];

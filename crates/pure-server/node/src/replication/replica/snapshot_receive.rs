@@ -28,11 +28,12 @@ use super::snapshot_check::SnapshotCheck;
 use crate::base::{Base, Below, Event};
 use crate::host::Host;
 use shoal_config::DisklessLoad;
+use shoal_formats::rdb::LINEAGE_AUX;
 use shoal_replication::{
     CHANGED_KEYS_AUX, ChangedKeys, Framing, Lineage, Permit, Received, ReplicationId, Transfer,
 };
 use shoal_state_machine::Now;
-use shoal_store::snapshot::{LINEAGE_AUX, LoadOptions, Loader};
+use shoal_store::snapshot::{LoadOptions, Loader};
 use shoal_store::{Keyspace, snapshot};
 use std::fmt::Write as _;
 

@@ -1,6 +1,12 @@
 //! Tells which program has written a snapshot. The commands that follow it come from the same program.
+//! Also names the auxiliary fields of Shoal that tools read.
 
-use super::HEADER_VERSION;
+/// The Redis version in the header of Shoal's files. Clients and tools know it.
+pub const HEADER_VERSION: &[u8] = b"7.2.4";
+/// The auxiliary field with the lineage of the data.
+pub const LINEAGE_AUX: &str = "shoal-lineage";
+/// The auxiliary field with the open transactions across shards.
+pub const SPANS_AUX: &str = "shoal-span";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Author {
